@@ -39,7 +39,7 @@ def try_client(file: Path, overrides: tuple[str, ...], *, index: int) -> None:
     """Replace this process by a client that trains for one epoch, so that it has the terminal."""
     job = load_for_here(file, overrides, substitute=file.is_dir())  # a trial aggregates nothing
     path = str(home_of(file))
-    arguments, environment = trial_settings(job, index, path, hosting_here(job, path))
+    arguments, environment = trial_settings(job, index, path, hosting_here(job, path, home_of(file)))
     program = [sys.executable, "-P", "-m", TRIAL, "json" if wants_json() else "text", *arguments]
     sys.stdout.flush()
     os.chdir(home_of(file))

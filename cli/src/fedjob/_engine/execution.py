@@ -112,7 +112,7 @@ def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[Federat
     if link:
         wanted, code_path = link.noted_in(wanted), link.store(folder, code_path)
         link.warn_of_edits(plan.code)
-    wanted = packed(wanted, folder.load() if plan.resume else None, code_path)
+    wanted = packed(wanted, folder.load() if plan.resume else None, code_path, plan.home)
     with file_errors(folder.job_file):
         if plan.resume:
             warn_of_changes(resumed(wanted, folder), wanted)

@@ -30,13 +30,18 @@ def preload(forks: ForkServer, job: FederatedJob, import_path: str) -> None:
     """Have the libraries imported while the aggregators start, which need none of them."""
     if all(group.external for group in job.spec.client_groups) and not needs_evaluator(job):
         return
+    forks.load_later(shared_libraries(job, import_path), after_starts=job.spec.aggregator.replicas)
+
+
+def shared_libraries(job: FederatedJob, import_path: str) -> list[str]:
+    """Return the modules that are imported once for all clients."""
     libraries = libraries_of(job, import_path)
     # The first optimizer of a process imports this, which takes as long as torch itself. If a version of it asks the
     # driver for GPUs, no forked process can use them.
     if "torch" in libraries and not any(Path(device).exists() for device in GPU_DEVICES):
         libraries.append("torch._dynamo")
         libraries += _of_pretrained_model(job)  # they import it too
-    forks.load_later(libraries, after_starts=job.spec.aggregator.replicas)
+    return libraries
 
 
 def _of_pretrained_model(job: FederatedJob) -> list[str]:

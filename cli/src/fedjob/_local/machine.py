@@ -1,13 +1,21 @@
-"""The cores and the memory that this process may use."""
+"""The cores, the memory and the GPUs that this process may use."""
 
 import ctypes
+import json
 import math
 import os
+import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
+from typing import Final
+
+from fedjob_protocol import _gpu_driver
+from fedjob_protocol._gpus import like_the_first
+
+DRIVER_SECONDS: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -17,6 +25,8 @@ class Machine:
     cores: int
     memory_bytes: int
     """All memory, not only the free part, so that the same job gets the same processes each time."""
+    gpu_bytes: tuple[int, ...] = ()
+    """Memory of each of NVIDIA's GPUs over which clients are spread."""
 
 
 def this_machine(root: Path = Path("/")) -> Machine:
@@ -28,7 +38,16 @@ def this_machine(root: Path = Path("/")) -> Machine:
             if len(quota := _limits(folder, names)) == 2:
                 cores = min(cores, math.ceil(quota[0] / quota[1]))
         memory = min([memory, *_limits(folder, ["memory.max", "memory.limit_in_bytes"])])
-    return Machine(cores=cores, memory_bytes=memory)
+    return Machine(cores=cores, memory_bytes=memory, gpu_bytes=_gpu_bytes() if _gpu_driver.may_have_gpus() else ())
+
+
+def _gpu_bytes() -> tuple[int, ...]:
+    """Ask the driver in another process: after its start in this one, a user's forks could not use a GPU."""
+    with suppress(OSError, ValueError, subprocess.SubprocessError):
+        command = [sys.executable, "-P", "-m", _gpu_driver.__name__]
+        found = json.loads(subprocess.run(command, capture_output=True, check=True, timeout=DRIVER_SECONDS).stdout)  # noqa: S603 - our own program
+        return tuple(found[ordinal][1] for ordinal in like_the_first([name for name, _ in found]))
+    return ()
 
 
 def _cgroups(root: Path) -> Iterator[Path]:

@@ -10,7 +10,10 @@ from functools import cache
 from types import MappingProxyType
 from typing import Any, Final
 
-from fedjob_client.errors import GpuFailedError, GpuOutOfMemoryError, GpuUnavailableError, one_line
+from fedjob_client.errors import GpuFailedError, GpuOutOfMemoryError, GpuUnavailableError, SettingsError, one_line
+from fedjob_protocol._gpu_driver import LIBRARY as LIBRARY  # noqa: PLC0414 - released here
+from fedjob_protocol._gpu_driver import visible_gpus
+from fedjob_protocol._gpus import GPUS_VARIABLE, SLOT_VARIABLE, gpus_of_slot
 
 OUT_OF_MEMORY: Final = 2
 NO_DEVICE: Final = 100
@@ -86,7 +89,6 @@ def named(doing: str) -> Iterator[None]:
         raise GpuFailedError(f"{doing}: {one_line(error)}; the client has to be restarted") from error
 
 
-LIBRARY: Final = "nvcuda.dll" if sys.platform == "win32" else "libcuda.so.1"
 SIMULATOR_VARIABLE: Final = "NUMBA_ENABLE_CUDASIM"
 MIN_VERSION: Final = 12_000
 """Required CUDA version, 1000 · major + 10 · minor."""
@@ -148,6 +150,30 @@ def cuda_available() -> bool:
         return is_simulated() or bool(ask_driver())
     except GpuUnavailableError:
         return False
+
+
+def requested_gpus() -> int:
+    """Return the ``gpus`` of this process, at least 1."""
+    return _number(GPUS_VARIABLE) or 1
+
+
+def gpu_slot() -> int | None:
+    """Return the place of this process among those that share the machine's GPUs; ``None`` if it has none."""
+    return _number(SLOT_VARIABLE)
+
+
+def own_ordinal() -> int:
+    """Return the GPU of this process among the visible ones, as NVIDIA's driver numbers them."""
+    if not (slot := gpu_slot()):
+        return 0
+    return next(iter(gpus_of_slot([name for name, _ in visible_gpus()], slot, 1)), 0)
+
+
+def _number(variable: str) -> int | None:
+    text = os.environ.get(variable, "")
+    if text and not (text.isascii() and text.isdigit() and len(text) < 10):
+        raise SettingsError(f"{variable} is {text[:20]!r}; set it to a whole number, or unset it")
+    return int(text) if text else None
 
 
 def _dotted(version: int) -> str:

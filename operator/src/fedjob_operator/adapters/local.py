@@ -31,15 +31,16 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.code import algorithm_variables
 from fedjob_operator.build.config import client_config, ledger_variables
 from fedjob_operator.core.actions import CreatePod, DeletePod, FindOrigin
-from fedjob_operator.core.clients import external_groups, hosted_clients
+from fedjob_operator.core.clients import client_group, external_groups, hosted_clients
 from fedjob_operator.core.inventory import leading_index
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import Cause, OriginSeen, PodCheck, PodPhase, PodRole, PodView
 from fedjob_operator.core.startup import choose_checkpoint
 from fedjob_operator.ports import CallError, StatusConflictError, StoreUnavailableError
 from fedjob_protocol._environment import FIXED_HASH_SEED
+from fedjob_protocol._gpus import SLOT_VARIABLE, free_slot, gpus_variable
 from fedjob_protocol.aggregator_api import checkpoint_name
-from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, TERMINATION_LOG_VARIABLE
+from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, TERMINATION_LOG_VARIABLE, Device
 from fedjob_protocol.credentials import REQUIRE_TLS_OPTION, credential, pod_environment, pod_holder
 from fedjob_protocol.forkserver import Forked, ForkServer, Invocation
 from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
@@ -206,6 +207,8 @@ class LocalPods:
         self._settings = settings
         self._clock = clock
         self._children: dict[ProcessKey, _Child] = {}
+        self._slots: dict[ProcessKey, tuple[int, int]] = {}
+        """The first slot among the machine's GPUs, and their number, of each client that starts or runs."""
         self._has_libraries = False
         self.on_event: Callable[[], None] = lambda: None
         """Called whenever a process becomes ready or ends."""
@@ -222,6 +225,7 @@ class LocalPods:
         try:
             process = await self._spawn(job, action)
         except OSError as error:
+            self._slots.pop(key, None)
             raise CallError(f"cannot start {_title(action.role, action.index)}: {error.strerror or error}") from error
         view = PodView(
             role=action.role,
@@ -337,8 +341,19 @@ class LocalPods:
             CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True),
             "FEDJOB_STATE_DIR": str(settings.folder / "clients"),
             **ledger_variables(job),
+            **self._take_gpus(job, action),
         }
         return "fedjob_client", ["--host", loopback_for(settings.address[0]), "--port", "0"], extra
+
+    def _take_gpus(self, job: FederatedJob, action: CreatePod) -> dict[str, str]:
+        """Give a client the first free slots. It finds its GPUs itself, so that none is hidden or renumbered."""
+        if action.role is not PodRole.CLIENT or (group := client_group(job, action.index)).device is Device.CPU:
+            return {}
+        key, count = (action.role, action.index, action.ordinal), max(group.gpus, 1)
+        self._slots.pop(key, None)
+        slot = free_slot(dict(self._slots.values()), count)
+        self._slots[key] = slot, count
+        return {SLOT_VARIABLE: str(slot), **gpus_variable(group.gpus)}
 
     def _registration(self, job: FederatedJob) -> dict[str, str]:
         """Return the aggregator's environment for clients that register themselves: groups and tokens."""
@@ -372,6 +387,7 @@ class LocalPods:
                 break
             self._read_line(child, line)
         code = await child.process.wait()
+        self._slots.pop(child.key, None)
         if child.view.phase is PodPhase.STOPPING:
             self._remove(child)  # here, too, since `delete` may have been cancelled
         else:

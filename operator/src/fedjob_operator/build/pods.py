@@ -48,10 +48,11 @@ from fedjob_operator.build.pod_security import check_allowed
 from fedjob_operator.build.queues import queue_metadata
 from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.clients import client_group, external_groups, pod_name
-from fedjob_operator.core.gpus import GPU_RESOURCE, gpu_limits
+from fedjob_operator.core.gpus import GPU_RESOURCE, gpu_limits, gpus_of
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.pods import is_admitted_together
+from fedjob_protocol._gpus import gpus_variable
 from fedjob_protocol.code_settings import ConfigWithCode
 from fedjob_protocol.config import (
     CONFIG_VARIABLE,
@@ -87,6 +88,8 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
         section = job.spec.evaluation if action.role is PodRole.EVALUATOR else client_group(job, action.index)
         _check_gpus(section.gpus, section.template or {})
         body, template, annotations = _client(job, action, settings, gpus=section.gpus), section.template, {}
+        told = gpus_variable(section.gpus or gpus_of(template))
+        body["containers"][0]["env"] += [{"name": name, "value": value} for name, value in told.items()]
     # The operator replaces clients itself; an aggregator also serves the model without an operator.
     body["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
     pod = _with_templates(job, body, template, settings, role=action.role, index=action.index)

@@ -5,7 +5,7 @@ import logging
 import pytest
 
 from fedjob import FedjobWarning, ManifestError
-from fedjob._engine import packing
+from fedjob._engine import needs, packing
 from fedjob._engine.packing import choose_packing, packed, process_bytes, with_packing
 from fedjob._engine.preparation import check_resumed, resumed
 from fedjob._local.folder import RunFolder
@@ -15,6 +15,7 @@ from fedjob_operator.api.privacy_rules import privacy_problems
 from fedjob_operator.api.status import Clients
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.selection import select
+from fedjob_protocol._needs import Need
 from tests.support.builders import a_job
 
 GB = 10**9
@@ -166,3 +167,54 @@ def test_a_selection_that_may_have_too_few_parties_is_a_warning(tmp_path):
     job = a_job().clients(1000).policy(clientsPerRound=3).having(**SECURE).build()
     with pytest.warns(FedjobWarning, match="too few processes"):
         assert packed(job, None, str(tmp_path)).spec.client_groups[0].clients_per_pod == 10
+
+
+def a_need(peak, resting=None, **fields):
+    return Need(peak_bytes=int(peak * GB), resting_bytes=int((resting or peak) * GB), **fields)
+
+
+def chosen_for(need, clients, machine=LAPTOP, gpus=0, **fields):
+    spec = a_job().having(clientGroups=[{"name": "a", "replicas": clients, "gpus": gpus, **OWN}], **fields).build().spec
+    return choose_packing(spec, machine, own_bytes=10**8, built_in_bytes=10**7, measured={"a": need})
+
+
+def test_a_measured_need_replaces_the_assumed_one():
+    assert [chosen_for(a_need(2), clients) for clients in (4, 5)] == [{}, {"a": 3}]
+    assert chosen_for(a_need(2, can_share=False), 5) == {}
+
+
+def test_only_the_participants_of_a_round_are_at_their_peak():
+    found = [chosen_for(a_need(1, 0.2), 20, roundPolicy={"clientsPerRound": count}) for count in (5, 6)]
+    assert found == [{}, {"a": 5}]
+
+
+def test_the_processes_of_each_gpu_have_to_fit_into_it():
+    machine = Machine(cores=64, memory_bytes=512 * GB, gpu_bytes=(16 * GB,) * 4)
+    assert [chosen_for(a_need(1, gpu_bytes=7 * GB), clients, machine) for clients in (8, 80)] == [{}, {"a": 10}]
+    assert chosen_for(a_need(1, gpu_bytes=7 * GB, is_spread=False), 8, machine) == {"a": 4}
+    assert chosen_for(a_need(1, gpu_bytes=7 * GB, gpus=2), 8, machine, gpus=2) == {"a": 2}
+
+
+def test_built_in_models_leave_room_for_their_contexts_on_a_gpu():
+    machine = Machine(cores=64, memory_bytes=64 * GB, gpu_bytes=(4 * GB,))
+    assert chosen({"replicas": 32}, machine=machine) == {"a": 4}
+    assert chosen({"replicas": 32, "device": "CPU"}, machine=machine) == {}
+
+
+def test_only_a_job_that_may_not_fit_is_measured(tmp_path, monkeypatch):
+    asked = []
+    monkeypatch.setattr(needs, "_measured", lambda job, *_: asked.append(job) or a_need(3))
+    (tmp_path / "own.py").write_text("import torch\n")
+    packed(a_job().clients(4, **OWN).build(), None, str(tmp_path), tmp_path)
+    assert not asked
+    with pytest.warns(FedjobWarning, match=r"5 clients run in 1 process, up to 5 in each \(a client needs 3.00 GB\)"):
+        packed(a_job().clients(5, **OWN).build(), None, str(tmp_path), tmp_path)
+    assert len(asked) == 1
+
+
+def test_more_gpus_than_the_machine_has_are_refused_if_they_are_required(tmp_path, monkeypatch):
+    monkeypatch.setattr(packing, "this_machine", lambda: Machine(cores=4, memory_bytes=GB, gpu_bytes=(GB, GB)))
+    for fields in ({"gpus": 2, "device": "GPU"}, {"gpus": 3}):
+        assert packed(a_job().clients(1, **fields).build(), None, str(tmp_path)).spec.client_groups[0].gpus
+    with pytest.raises(ManifestError, match="gpus: 3, but this machine has 2 of one type"):
+        packed(a_job().clients(1, gpus=3, device="GPU").build(), None, str(tmp_path))

@@ -1,13 +1,17 @@
 """A client that has a GPU and trains on the CPU says so, with the cause."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from fedjob_client.cuda import choice
 from fedjob_client.gpu import SIMULATOR_VARIABLE
-from fedjob_client.program.backend import UNTOLD, job_placement
+from fedjob_client.program import backend
+from fedjob_client.program.backend import NO_DEVICE, UNTOLD, gpu_use, job_placement
 from fedjob_client.program.lab import SimpleTrainRequest, train_simple
 from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
+from fedjob_protocol._gpus import GPUS_VARIABLE
 from fedjob_protocol.config import Device
 from tests.unit.client.asgi import serving
 from tests.unit.client.builders import a_config
@@ -55,8 +59,20 @@ async def test_a_table_has_the_cause_before_its_survey(tmp_path, parameters, cau
     assert cause in (await info_of(model={"name": "logistic"}, data=data))["deviceProblem"]
 
 
-def test_a_silent_trainer_is_told_how_to_announce_its_gpu():
-    assert job_placement(a_config(device="Auto", trainer="own:Trainer"), object()) == ("cpu", UNTOLD)
+def test_a_silent_trainer_is_told_how_to_announce_its_gpu(monkeypatch):
+    monkeypatch.setattr(backend, "may_have_gpus", lambda: True)
+    monkeypatch.setenv(GPUS_VARIABLE, "2")
+    config = a_config(device="Auto", trainer="own:Trainer")
+    assert job_placement(config, object()) == ("cpu", UNTOLD)
+    assert gpu_use(config, object()) == {"idle_gpus": None, "is_backend_unknown": True}
+    assert not gpu_use(config, SimpleNamespace(backend="cpu"))["is_backend_unknown"]
+
+
+def test_without_a_device_even_a_silent_trainer_is_known_to_use_none(monkeypatch):
+    monkeypatch.setattr(backend, "may_have_gpus", lambda: False)
+    config = a_config(device="Auto", trainer="own:Trainer")
+    assert job_placement(config, object()) == ("cpu", NO_DEVICE)
+    assert not gpu_use(config, object())["is_backend_unknown"]
 
 
 def test_no_epoch_is_no_work_for_the_gpu(monkeypatch):

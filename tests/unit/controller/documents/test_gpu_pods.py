@@ -20,6 +20,13 @@ def test_limits_and_requests_are_equal(action):
 
 
 @pytest.mark.parametrize(
+    ("group", "told"), [({"gpus": 1}, None), ({"gpus": 2}, "2"), ({"template": asking(limits={"amd.com/gpu": 3})}, "3")]
+)
+def test_a_client_is_told_of_several_gpus_in_a_variable(group, told):
+    assert variables(build_pod(a_job(group=group), CLIENT, SETTINGS)).get("FEDJOB_GPUS") == told
+
+
+@pytest.mark.parametrize(
     "name", ["nvidia.com/mig-1g.5gb", "nvidia.com/gpu.shared", "amd.com/gpu", "gpu.intel.com/i915"]
 )
 def test_slices_shares_and_other_vendors_are_named_in_the_template(name):

@@ -34,6 +34,7 @@ from fedjob_client.local.training import (
     metrics_text,
     trained,
 )
+from fedjob_client.program.backend import idle_gpus
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.randomness import privacy_source
 from fedjob_client.settings import Settings
@@ -114,6 +115,9 @@ def _call_trainer(
     before = digests_of(modules)
     delta = job.call(index, partial(_train, results, base, training), step=(1, 0))
     changed = [name for name, digest in digests_of(modules).items() if digest != before.get(name)]
+    if idle := idle_gpus(job.config, job.trainer):
+        results["idle_gpus"] = idle
+        print(f"gpus: this client {idle}")
     _check_state(results, job)
     if callable(getattr(job.trainer, "evaluate", None)):
         # The sum of arrays without dimensions is a number, which Flower refuses.

@@ -4,7 +4,7 @@ import importlib.util
 import logging
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import cache
 from importlib import metadata
 from typing import Any, Final, Literal, TypeAlias
@@ -13,7 +13,7 @@ import numpy as np
 
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import GpuUnavailableError, SettingsError
-from fedjob_client.gpu import ask_driver, check_driver_for, cuda_available, is_simulated
+from fedjob_client.gpu import ask_driver, check_driver_for, cuda_available, is_simulated, own_ordinal
 from fedjob_client.models.cnn import Cnn
 from fedjob_client.models.linear import LinearRegression
 from fedjob_client.models.logistic import LogisticRegression
@@ -71,7 +71,7 @@ def check_gpu_for_networks() -> None:
         )
     from fedjob_client.torch.device import check_torch_gpu  # noqa: PLC0415 - seconds, and some hundred MiB
 
-    check_torch_gpu()
+    check_torch_gpu(f"cuda:{own_ordinal()}")
 
 
 def simple_backend(device: Device) -> Literal["cpu", "gpu"]:
@@ -171,8 +171,9 @@ def _network(model: Model, train: Split, *, is_checked: bool = False) -> TrainOn
         check_gpu_for_networks()
     from fedjob_client.cuda.networks import GpuNetwork  # noqa: PLC0415 - imports PyTorch
 
+    ordinal = own_ordinal()
     with _trying():
-        network = GpuNetwork(model, train, device=NETWORKS_DEVICE)
+        network = GpuNetwork(model, train, device=f"{NETWORKS_DEVICE}:{ordinal}" if ordinal else NETWORKS_DEVICE)
         if not is_checked:
             network.try_out()
     return network.train
@@ -187,14 +188,24 @@ def _regression(model: Model, train: Split, classes: int | None, *, is_checked: 
         from fedjob_client.cuda.gradient import GpuGradient, try_out  # noqa: PLC0415
         from fedjob_client.cuda.kernels import shape_of  # noqa: PLC0415
 
-    shape = shape_of(train.x.shape[1], scores)
-    gradient = GpuGradient(link, train, shape)
-    if not is_checked:
-        with _trying():
-            try_out(link, model, shape)
-    return lambda params, config, validate: descend(
-        model, gradient, GradientDescent(params, model, config), len(train), config, validate
-    )
+    shape, ordinal = shape_of(train.x.shape[1], scores), own_ordinal()
+    with _on_gpu(ordinal):
+        gradient = GpuGradient(link, train, shape)
+        if not is_checked:
+            with _trying():
+                try_out(link, model, shape)
+
+    def training(params: Params, config: TrainConfig, validate: Validate | None) -> tuple[Params, Metrics]:
+        with _on_gpu(ordinal):
+            return descend(model, gradient, GradientDescent(params, model, config), len(train), config, validate)
+
+    return training
+
+
+def _on_gpu(ordinal: int) -> AbstractContextManager[Any]:
+    """Select Numba's GPU for a block. Each thread starts with the first, and a trainer is created in another thread."""
+    gpu: AbstractContextManager[Any] = importlib.import_module("numba.cuda").gpus[ordinal] if ordinal else nullcontext()
+    return gpu
 
 
 @contextmanager

@@ -9,7 +9,7 @@ from fedjob_client.host.clients import HostedClients
 from fedjob_client.local import training
 from fedjob_client.program._data_info import data_info
 from fedjob_client.program._steps import Steps
-from fedjob_client.program.backend import job_placement
+from fedjob_client.program.backend import gpu_use, job_placement
 from fedjob_client.secure.job import party_of
 from fedjob_client.settings import Settings
 from fedjob_client.tasks.machine import TrainerFailed
@@ -39,8 +39,8 @@ class LoadedHost:
         self._counts = Answers[ClientCount]()
 
     def observe(self, job: Loaded) -> None:
-        """Note the device of a client that has trained. With a table, it was only expected before."""
-        if self.info.has_table:
+        """Note the device of a client that has trained. Before, it was only expected."""
+        if self.info.has_table or self.info.backend == "gpu":
             self.info = self.info.model_copy(update=_device(job))
 
     async def count(self, steps: Steps, request: CountRequest, seconds: float) -> dict[int, ClientCount]:
@@ -65,6 +65,8 @@ def _info(job: Loaded) -> ClientInfo:
     return ClientInfo.model_validate(identity | {"steps": tuple(Purpose)} | _device(job) | data_info(job))
 
 
-def _device(job: Loaded) -> dict[str, str | None]:
+def _device(job: Loaded) -> dict[str, object]:
     backend, problem = job_placement(job.config, job.trainer)
-    return {"backend": backend, "device_problem": problem[:MAX_MESSAGE] if problem else None}
+    return {"backend": backend, "device_problem": problem[:MAX_MESSAGE] if problem else None} | gpu_use(
+        job.config, job.trainer
+    )

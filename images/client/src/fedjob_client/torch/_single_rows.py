@@ -15,7 +15,7 @@ Result = TypeVar("Result")
 
 def unless_refused(model: Any, forward: Callable[[], Result]) -> Result | None:
     """Return the result of a forward pass. If BatchNorm refuses it, restore the statistics and return ``None``."""
-    statistics = [(item, item.clone()) for layer in _batch_norms(model) for item in layer.buffers()]
+    statistics = [(item, item.clone()) for layer in batch_norms(model) for item in layer.buffers()]
     try:
         return forward()
     except (ValueError, torch.jit.Error) as error:
@@ -28,7 +28,7 @@ def unless_refused(model: Any, forward: Callable[[], Result]) -> Result | None:
 
 def is_refused(model: Any, row: Any) -> bool:
     """Return whether BatchNorm refuses a batch of one row, by trying it on a copy of the module."""
-    if not _batch_norms(model):
+    if not batch_norms(model):
         return False
     try:
         with torch.no_grad(), torch.random.fork_rng([row.device] if row.is_cuda else []):
@@ -38,5 +38,6 @@ def is_refused(model: Any, row: Any) -> bool:
     return False
 
 
-def _batch_norms(model: Any) -> list[Any]:
+def batch_norms(model: Any) -> list[Any]:
+    """Return the layers of a module that normalise over a batch."""
     return [layer for layer in model.modules() if isinstance(layer, _BatchNorm)]

@@ -1,7 +1,8 @@
 """From the losses of batches to the steps of an optimizer, with mixed precision and gradient accumulation."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import Any, Final
 
 import torch
@@ -15,6 +16,11 @@ FIRST_SCALE: Final = 1024.0
 _TYPES: Final = {Precision.BFLOAT16: torch.bfloat16, Precision.FLOAT16: torch.float16}
 
 
+def in_precision(device: Any, precision: Precision | None) -> AbstractContextManager[Any]:
+    """Return the context for a forward pass and its loss."""
+    return torch.autocast(device.type, _TYPES[precision]) if precision else nullcontext()
+
+
 class Stepper:
     """Steps an optimizer after every ``training.gradientAccumulation`` batches, as if they were one.
 
@@ -23,10 +29,12 @@ class Stepper:
     """
 
     def __init__(self, optimizer: Any, parameters: Sequence[Any], device: Any, config: TrainConfig) -> None:
-        self._optimizer, self._parameters, self._device = optimizer, parameters, device
+        self.optimizer, self._parameters, self._device = optimizer, parameters, device
         self._precision, self._batches = config.mixed_precision, config.gradient_accumulation or 1
         self._sizes: list[int] = []
         """Examples of each batch since the last step."""
+        self.around_step: Callable[[], AbstractContextManager[float]] = partial(nullcontext, 1)
+        """Completes the gradients of a step, and gives a factor for them."""
         self._scaler: Any = None
         if self._precision is Precision.BFLOAT16 and device.type == "cuda" and not torch.cuda.is_bf16_supported():
             raise SettingsError("training.mixedPrecision: this GPU has no BFloat16; use Float16")
@@ -39,8 +47,8 @@ class Stepper:
     def batch(self) -> AbstractContextManager[Any]:
         """Begin a batch, and return the context for its forward pass and its loss."""
         if not self._sizes:
-            self._optimizer.zero_grad()
-        return torch.autocast(self._device.type, _TYPES[self._precision]) if self._precision else nullcontext()
+            self.optimizer.zero_grad()
+        return in_precision(self._device, self._precision)
 
     def backward(self, loss: Any, examples: int) -> None:
         """Add the gradient of a batch's mean loss, and step if it is the last of its group."""
@@ -48,23 +56,37 @@ class Stepper:
         if self._batches > 1:
             loss = loss * (self._sizes[-1] / self._expected)
         (self._scaler.scale(loss) if self._scaler else loss).backward()
-        if len(self._sizes) == self._batches:
+        if self.is_due:
             self.step()
+
+    def weigh(self, examples: int) -> float:
+        """Count a batch whose gradient the caller adds, and return the factor for its mean loss."""
+        self._sizes.append(examples)
+        scale = float(self._scaler.scale(torch.ones((), device=self._device))) if self._scaler else 1
+        return scale * examples / self._expected
+
+    @property
+    def is_due(self) -> bool:
+        """True if the last batch has completed its group."""
+        return len(self._sizes) == self._batches
 
     def step(self) -> None:
         """Step with the batches so far, if there are any."""
-        if not self._sizes:
-            return
-        if (factor := self._expected / sum(self._sizes)) != 1:
+        if self._sizes:
+            with self.around_step() as factor:
+                self._step(factor * self._expected / sum(self._sizes))
+
+    def _step(self, factor: float) -> None:
+        if factor != 1:
             for item in self._parameters:
                 if item.grad is not None:
                     item.grad.mul_(factor)
         self._sizes.clear()
         if self._scaler:
-            self._scaler.step(self._optimizer)
+            self._scaler.step(self.optimizer)
             self._scaler.update()
         else:
-            self._optimizer.step()
+            self.optimizer.step()
 
     @property
     def _expected(self) -> int:

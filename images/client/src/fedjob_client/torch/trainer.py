@@ -1,12 +1,10 @@
 """The trainer of a PyTorch module."""
 
 import logging
-import math
 import os
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
-from contextlib import contextmanager
-from functools import cached_property, partial
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import cached_property
 from typing import Any, ClassVar, Final, Literal, TypeAlias, cast
 
 import torch
@@ -15,15 +13,19 @@ from fedjob_client._watched import WatchedConfig, reads_of
 from fedjob_client.data.dataset import Dataset, seed_everything
 from fedjob_client.data.examples import LazyExamples
 from fedjob_client.errors import DataError, SettingsError, TrainerError
-from fedjob_client.gpu import named
+from fedjob_client.gpu import gpu_slot, named
 from fedjob_client.randomness import seed_training
 from fedjob_client.torch import _single_rows, fates, state_dict
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
 from fedjob_client.torch._difference import Start
+from fedjob_client.torch._loop import Loop
+from fedjob_client.torch._loop import Means as Means  # noqa: PLC0414 - released here
+from fedjob_client.torch._loop import on_device as on_device  # noqa: PLC0414 - released here
 from fedjob_client.torch._pictures import Pictures
+from fedjob_client.torch._placement import chooses_gpus, gpus_with_memory, usable_gpus
 from fedjob_client.torch._scratch import ScratchBuffers
 from fedjob_client.torch._stepper import Stepper
-from fedjob_client.torch.device import choose_device, devices_of_steps
+from fedjob_client.torch.device import ELSEWHERE, choose_device, devices_of_steps, rank_devices
 from fedjob_client.torch.proximal import check_term, each_step
 from fedjob_client.torch.shortcuts import PlainSgd, in_whole_batches
 from fedjob_client.torch.tensors import _borrowed, _set_modes, in_mode, stored_view, tensors_of, to_array
@@ -51,32 +53,6 @@ def reproducible() -> Any:
         torch.set_deterministic_debug_mode(before)
 
 
-class Means:
-    """Weighted means over batches. Tensors stay on their device until the means are read."""
-
-    def __init__(self) -> None:
-        self.count = 0
-        self._sums: defaultdict[str, Any] = defaultdict(float)
-        self._others: dict[str, Any] = {}
-
-    def add(self, means: Mapping[str, Any], count: int) -> None:
-        """Add the means of a batch with ``count`` examples."""
-        self.count += count
-        for name, value in means.items():
-            try:
-                exact = _in_double(value)
-            except (TypeError, ValueError, RuntimeError):
-                self._others[name] = value
-            else:
-                self._sums[name] = self._sums[name] + exact * count
-
-    def means(self) -> dict[str, float]:
-        """Return the means over all examples, and the last of any values that are not numbers."""
-        return self._others | {
-            name: float(value) / self.count if self.count else math.nan for name, value in self._sums.items()
-        }
-
-
 class TorchTrainer:
     """Trainer of a `torch.nn.Module`.
 
@@ -97,11 +73,19 @@ class TorchTrainer:
     """Patterns of further tensors to share, such as ``["*.steps"]``. The mean of integers is rounded."""
     adds_proximal_term: ClassVar[bool] = False
     """Set it if your loop adds FedProx's term itself, from ``config.proximal_mu``."""
+    splits_batches: ClassVar[bool] = False
+    """Set it to train on all of a client's ``gpus``: the default `fit` then splits each batch among them.
+
+    `loss` has to be a mean over the examples. Copies of the trainer in other processes call `forward`, `loss`,
+    `metrics` and `count`, without its data.
+    """
     num_test_examples: int | None = None
     """Number of held-out examples in the last evaluation. It is the weight of this client's metrics."""
     device_problem: str | None = None
     """The reason why it trains on the CPU although ``device`` allows a GPU."""
     _stepped_on_cpu = False
+    _gpus_seen: int | None = None
+    """GPUs that the last training has used, if it stepped in this process alone."""
     _test_loader_examples: int | None = None
     _write_marks: Mapping[str, object] | None = None
     _first_modes: Mapping[Any, bool] | None = None
@@ -109,14 +93,16 @@ class TorchTrainer:
     BOOKKEEPING: Final = frozenset(
         {"context", "device", "device_problem", "model", "lacks_tensors", "num_test_examples", "_test_loader_examples"}
         | {"_initial", "_buffers", "_fates", "_scratch_buffers", "_stepped_on_cpu", "_first_modes", "_write_marks"}
+        | {"_gpus_seen"}
     )
     """Attributes that no training depends on beyond the constructor's work, so that a host does not store them."""
 
     def __init__(self, context: ClientContext) -> None:
         self.context = context
         self.device, self.device_problem = context.once(
-            ("device", context.device), lambda: choose_device(context.device)
+            ("device", context.device), lambda: choose_device(context.device, self._slot)
         )
+        self._select_device()
         torch.set_num_threads(context.threads)
         seed_everything(context.seed)
         self.model = self.make_model().to(self.device)
@@ -249,13 +235,14 @@ class TorchTrainer:
         loader = in_whole_batches(loader)
         stepper = Stepper(self._new_optimizer(parameters, config), parameters, self.device, config)
         sums, skipped = Means(), 0
-        for epoch in range(1, config.epochs + 1):
-            before, (sums, skipped) = sums.count, self._train_epoch(loader, stepper)
-            if before and not sums.count:
-                raise DataError(
-                    f"training: epoch {epoch} has no examples; make_loader has to return batches that repeat"
-                )
-            config.on_epoch(epoch, sums.means())
+        with self._default_loop(stepper, config) as loop:
+            for epoch in range(1, config.epochs + 1):
+                before, (sums, skipped) = sums.count, loop.epoch(loader)
+                if before and not sums.count:
+                    raise DataError(
+                        f"training: epoch {epoch} has no examples; make_loader has to return batches that repeat"
+                    )
+                config.on_epoch(epoch, sums.means())
         return sums.count + skipped if sums.count else 0, sums.means()
 
     # For the client
@@ -299,6 +286,8 @@ class TorchTrainer:
             if self._only_reads_params("train"):  # no code of a subclass follows
                 torch.nn.Module.zero_grad(self.model)  # the difference takes their memory
             delta, lost = start.changes(self._tensors())
+            if changed and len(self._rank_devices()) > 1:  # no other process could be watched for reading them
+                raise fates.lost_error(changed)
             self._scratch_buffers.admit(self, changed, params, config)
         if lost:
             self.lacks_tensors = True
@@ -390,25 +379,47 @@ class TorchTrainer:
             return PlainSgd(parameters, config.learning_rate, config.check_cancelled)
         return self.make_optimizer(parameters, config)
 
-    def _train_epoch(self, loader: Iterable[Any], stepper: Stepper) -> tuple[Means, int]:
-        """Return the metrics of an epoch, and the number of rows that it has left out."""
-        self.model.train()
-        sums, skipped = Means(), 0
-        for batch in loader:
-            forward, rows = partial(self.forward, on_device(self.device, batch)), self.count(batch)
-            with stepper.batch():
-                result = _single_rows.unless_refused(self.model, forward) if rows == 1 else forward()
-                loss: Any = None if result is None else self.loss(*result)
-            if result is None:
-                if skipped:
-                    raise TrainerError("BatchNorm cannot train on batches of one row; raise spec.training.batchSize")
-                skipped = 1
-                continue
-            outputs, targets = result
-            stepper.backward(loss, rows)
-            sums.add({"loss": loss.detach(), **self.metrics(outputs.detach(), targets)}, rows)
-        stepper.step()
-        return sums, skipped
+    def _default_loop(self, stepper: Stepper, config: TrainConfig) -> AbstractContextManager[Loop]:
+        if len(devices := self._rank_devices()) < 2:
+            return nullcontext(Loop(self, stepper))
+        from fedjob_client.torch._ranks.leader import on_ranks  # noqa: PLC0415 - not every build has torch.distributed
+
+        return on_ranks(self, stepper, devices, config)
+
+    def _rank_devices(self) -> list[Any]:
+        return rank_devices(self.device) if self.splits_batches else [self.device]
+
+    def _has_own(self, *methods: str) -> bool:
+        return any(getattr(type(self), name) is not getattr(TorchTrainer, name) for name in methods)
+
+    def _is_placed_by_us(self) -> bool:
+        """Return whether the trainer computes where `device` says, as far as its source tells."""
+        has_own_loop = self._has_own("fit", "train")
+        return (self.splits_batches and not has_own_loop) or not chooses_gpus(type(self), has_own_loop=has_own_loop)
+
+    def _slot(self) -> int | None:
+        return gpu_slot() if self._is_placed_by_us() else None
+
+    def _select_device(self) -> None:
+        """Let ``"cuda"`` mean the trainer's GPU. Each thread has its own current one."""
+        if gpu_slot() is not None and getattr(self.device, "index", None) is not None and self._is_placed_by_us():
+            torch.cuda.set_device(self.device)
+
+    def _idle_gpus(self) -> str | None:
+        """Say which share of several requested GPUs it uses, and the remedy; ``None`` if it may use them all."""
+        usable, used = usable_gpus(self.device), self._gpus_seen
+        if usable < 2:
+            return None
+        if self.context.role != "Trainer":
+            is_known = not self._has_own("evaluate") and self._is_placed_by_us()
+            return f"uses 1 of {usable} GPUs; set evaluation.gpus: 1" if is_known else None
+        has_own_loop = self._has_own("fit", "train")
+        if used is None and not (self.splits_batches or has_own_loop) and self._is_placed_by_us():
+            used = 1
+        if not used or used >= usable:
+            return None
+        remedy = "use the default fit with splits_batches = True" if has_own_loop else "set splits_batches = True"
+        return f"uses {used} of {usable} GPUs; {remedy} in {type(self).__name__}, or set gpus: {used}"
 
     def load(self, params: Params) -> None:
         """Copy the job's model into `model`. Use it in your own `evaluate`."""
@@ -453,6 +464,7 @@ class TorchTrainer:
         self._first_modes = {layer: layer.training for layer in self.model.modules()}
 
     def _ensure_constructed(self) -> None:
+        self._select_device()
         if self._first_modes is None:  # it was created without make_trainer
             self._end_construction()
 
@@ -502,6 +514,8 @@ class TorchTrainer:
         with devices_of_steps(self.model) as devices:
             answer = fit(config)
         self._stepped_on_cpu = devices == {"cpu"}
+        is_seen = "cuda" in devices and ELSEWHERE not in devices and usable_gpus(self.device) > 1
+        self._gpus_seen = gpus_with_memory() if is_seen else None
         self.device_problem = "fit moves the module to the CPU: keep it on self.device" if devices == {"cpu"} else None
         return answer
 
@@ -532,23 +546,5 @@ _PLAIN: Final = {
 """Names of optimizer parameters in the manifest, and in PyTorch."""
 
 
-def _in_double(value: Any) -> Any:
-    """Return a single number in float64; as a tensor if reading it would make a GPU wait."""
-    if not isinstance(value, torch.Tensor):
-        return float(value)
-    return value.item() if value.is_cpu and value.is_floating_point() else value.detach().double().reshape(())
-
-
 def _arrays(tensors: Mapping[str, Any]) -> Params:
     return {name: to_array(value) for name, value in tensors.items()}
-
-
-def on_device(device: Any, batch: Any) -> Any:
-    """Move a batch to a device: a tensor, or tensors in a tuple, list or dict."""
-    if isinstance(batch, torch.Tensor):
-        return batch.to(device)
-    if isinstance(batch, Mapping):
-        return {name: on_device(device, item) for name, item in batch.items()}
-    if isinstance(batch, tuple | list):
-        return [on_device(device, item) for item in batch]
-    return batch

@@ -1,0 +1,94 @@
+"""One epoch of the default loop of a `TorchTrainer`, and its metrics."""
+
+import math
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from functools import partial
+from typing import Any
+
+import torch
+
+from fedjob_client.errors import TrainerError
+from fedjob_client.torch import _single_rows
+from fedjob_client.torch._stepper import Stepper
+
+
+class Means:
+    """Weighted means over batches. Tensors stay on their device until the means are read."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._sums: defaultdict[str, Any] = defaultdict(float)
+        self._others: dict[str, Any] = {}
+
+    def add(self, means: Mapping[str, Any], count: int) -> None:
+        """Add the means of a batch with ``count`` examples."""
+        self.count += count
+        for name, value in means.items():
+            try:
+                exact = _in_double(value)
+            except (TypeError, ValueError, RuntimeError):
+                self._others[name] = value
+            else:
+                self._sums[name] = self._sums[name] + exact * count
+
+    def means(self) -> dict[str, float]:
+        """Return the means over all examples, and the last of any values that are not numbers."""
+        return self._others | {
+            name: float(value) / self.count if self.count else math.nan for name, value in self._sums.items()
+        }
+
+
+class Loop:
+    """Trains a trainer's module on its own device."""
+
+    def __init__(self, trainer: Any, stepper: Stepper) -> None:
+        self._trainer, self._stepper = trainer, stepper
+
+    def epoch(self, loader: Iterable[Any]) -> tuple[Means, int]:
+        """Return the metrics of an epoch, and the number of rows that it has left out."""
+        self._trainer.model.train()
+        sums, skipped = Means(), 0
+        for batch in loader:
+            if self._train(batch, sums):
+                continue
+            if skipped:
+                raise TrainerError("BatchNorm cannot train on batches of one row; raise spec.training.batchSize")
+            skipped = 1
+        self._end_epoch(sums)
+        return sums, skipped
+
+    def _train(self, batch: Any, sums: Means) -> bool:
+        """Train on a batch, and return whether that was possible."""
+        trainer = self._trainer
+        forward, rows = partial(trainer.forward, on_device(trainer.device, batch)), trainer.count(batch)
+        with self._stepper.batch():
+            result = _single_rows.unless_refused(trainer.model, forward) if rows == 1 else forward()
+            loss: Any = None if result is None else trainer.loss(*result)
+        if result is None:
+            return False
+        outputs, targets = result
+        self._stepper.backward(loss, rows)
+        sums.add({"loss": loss.detach(), **trainer.metrics(outputs.detach(), targets)}, rows)
+        return True
+
+    def _end_epoch(self, sums: Means) -> None:  # noqa: ARG002 - several ranks add theirs
+        self._stepper.step()
+
+
+def _in_double(value: Any) -> Any:
+    """Return a single number in float64; as a tensor if reading it would make a GPU wait."""
+    if not isinstance(value, torch.Tensor):
+        return float(value)
+    return value.item() if value.is_cpu and value.is_floating_point() else value.detach().double().reshape(())
+
+
+def on_device(device: Any, batch: Any) -> Any:
+    """Move a batch to a device: a tensor, or tensors in a tuple, list or dict."""
+    if isinstance(batch, torch.Tensor):
+        return batch.to(device)
+    if isinstance(batch, Mapping):
+        return {name: on_device(device, item) for name, item in batch.items()}
+    if isinstance(batch, tuple | list):
+        return [on_device(device, item) for item in batch]
+    return batch

@@ -1,0 +1,58 @@
+"""Which GPUs a trainer's class gets, and whether it leaves some of them idle."""
+
+import re
+import sys
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+import torch
+
+from fedjob_client.gpu import requested_gpus
+
+_OWN_CHOICE: Final = re.compile(
+    r"""cuda:|["']cuda["']\s*,\s*(index\s*=\s*)?\d|\.cuda\(\s*(device\s*=\s*)?\d|\.(to|device)\(\s*\d|device\s*=\s*\d"""
+    r"|set_device|device_count|device_map|DataParallel|VISIBLE_DEVICES"
+)
+_PLACING_LIBRARY: Final = re.compile(r"\b(lightning|pytorch_lightning|accelerate|transformers|trl|ultralytics)\b")
+"""Their loops move a module to the first GPU."""
+
+
+def chooses_gpus(kind: type, *, has_own_loop: bool) -> bool:
+    """Return whether the source of a trainer's class may name GPUs itself, which it would mix up with another one."""
+    source = _source_of(kind)
+    return source is None or bool(_OWN_CHOICE.search(source) or (has_own_loop and _PLACING_LIBRARY.search(source)))
+
+
+@cache
+def _source_of(kind: type) -> str | None:
+    """Return the imported modules of a class's packages, and those beside them; ``None`` if one cannot be read."""
+    packages = {each.__module__.partition(".")[0] for each in kind.__mro__}
+    packages -= {"fedjob_client", *sys.stdlib_module_names}
+    files = {name: getattr(module, "__file__", None) for name, module in list(sys.modules.items())}
+    folders = {name: _folder_of(file) for name, file in files.items() if isinstance(file, str) and "." not in name}
+    if not packages <= folders.keys():
+        return None
+    own = {folders[name] for name in packages if folders[name].name not in ("site-packages", "dist-packages")}
+    packages |= {name for name, folder in folders.items() if folder in own}
+    with suppress(OSError):
+        found = (
+            file for name, file in files.items() if str(file).endswith(".py") and name.partition(".")[0] in packages
+        )
+        return "\n".join(Path(str(file)).read_text(encoding="utf-8", errors="replace") for file in found)
+    return None
+
+
+def _folder_of(file: str) -> Path:
+    return Path(file).parents[1] if Path(file).name == "__init__.py" else Path(file).parent
+
+
+def gpus_with_memory() -> int:
+    """Return the number of GPUs on which this process has ever had a tensor."""
+    return sum(torch.cuda.max_memory_allocated(ordinal) > 0 for ordinal in range(torch.cuda.device_count()))
+
+
+def usable_gpus(device: Any) -> int:
+    """Return how many of the requested GPUs a trainer could use; on the CPU, how many it would have."""
+    return min(requested_gpus(), torch.cuda.device_count()) if device.type == "cuda" else requested_gpus()

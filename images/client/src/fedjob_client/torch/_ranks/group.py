@@ -1,0 +1,142 @@
+"""What every rank does in a training: meet the others, compute its part of a gradient, and take the new weights."""
+
+import os
+import socket
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from datetime import timedelta
+from typing import Any, Final
+
+import torch
+from torch import distributed
+from torch.nn.parallel import DistributedDataParallel
+
+from fedjob_client.errors import SettingsError
+from fedjob_client.torch._loop import Means, on_device
+
+MEETING: Final = timedelta(minutes=2)
+"""All ranks are ready before they meet, so this only passes if one dies just then."""
+WAITING: Final = timedelta(days=1)
+"""For the slowest rank in a step. The round's deadline cancels a training that hangs."""
+BUCKET_BYTES: Final = 32 << 20
+
+
+@contextmanager
+def joined(file: str, rank: int, ranks: int, device: Any) -> Iterator[None]:
+    """Form the default process group through a file. Its connections stay on the loopback interface."""
+    with _environment(_private_network()):
+        hook, store = sys.excepthook, distributed.FileStore(file, ranks)
+        backend = "nccl" if device.type == "cuda" else "gloo"
+        distributed.init_process_group(backend, store=store, rank=rank, world_size=ranks, timeout=MEETING)
+        sys.excepthook = hook  # PyTorch wraps it each time
+        try:
+            groups = distributed.distributed_c10d
+            (getattr(groups, "set_timeout", None) or groups._set_pg_timeout)(WAITING)  # noqa: SLF001 - its older name
+            yield
+        finally:
+            distributed.destroy_process_group()
+
+
+def abort() -> None:
+    """End the operations that wait for a rank that is gone. Those of gloo notice it themselves, but not NCCL's."""
+    if (world := distributed.group.WORLD) is not None and distributed.get_backend(world) == "nccl":
+        world._get_backend(torch.device("cuda")).abort()  # noqa: SLF001 - the group has abort only from 2.7 on
+
+
+def _private_network() -> dict[str, str]:
+    loopback = next((name for _, name in socket.if_nameindex() if name in ("lo", "lo0")), None)
+    if loopback is None:
+        raise SettingsError("gpus: training on several needs the loopback interface of Linux or macOS; set gpus: 1")
+    return {
+        "GLOO_SOCKET_IFNAME": loopback,
+        "NCCL_SOCKET_IFNAME": f"={loopback}",
+        "NCCL_NET": "Socket",
+        "NCCL_RAS_ENABLE": "0",
+        "TORCH_NCCL_ASYNC_ERROR_HANDLING": "0",  # its watchdog would end the whole client
+    }
+
+
+@contextmanager
+def _environment(values: dict[str, str]) -> Iterator[None]:
+    before = {name: os.environ[name] for name in values if name in os.environ}
+    os.environ.update(values)
+    try:
+        yield
+    finally:
+        for name in values:
+            os.environ.pop(name, None)
+        os.environ.update(before)
+
+
+class _Objective(torch.nn.Module):  # type: ignore[misc,unused-ignore]
+    """The trainer's module with its loss, so that ``forward`` may call any of the module's methods."""
+
+    def __init__(self, trainer: Any) -> None:
+        super().__init__()
+        # A rank without examples has to take part, and only a gradient makes it do so.
+        self.anchor = torch.nn.Parameter(torch.zeros((), device=trainer.device))
+        # Without an unused parameter, PyTorch advises users against an option that they have not set.
+        self.unused = torch.nn.Parameter(torch.zeros((), device=trainer.device))
+        self.model = trainer.model
+
+    def forward(self, loss: Callable[[], Any]) -> Any:
+        return self.anchor * 0 + loss()
+
+
+class Rank:
+    """One rank's view of a trainer. All ranks call the same methods in the same order; the first sends its tensors."""
+
+    def __init__(self, trainer: Any, precision: Callable[[], AbstractContextManager[Any]]) -> None:
+        self._trainer, self._precision = trainer, precision
+        self._wrapped = DistributedDataParallel(_Objective(trainer), find_unused_parameters=True)
+        self._buckets = _buckets([item for item in trainer.model.parameters() if item.requires_grad])
+
+    def add_gradient(self, part: Any, weight: float, sums: Means, *, is_last: bool) -> None:
+        """Add the gradient of a part's weighted loss, if there is a part; with ``is_last``, average over the ranks."""
+        trainer, found = self._trainer, []
+
+        def weighted_loss() -> Any:
+            if part is None:
+                return 0
+            with self._precision():
+                outputs, targets = trainer.forward(on_device(trainer.device, part))
+                loss = trainer.loss(outputs, targets)
+            found.append((outputs.detach(), targets, loss.detach()))
+            return loss * weight
+
+        with nullcontext() if is_last else self._wrapped.no_sync():
+            self._wrapped(weighted_loss).backward()
+        for outputs, targets, loss in found:
+            sums.add({"loss": loss, **trainer.metrics(outputs, targets)}, trainer.count(part))
+
+    def share_weights(self) -> None:
+        """Give all ranks the parameters of the first one, which alone has an optimizer."""
+        is_first = distributed.get_rank() == 0
+        with torch.no_grad():
+            for bucket in self._buckets:
+                flat = torch.cat([item.reshape(-1) for item in bucket])
+                distributed.broadcast(flat.view(torch.uint8), 0)
+                if not is_first:
+                    for item, values in zip(bucket, flat.split([item.numel() for item in bucket]), strict=True):
+                        item.copy_(values.view(item.shape))
+        if not is_first:
+            self._trainer.model.zero_grad()
+
+    def close(self) -> None:
+        """Leave the module as it was. The hooks would otherwise stay until the wrapper is collected."""
+        self._wrapped._remove_autograd_hooks()  # noqa: SLF001 - has no public name
+        del self._wrapped
+
+
+def _buckets(parameters: Sequence[Any]) -> list[list[Any]]:
+    """Group parameters of one type, since a message for each would take longer than their bytes."""
+    buckets: list[list[Any]] = []
+    size = 0
+    for item in sorted(parameters, key=lambda item: str(item.dtype)):
+        if not buckets or buckets[-1][0].dtype != item.dtype or size + item.nbytes > BUCKET_BYTES:
+            buckets.append([])
+            size = 0
+        buckets[-1].append(item)
+        size += item.nbytes
+    return buckets

@@ -1,0 +1,143 @@
+"""The loop of rank 0: it reads and splits the batches, and alone steps the optimizer.
+
+So each example is read once whatever the loader, and FedProx, Scaffold, schedulers and the state that a client keeps
+work as on one device.
+"""
+
+import hashlib
+import os
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import torch
+from typing_extensions import override
+
+from fedjob_client.errors import TrainerError
+from fedjob_client.randomness import privacy_source
+from fedjob_client.torch import _single_rows
+from fedjob_client.torch._loop import Loop, Means
+from fedjob_client.torch._ranks import group, replica
+from fedjob_client.torch._ranks.messages import Begin, End, EndEpoch, Part
+from fedjob_client.torch._ranks.parts import parts_of
+from fedjob_client.torch._ranks.processes import processes
+from fedjob_client.torch._stepper import Stepper, in_precision
+from fedjob_client.trainer import TrainConfig
+
+
+@contextmanager
+def on_ranks(trainer: Any, stepper: Stepper, devices: Sequence[Any], config: TrainConfig) -> Iterator[Loop]:
+    """Yield a loop that trains on some devices, of which the first is the trainer's.
+
+    Raises:
+        ClientError: The trainer cannot train on several devices, or a rank has failed.
+    """
+    _check(trainer, stepper)
+    others, ranks = processes(), len(devices)
+    others.start(ranks - 1)
+    copy = replica.packed(trainer)
+    # The stack is left after the watch: leaving the group could wait for ranks, unless they are stopped before.
+    with _meeting_place() as file, ExitStack() as stack, others.watched(config.check_cancelled, group.abort):
+        for rank in range(1, ranks):
+            others.tell(rank, _beginning(copy, rank, devices, file, config))
+        others.answers()
+        stack.enter_context(group.joined(file, 0, ranks, trainer.device))
+        own = group.Rank(trainer, partial(in_precision, trainer.device, config.mixed_precision))
+        stack.callback(own.close)
+        yield _SplitLoop(trainer, stepper, own, ranks)
+        for rank in range(1, ranks):
+            others.tell(rank, End())
+        stack.close()
+        others.answers()
+
+
+@contextmanager
+def _meeting_place() -> Iterator[str]:
+    """Yield a private file. It has no folder of its own: a store that outlives its folder waits for it for minutes."""
+    descriptor, file = tempfile.mkstemp(prefix="fedjob-ranks-")
+    os.close(descriptor)
+    try:
+        yield file
+    finally:
+        Path(file).unlink(missing_ok=True)
+
+
+def _beginning(trainer: bytes, rank: int, devices: Sequence[Any], file: str, config: TrainConfig) -> Begin:
+    # With the client's seed, all ranks would drop out the same units.
+    seed = int.from_bytes(hashlib.sha256(f"{config.seed}/{rank}".encode()).digest()[:7])
+    return Begin(
+        trainer=trainer,
+        rank=rank,
+        ranks=len(devices),
+        device=devices[rank],
+        file=file,
+        seed=seed,
+        precision=config.mixed_precision,
+        privacy_source=privacy_source(),
+        default_type=torch.get_default_dtype(),
+        import_path=sys.path,
+        environment=dict(os.environ),
+    )
+
+
+def _check(trainer: Any, stepper: Stepper) -> None:
+    """Refuse what would get only a part of its gradient."""
+    parameters, problem = set(trainer.model.parameters()), None
+    groups = getattr(stepper.optimizer, "param_groups", ())
+    if any(item not in parameters for each in groups for item in each["params"]):
+        problem = "the optimizer has parameters outside self.model; move them into it"
+    elif any(item._backward_hooks or item._post_accumulate_grad_hooks for item in parameters):  # noqa: SLF001 - no public name
+        problem = "a parameter has a hook, which other ranks would lack; change gradients in the optimizer's step"
+    elif any(getattr(layer, "sparse", False) is True for layer in trainer.model.modules()):
+        problem = "an embedding has sparse gradients; create it without sparse=True"
+    if problem:
+        raise TrainerError(f"splits_batches: {problem}, or set gpus: 1")
+
+
+class _SplitLoop(Loop):
+    def __init__(self, trainer: Any, stepper: Stepper, own: group.Rank, ranks: int) -> None:
+        super().__init__(trainer, stepper)
+        self._own, self._ranks = own, ranks
+        self._min_rows = 2 if _single_rows.batch_norms(trainer.model) else 1
+        self._is_averaged = False
+        stepper.around_step = self._around_step
+
+    @override
+    def _train(self, batch: Any, sums: Means) -> bool:
+        count, stepper = self._trainer.count, self._stepper
+        parts = [part for part in parts_of(batch, self._ranks, count, min_rows=self._min_rows) if count(part)]
+        if len(parts) < 2:
+            return super()._train(batch, sums)
+        stepper.batch()
+        weight = stepper.weigh(examples := count(batch)) / examples
+        self._add_gradients([(part, weight * count(part)) for part in parts], sums, is_last=stepper.is_due)
+        if stepper.is_due:
+            stepper.step()
+        return True
+
+    def _add_gradients(self, weighted: Sequence[tuple[Any, float]], sums: Means, *, is_last: bool) -> None:
+        first, *rest = (*weighted, *[(None, 0.0)] * (self._ranks - len(weighted)))
+        for rank, (part, weight) in enumerate(rest, 1):
+            processes().tell(rank, Part(part=part, weight=weight, is_last=is_last))
+        self._own.add_gradient(*first, sums, is_last=is_last)
+        self._is_averaged = is_last
+
+    @contextmanager
+    def _around_step(self) -> Iterator[float]:
+        if not self._is_averaged:  # the step's last batch was not split, or the epoch has ended early
+            self._add_gradients([], Means(), is_last=True)
+        self._is_averaged = False
+        yield self._ranks  # from the mean of the ranks to their sum
+        self._own.share_weights()
+
+    @override
+    def _end_epoch(self, sums: Means) -> None:
+        super()._end_epoch(sums)
+        for rank in range(1, self._ranks):
+            processes().tell(rank, EndEpoch())
+        for means, count in processes().answers():
+            sums.add(means, count)

@@ -1,0 +1,67 @@
+"""What a client and its further ranks tell each other, over a pair of sockets without an address."""
+
+import pickle
+from dataclasses import dataclass
+from multiprocessing.connection import Connection
+from typing import Any
+
+from fedjob_client.errors import ClientError
+from fedjob_protocol.training import Precision
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Begin:
+    """Starts a training. The rank answers ``None`` once it is ready to meet the others."""
+
+    trainer: bytes
+    rank: int
+    ranks: int
+    device: Any
+    file: str
+    """Where the ranks meet."""
+    seed: int
+    precision: Precision | None
+    privacy_source: str | None
+    default_type: Any
+    import_path: list[str]
+    environment: dict[str, str]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Part:
+    """Arguments of `Rank.add_gradient`."""
+
+    part: Any
+    weight: float
+    is_last: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EndEpoch:
+    """Asks for the metrics since the last such message, and their number of examples."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class End:
+    """Ends a training. The rank answers ``None`` once it has left the group."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Failure:
+    """The last message of a rank that has raised."""
+
+    kind: type[ClientError]
+    message: str
+    traceback: str
+    time: float
+    """Of the machine's monotonic clock. The first failure is the cause of the others."""
+
+
+def send(connection: Connection, message: object) -> None:
+    """Send a message. `Connection.send` would put tensors into shared memory, and open a socket with an address."""
+    connection.send_bytes(pickle.dumps(message, pickle.HIGHEST_PROTOCOL))
+
+
+def receive(connection: Connection) -> Any:
+    """Wait for a message; raise `EOFError` or `OSError` if the other process is gone."""
+    return pickle.loads(connection.recv_bytes())  # noqa: S301 - from our own parent or child

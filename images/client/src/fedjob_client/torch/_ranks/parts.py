@@ -1,0 +1,65 @@
+"""Divide a batch among ranks."""
+
+from collections.abc import Callable, Iterator, Mapping
+from itertools import accumulate, pairwise
+from typing import Any, Final
+
+import numpy as np
+import torch
+
+from fedjob_client.errors import TrainerError
+
+_REMEDY: Final = "give each tensor of a batch one row for each example, or remove splits_batches"
+
+
+def parts_of(batch: Any, ranks: int, count: Callable[[Any], int], *, min_rows: int) -> list[Any]:
+    """Return up to ``ranks`` parts that hold each row once, the largest first.
+
+    Args:
+        batch: Tensors, arrays and lists of texts, in tuples, lists or dicts. Single values go to every part.
+        ranks: Number of ranks.
+        count: The trainer's method.
+        min_rows: Fewest rows of a part, if there are several.
+
+    Raises:
+        TrainerError: The batch cannot be divided by rows.
+    """
+    lengths = set(_lengths(batch))
+    if len(lengths) != 1:
+        raise TrainerError(f"a batch cannot be split: its tensors have the lengths {sorted(lengths)}; {_REMEDY}")
+    rows = lengths.pop()
+    number = max(min(ranks, rows // min_rows), 1)
+    ends = accumulate((rows // number + (rank < rows % number) for rank in range(number)), initial=0)
+    parts = [_cut(batch, slice(*bounds)) for bounds in pairwise(ends)]
+    if (total := sum(map(count, parts))) != count(batch):
+        raise TrainerError(f"a batch cannot be split: count gives {count(batch)}, but {total} for its parts; {_REMEDY}")
+    return parts
+
+
+def _has_rows(item: Any) -> bool:
+    if isinstance(item, torch.Tensor | np.ndarray):
+        return bool(item.ndim)
+    return isinstance(item, tuple | list) and bool(item) and all(isinstance(each, str) for each in item)
+
+
+def _lengths(item: Any) -> Iterator[int]:
+    if _has_rows(item):
+        yield len(item)
+    elif isinstance(item, Mapping | tuple | list):
+        inner = list(item.values() if isinstance(item, Mapping) else item)
+        if inner and not isinstance(item, Mapping) and all(isinstance(each, int | float) for each in inner):
+            raise TrainerError("a batch cannot be split: it has a list of numbers; make that a tensor")
+        for each in inner:
+            yield from _lengths(each)
+    elif not isinstance(item, torch.Tensor | np.ndarray | np.generic | str | int | float | None):
+        raise TrainerError(f"a batch cannot be split: it has a {type(item).__name__}; {_REMEDY}")
+
+
+def _cut(item: Any, rows: slice) -> Any:
+    if isinstance(item, torch.Tensor):
+        return (item[rows] if item.ndim else item).to("cpu", copy=True)  # a view would be pickled with all rows
+    if _has_rows(item):
+        return item[rows]
+    if isinstance(item, Mapping):
+        return {name: _cut(each, rows) for name, each in item.items()}
+    return [_cut(each, rows) for each in item] if isinstance(item, tuple | list) else item

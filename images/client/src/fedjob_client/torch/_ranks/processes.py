@@ -1,0 +1,169 @@
+"""The processes of the further ranks. They outlast a training, since their imports take seconds, but not the client."""
+
+import atexit
+import os
+import socket
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from functools import cache
+from multiprocessing.connection import Connection, wait
+from typing import Any, Final
+
+from fedjob_client.errors import Cancelled, ClientError, SettingsError, TrainerError
+from fedjob_client.torch._ranks.messages import Failure, receive, send
+from fedjob_protocol.system import DETACHED, IS_UNIX
+
+PROGRAM: Final = "fedjob_client.torch._ranks.program"
+WATCH_SECONDS: Final = 0.1
+NOTICE_SECONDS: Final = 1.0
+"""A collective operation may notice the end of a rank a moment before its connection does."""
+
+
+class RankError(Exception):
+    """Has the traceback of another rank as its message."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Child:
+    rank: int
+    process: "subprocess.Popen[bytes]"
+    connection: Connection
+    is_killed: bool = False
+    failure: Failure | None = None
+
+
+class Processes:
+    """The ranks from 1 on."""
+
+    def __init__(self) -> None:
+        self._children: list[_Child] = []
+
+    @property
+    def ids(self) -> list[int]:
+        """Their process ids."""
+        return [child.process.pid for child in self._children]
+
+    def start(self, count: int) -> None:
+        """Have so many running."""
+        if not IS_UNIX:
+            raise SettingsError("gpus: training on several needs Linux or macOS; set gpus: 1, or use WSL 2")
+        if len(self._children) != count or any(child.process.poll() is not None for child in self._children):
+            self.stop()
+            self._children.extend(map(_started, range(1, count + 1)))
+
+    def stop(self) -> None:
+        """End them."""
+        self._kill()
+        for child in self._children:
+            child.process.wait()
+            child.connection.close()
+        self._children = []
+
+    def tell(self, rank: int, message: object) -> None:
+        """Send a message to one."""
+        send(self._children[rank - 1].connection, message)
+
+    def answers(self) -> list[Any]:
+        """Wait for a message of each; raise `EOFError` or `OSError` if one has failed."""
+        found = []
+        for child in self._children:
+            found.append(answer := receive(child.connection))
+            if isinstance(answer, Failure):
+                child.failure = answer
+                raise EOFError  # noqa: TRY004 - it has ended
+        return found
+
+    @contextmanager
+    def watched(self, check_cancelled: Callable[[], None], abort: Callable[[], None]) -> Iterator[None]:
+        """Keep a block from waiting for ranks after a failure or a cancellation, and raise that instead of its effect.
+
+        Raises:
+            Cancelled: The training was cancelled.
+            ClientError: A rank has raised or died.
+        """
+        is_done, raised = threading.Event(), list[Exception]()
+
+        def watch() -> None:
+            while not is_done.wait(WATCH_SECONDS):
+                try:
+                    check_cancelled()
+                except Exception as error:  # noqa: BLE001 - raised again in the training's thread
+                    raised.append(error)
+                if raised or any(child.process.poll() is not None for child in self._children):
+                    self._kill()
+                    abort()
+                    return
+
+        watcher = threading.Thread(target=watch, name="ranks", daemon=True)
+        watcher.start()
+        try:
+            try:
+                yield
+            finally:
+                is_done.set()
+                watcher.join()
+        except BaseException as error:
+            may_follow = isinstance(error, Exception) and not isinstance(error, Cancelled | ClientError)
+            cause = raised[0] if raised else self._first_failure() if may_follow else None
+            self.stop()
+            abort()
+            if cause is None:
+                raise
+            raise cause from cause.__cause__
+
+    def _kill(self) -> None:
+        for child in self._children:
+            if child.process.poll() is None:
+                child.is_killed = True
+                child.process.kill()
+
+    def _first_failure(self) -> ClientError | None:
+        connections = [child.connection for child in self._children]
+        wait(connections, NOTICE_SECONDS)
+        dead = [child for child in self._children if _has_died(child)]
+        if dead:
+            code = dead[0].process.wait()
+            how = f"was killed by signal {-code}; it may have run out of memory" if code < 0 else f"exited with {code}"
+            return TrainerError(f"the process of rank {dead[0].rank} {how}")
+        failures = [(child.failure, child.rank) for child in self._children if child.failure]
+        if not failures:
+            return None
+        failure, rank = min(failures, key=lambda each: each[0].time)
+        error = failure.kind(f"rank {rank}: {failure.message}")
+        error.__cause__ = RankError(f"in rank {rank}\n{failure.traceback}")
+        return error
+
+
+@cache
+def processes() -> Processes:
+    """Return those of this process, which the clients of a host share."""
+    found = Processes()
+    atexit.register(found.stop)
+    return found
+
+
+def _started(rank: int) -> _Child:
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        process = subprocess.Popen(  # noqa: S603 - our own program
+            [sys.executable, "-P", "-m", "fedjob_protocol.lifeline", str(os.getpid()), PROGRAM, str(theirs.fileno())],
+            stdin=subprocess.DEVNULL,
+            stdout=2,  # the client's standard output is for its own parent
+            pass_fds=[theirs.fileno()],
+            **DETACHED,
+        )
+        return _Child(rank=rank, process=process, connection=Connection(ours.detach()))
+
+
+def _has_died(child: _Child) -> bool:
+    """Read a rank's last messages, and return whether it has ended by itself without a `Failure`."""
+    with suppress(EOFError, OSError):
+        while child.failure is None and child.connection.poll():
+            answer = receive(child.connection)
+            child.failure = answer if isinstance(answer, Failure) else None
+        return False
+    return not child.is_killed

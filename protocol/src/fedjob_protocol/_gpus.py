@@ -1,0 +1,35 @@
+"""The GPUs that belong to a client process."""
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+GPUS_VARIABLE: Final = "FEDJOB_GPUS"
+"""Environment variable with the ``gpus`` of a client process. Older programs would refuse a field of their config."""
+SLOT_VARIABLE: Final = "FEDJOB_GPU_SLOT"
+"""Environment variable with the place of a process among those that share a machine's GPUs, from 0."""
+
+
+def gpus_variable(gpus: int) -> dict[str, str]:
+    """Return the environment that tells a client its ``gpus``."""
+    return {GPUS_VARIABLE: str(gpus)} if gpus > 1 else {}
+
+
+def like_the_first(names: Sequence[str]) -> list[int]:
+    """Return the ordinals of the GPUs of the first one's type. Another type would give a job another digest."""
+    return [ordinal for ordinal, name in enumerate(names) if name == names[0]]
+
+
+def gpus_of_slot(names: Sequence[str], slot: int, count: int) -> list[int]:
+    """Return the ordinals of up to ``count`` different GPUs for a slot; ``names`` are those of the visible ones."""
+    alike = like_the_first(names)
+    return [alike[(slot + offset) % len(alike)] for offset in range(min(count, len(alike)))]
+
+
+def free_slot(taken: Mapping[int, int], count: int) -> int:
+    """Return the first of ``count`` free slots in a row; ``taken`` has the counts of other processes by their slot."""
+    first = 0
+    for slot, size in sorted(taken.items()):
+        if first + count <= slot:
+            break
+        first = slot + size
+    return first

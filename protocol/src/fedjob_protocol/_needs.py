@@ -1,0 +1,35 @@
+"""What a run on one machine asks the client program about the memory of a client, and its answer."""
+
+from typing import Final
+
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.training import TrainingConfig
+from fedjob_protocol.wire import Message
+
+CONTEXT_BYTES: Final = 500 * 10**6
+"""Assumed for the context of a process on a GPU, which PyTorch does not count."""
+
+
+class NeedQuestion(Message):
+    """A client to measure."""
+
+    config: ClientConfig
+    training: TrainingConfig
+    gpus: int
+    libraries: tuple[str, ...]
+    """Modules whose memory does not count, since all clients share it or the caller adds it."""
+
+
+class Need(Message):
+    """The memory of one client process, with its further ranks."""
+
+    peak_bytes: int
+    resting_bytes: int
+    """Between its trainings."""
+    gpu_bytes: int = 0
+    """On each GPU that it uses."""
+    gpus: int = 1
+    is_spread: bool = True
+    """False if it uses the first GPU, whatever its slot."""
+    can_share: bool = True
+    """False if its trainer refuses to share a process."""
