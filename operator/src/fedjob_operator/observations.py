@@ -212,7 +212,8 @@ class Observations:
     def _learn_device(self, incarnation: str, answer: ClientInfo) -> None:
         """Keep the rest of the first answer: weights depend on it."""
         if first := self._seen.infos.get(incarnation):
-            info = first.model_copy(update={"backend": answer.backend, "device_problem": answer.device_problem})
+            fields = ("backend", "device_problem", "idle_gpus", "is_backend_unknown")
+            info = first.model_copy(update={name: getattr(answer, name) for name in fields})
             self.update(infos={**self._seen.infos, incarnation: info}, rechecked=self._seen.rechecked | {incarnation})
 
     def _learn_replaced(self, clients: list[ClientReplacements]) -> None:

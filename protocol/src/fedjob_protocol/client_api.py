@@ -225,6 +225,10 @@ class ClientInfo(Answer):
     """Its classes and base, as far as they are known before its first step."""
     device_problem: Line | None = Field(default=None, exclude_if=is_absent)
     """The reason why the client trains on the CPU although ``device`` allows a GPU."""
+    idle_gpus: Line | None = Field(default=None, exclude_if=is_absent)
+    """If it leaves some of several requested GPUs idle: how many it uses, and the remedy."""
+    is_backend_unknown: bool = Field(default=False, exclude_if=is_absent)
+    """True if `backend` is ``cpu`` only because the trainer does not say where it computes."""
     identity: Identity | None = Field(default=None, exclude_if=is_absent)
     """With secure sums: its public key."""
     steps: tuple[Name, ...] | None = Field(default=None, max_length=64, exclude_if=is_absent)

@@ -192,8 +192,8 @@ class Reason(StrEnum):
     )
     GPU_UNUSED = (
         "GpuUnused",
-        "A pod that requested a GPU computes on the CPU; the message has the cause.",
-        "Use an image and a model that work on this GPU, or remove `gpus`. See the guide to GPUs.",
+        "A pod that requested GPUs computes on the CPU, or on only some of them; the message has the cause.",
+        "Use an image and a model that work on this GPU, or lower `gpus`. See the guide to GPUs.",
     )
     QUOTA_EXCEEDED = (
         "QuotaExceeded",

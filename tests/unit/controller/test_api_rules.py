@@ -195,10 +195,6 @@ def group(**fields):
             "spec.model.initFrom.claim: is only for clusters; use file or federatedJob",
         ),
         (
-            group(gpus=2, device="GPU"),
-            "spec.clientGroups[0].gpus: 2 with device GPU: `fedjob run` cannot divide GPUs among clients",
-        ),
-        (
             {"strategy": {"name": "fedavg"}},
             (
                 'spec.strategy.name: "fedavg" is not built in; did you mean "FedAvg"?; available: '
@@ -242,6 +238,7 @@ def test_unsupported_local_settings_are_rejected_in_one_line(fields, line):
         {"training": {"learningRateSchedule": {"name": "Cosine"}}},
         group(device="GPU"),
         group(gpus=1),
+        group(gpus=2, device="GPU"),
         group(data={"name": "npz", "path": "a.npz"}),
         {"data": {"name": "digits", "partition": {"scheme": "Shards", "shardsPerClient": 2}}},
         {"data": {"name": "digits", "partition": {"scheme": "ByLabel"}}},
@@ -274,7 +271,6 @@ def test_pod_settings_are_noted_and_not_rejected():
     assert refused(**fields) == []
     assert [str(note) for note in local_notes(job(**fields))] == [
         "spec.clientGroups[0].image: is ignored by `fedjob run`",
-        "spec.clientGroups[0].gpus: is ignored by `fedjob run`",
         "spec.clientGroups[0].volumeClaimTemplates: is ignored by `fedjob run`",
         "spec.clientGroups[0].template: is ignored by `fedjob run`",
         "spec.aggregator.storage: is ignored by `fedjob run`",

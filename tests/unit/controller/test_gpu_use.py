@@ -11,6 +11,7 @@ from fedjob_operator.observations import Observations
 from tests.support.builders import (
     CLUSTER,
     EPOCH,
+    LOCAL,
     SeenBuilder,
     a_job,
     chain_digest,
@@ -70,3 +71,41 @@ def test_a_client_with_a_table_is_asked_once_more_after_it_has_trained():
     job, step = settled(job, SeenBuilder(memory.look((client,))), platform=CLUSTER)
     assert (job.status.condition("GpusUsed").reason, of_type(step, FetchInfo)) == ("GpuUnused", [])
     assert memory.look((client,)).infos[client.incarnation].examples == 100
+
+
+def answering(platform=CLUSTER, **fields):
+    infos = {"client-0-0": info(0).model_copy(update=fields)}
+    observed = seen().aggregator(committed=1).ready(0).with_observed(infos=infos)
+    return settled(a_job().clients(1, gpus=2).committed(1), observed, platform=platform)[0]
+
+
+@pytest.mark.parametrize(
+    ("platform", "backend"),
+    [(CLUSTER, "gpu"), (LOCAL, "cpu")],
+    ids=["cluster", "local"],
+)
+def test_a_client_that_uses_one_of_two_gpus_is_named(platform, backend):
+    job, named = (
+        answering(platform, backend=backend, idle_gpus="uses 1 of 2"),
+        "leaving GPUs idle: client 0: uses 1 of 2",
+    )
+    assert job.status.condition("GpusUsed").message == named
+    assert job.status.message.endswith(named)
+    assert description(job, "j", EPOCH).warnings[0].startswith(named)
+
+
+def test_a_trainer_whose_device_is_not_known_is_neither_accused_nor_vouched_for():
+    status = answering(is_backend_unknown=True, device_problem="it does not say").status
+    assert (status.condition("GpusUsed"), status.condition("ClientsReady").reason) == (None, "ClientsReady")
+
+
+def test_a_client_that_expects_to_use_its_gpus_is_asked_again_after_it_has_trained():
+    client, memory = pod(gpus_held=2), Observations()
+    memory.learn(FetchInfo(pod=client), info(0, backend="gpu"))
+    row = RecentRound(number=1, digest=chain_digest(1), contributors=(0,), committed_at=EPOCH)
+    job = a_job().clients(1, gpus=2).committed(1).with_status(recent_rounds=(row,))
+    job, step = settled(job, SeenBuilder(memory.look((client,))), platform=CLUSTER)
+    assert job.status.holds("GpusUsed")
+    memory.learn(only(step, FetchInfo), info(0, backend="gpu").model_copy(update={"idle_gpus": "uses 1 of 2"}))
+    job, _ = settled(job, SeenBuilder(memory.look((client,))), platform=CLUSTER)
+    assert job.status.condition("GpusUsed").reason == "GpuUnused"

@@ -391,7 +391,7 @@ class Job:
         """Train one client for one epoch on a few examples, as `fedjob try` does, and return its figures."""
         job = self._checked_here()
         with self._code.import_path() as path:
-            return run_trial(job, client, self.folder, path, hosting_here(job, path))
+            return run_trial(job, client, self.folder, path, hosting_here(job, path, self.folder))
 
     def survey(self) -> Records[TableSurvey]:
         """Compare the tables of the sites: a record for each column. `details.errors` would make the job fail."""

@@ -9,7 +9,7 @@ from fedjob._manifest.trial import Hosting
 from fedjob_operator.api.v1alpha1 import FederatedJob
 
 
-def hosting_here(job: FederatedJob, import_path: str, home: Path | None = None) -> Hosting:
+def hosting_here(job: FederatedJob, import_path: str, home: Path) -> Hosting:
     """Return the libraries that a run would import, and the hosts that it would choose for custom trainers."""
     has_own = any(group.trainer for group in job.spec.client_groups)
     chosen, _ = choose_here(job, this_machine(), import_path, home if has_own else None)

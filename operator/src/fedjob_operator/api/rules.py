@@ -360,10 +360,6 @@ def local_problems(job: FederatedJob, strategies: Collection[str] = STRATEGIES.k
         problems.append(Problem("spec.aggregator.storage.continueFrom", "is only for clusters; use --resume"))
     if spec.suspend:
         problems.append(Problem("spec.suspend", "is only for clusters; interrupt the run, and continue with --resume"))
-    for index, group in enumerate(spec.client_groups):
-        if group.device is Device.GPU and group.gpus:
-            message = f"{group.gpus} with device GPU: `fedjob run` cannot divide GPUs among clients"
-            problems.append(Problem(f"spec.clientGroups[{index}].gpus", message))
     return problems
 
 
@@ -375,7 +371,6 @@ def local_notes(job: FederatedJob) -> list[Problem]:
         for index, group in enumerate(spec.client_groups)
         for name, given in (
             ("image", group.image),
-            ("gpus", group.gpus and group.device is not Device.GPU),
             ("volumeClaimTemplates", group.volume_claim_templates),
             ("template", group.template),
             ("external.tokenSecretRef", group.external is not None and group.external.token_secret_ref),

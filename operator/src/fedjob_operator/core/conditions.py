@@ -187,6 +187,9 @@ def _message(job: FederatedJob, status: FederatedJobStatus, phase: Phase, condit
     warnings = {Reason.GPU_UNAVAILABLE, Reason.TOKEN_SHARED}
     if phase is Phase.RUNNING and clients and clients is not condition and clients.reason in warnings:
         return f"{condition.message}; {clients.message}"
+    use = status.condition(ConditionType.GPUS_USED)
+    if phase is Phase.RUNNING and use and use.reason == Reason.GPU_UNUSED:
+        return f"{condition.message}; {use.message}"[:MAX_MESSAGE]
     lacks_clients = phase is Phase.WAITING_FOR_CLIENTS and condition.reason not in BEFORE_PODS
     if lacks_clients and (remedy := quorum_remedy(job, status.clients.ready)):
         return f"{condition.message[: MAX_MESSAGE - len(remedy) - 2]}; {remedy}"

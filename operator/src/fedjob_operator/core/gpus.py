@@ -18,6 +18,7 @@ from fedjob_operator.core.inventory import (
     EVALUATOR,
 )
 from fedjob_operator.core.observed import PodPhase, PodRole
+from fedjob_protocol.client_api import ClientInfo
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import Reason
 
@@ -94,11 +95,16 @@ def missing_gpus(context: Context) -> str | None:
     return f"{count} GPU{'s are' if count > 1 else ' is'} missing" if count else None
 
 
+def is_on_cpu(info: ClientInfo) -> bool:
+    """Return whether a client is known to compute on the CPU."""
+    return info.backend == "cpu" and not info.is_backend_unknown
+
+
 def clients_on_cpu(context: Context) -> str | None:
     """Return a message about ready clients that requested GPUs and compute on the CPU; ``None`` if there are none."""
     requests, pods, infos = gpu_requests(context), context.pods, context.seen.infos
     requesting = sorted(index for role, index in requests if role is PodRole.CLIENT and index in pods.ready)
-    slow = [index for index in requesting if infos[pods.clients[index].incarnation].backend == "cpu"]
+    slow = [index for index in requesting if is_on_cpu(infos[pods.clients[index].incarnation])]
     if not slow:
         return None
     return f"requested a GPU but computing on the CPU: client {shortened(slow, 3)}"

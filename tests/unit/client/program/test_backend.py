@@ -89,3 +89,9 @@ async def test_a_numpy_that_is_too_new_is_named(monkeypatch):
     monkeypatch.setattr(choice, "PACKAGE", "numba")
     monkeypatch.delattr("numpy.row_stack", raising=False)
     assert "numpy<2.5" in (await info_of())["deviceProblem"]
+
+
+async def test_a_built_in_model_says_that_it_uses_one_of_two_gpus(monkeypatch):
+    assert "idleGpus" not in await info_of()
+    monkeypatch.setenv(GPUS_VARIABLE, "2")
+    assert (await info_of())["idleGpus"].startswith("uses 1 of 2 GPUs, as the model")

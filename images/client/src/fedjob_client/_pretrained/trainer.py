@@ -32,6 +32,7 @@ class PretrainedTrainer(TorchTrainer, ABC):
         ClientError: The base cannot be loaded, or does not fit the model or the data.
     """
 
+    splits_batches = True
     auto_class: ClassVar[str]
     """The class of transformers that finds the module for a base."""
     evaluation_rows: ClassVar[int] = 32

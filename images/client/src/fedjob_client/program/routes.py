@@ -10,7 +10,7 @@ from starlette.responses import Response
 
 from fedjob_client.program._data_info import data_info
 from fedjob_client.program._released_routes import released_router
-from fedjob_client.program.backend import Placement, job_placement, lab_placement
+from fedjob_client.program.backend import Placement, gpu_use, job_placement, lab_placement
 from fedjob_client.program.service import Service
 from fedjob_protocol import routes
 from fedjob_protocol._step_api import StepTask, StepView
@@ -102,6 +102,7 @@ async def info(request: Request) -> Response:
         steps=tuple(Purpose),
         # A member keeps it to itself: it describes the site's machine, and may quote an exception.
         device_problem=problem[:MAX_MESSAGE] if problem and not service.is_outside else None,
+        **({} if loaded is None or service.is_outside else gpu_use(loaded.config, loaded.trainer)),
         **({} if loaded is None else data_info(loaded)),
     )
     return answer(service.last_info)
