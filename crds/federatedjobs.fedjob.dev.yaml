@@ -2763,6 +2763,46 @@ spec:
                   - round
                   - message
                 x-kubernetes-list-type: atomic
+              localBaseline:
+                description: 'With `training.localBaseline`: whether federating has helped.'
+                type: object
+                properties:
+                  round:
+                    description: The last evaluated round.
+                    type: integer
+                    minimum: 0
+                    maximum: 1000000
+                  federatedBetter:
+                    description: Clients at which the federated model is clearly better.
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  aloneBetter:
+                    description: Clients at which their own model is clearly better.
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  undecided:
+                    description: The other clients that have evaluated.
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  restarted:
+                    description: Clients that have lost their own model, and so are not compared.
+                    type: array
+                    maxItems: 1000
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 9999
+                    x-kubernetes-list-type: atomic
+                  message:
+                    description: The result in words. `fedjob report` has the figures.
+                    type: string
+                    maxLength: 1024
+                required:
+                - round
+                - message
               best:
                 description: The best model by the objective.
                 type: object

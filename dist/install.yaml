@@ -3132,6 +3132,48 @@ spec:
                 maxItems: 64
                 type: array
                 x-kubernetes-list-type: atomic
+              localBaseline:
+                description: 'With `training.localBaseline`: whether federating has
+                  helped.'
+                properties:
+                  aloneBetter:
+                    description: Clients at which their own model is clearly better.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  federatedBetter:
+                    description: Clients at which the federated model is clearly better.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  message:
+                    description: The result in words. `fedjob report` has the figures.
+                    maxLength: 1024
+                    type: string
+                  restarted:
+                    description: Clients that have lost their own model, and so are
+                      not compared.
+                    items:
+                      maximum: 9999
+                      minimum: 0
+                      type: integer
+                    maxItems: 1000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  round:
+                    description: The last evaluated round.
+                    maximum: 1000000
+                    minimum: 0
+                    type: integer
+                  undecided:
+                    description: The other clients that have evaluated.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                required:
+                - round
+                - message
+                type: object
               message:
                 description: Message of the condition that explains the phase.
                 maxLength: 32768

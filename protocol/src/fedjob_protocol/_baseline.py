@@ -13,6 +13,9 @@ MAX_CLASSES: Final = 20
 MAX_ROC_STEPS: Final = 25
 MAX_DETAILED_CLIENTS: Final = 32
 """Only the clients with a lower index have confusion matrices and ROC curves, which every round's record holds."""
+CONFUSION: Final = "confusion"
+ROC: Final = "roc"
+"""The names by which ``report.metrics`` of a policy allows these figures."""
 
 Value = Annotated[float, Field(ge=-1e100, le=1e100)]
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -86,6 +89,10 @@ class Baseline(Answer):
     roc: Rocs | None = Field(default=None, exclude_if=is_absent)
     problem: ShortText | None = Field(default=None, exclude_if=is_absent)
     """The reason why there are no metrics."""
+
+    def of_client(self, index: int) -> Self:
+        """Return as much as a record holds of one client."""
+        return self if index < MAX_DETAILED_CLIENTS else self.model_copy(update={"confusion": None, "roc": None})
 
 
 def coarsened(counts: Sequence[Sequence[int | None]], least: int) -> tuple[tuple[int | None, ...], ...]:

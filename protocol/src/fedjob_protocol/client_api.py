@@ -5,6 +5,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
+from fedjob_protocol._baseline import Baseline
 from fedjob_protocol._meaning import Meaning
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, LabelCounts, ModelReference
 from fedjob_protocol.config import DataConfig
@@ -203,6 +204,8 @@ class EvaluationView(Answer):
     """For metrics over the examples of all clients, see `fedjob_protocol.scores`."""
     meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
     """The classes of the held-out examples, and the base."""
+    baseline: Baseline | None = Field(default=None, exclude_if=is_absent)
+    """With ``training.localBaseline``: the comparison with the model that the client has trained alone."""
 
 
 class ClientInfo(Answer):

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field
 
+from fedjob_protocol._baseline import BaselineConfig
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.algorithms._declared import study_of, traits_of
@@ -198,6 +199,8 @@ class ClientConfig(Message):
     """For a host: the number of its clients. The other fields describe the first one."""
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
     """Secure sums and differential privacy. An older client refuses the field, and so the job."""
+    baseline: BaselineConfig | None = Field(default=None, exclude_if=is_absent)
+    """With ``training.localBaseline``. An older client refuses the field, and so the job."""
 
     @property
     def site_algorithm(self) -> StrategySettings:

@@ -19,6 +19,7 @@ from fedjob._federation.hub import running_hub
 from fedjob._federation.invitations import write_invitations
 from fedjob._federation.overview import column_rows, job_lines, site_rows, term_lines
 from fedjob._local.locations import local_path
+from fedjob._manifest.baseline import with_baseline
 from fedjob._manifest.tables import Request
 from fedjob._observer import observer, warn
 from fedjob_protocol._federation.admin_api import FederationView
@@ -65,7 +66,7 @@ class Federation:
         """Replace the hub's key and certificate authority. The sites follow by themselves."""
         self._hub.rotate()
 
-    def job(
+    def job(  # noqa: PLR0913 - the options of the command
         self,
         data: str | None = None,
         *,
@@ -76,6 +77,7 @@ class Federation:
         lora: bool = False,
         secure_aggregation: bool | None = None,
         privacy: Mapping[str, Any] | None = None,
+        local_baseline: bool = False,
         **parameters: Any,
     ) -> Job:
         """Draft a job from the catalogue, as `fedjob init --federation` does. Its `notes` explain the choices.
@@ -89,6 +91,7 @@ class Federation:
             lora: With `base`: train small adapters instead of all weights.
             secure_aggregation: Use secure sums. Default: from three sites on.
             privacy: Further settings of that field of the spec.
+            local_baseline: Let each site also [train alone](../local-baseline.md), for the report to compare.
             **parameters: As for `Job.from_tables`, such as `by` and `subset`, or `label` instead of a formula.
         """
         given, study = split_parameters({"formula": formula, **parameters})
@@ -102,7 +105,7 @@ class Federation:
                 raise UsageError(f"{others[0]} cannot be used with base, since the sites describe their data; omit it")
             tuning = TuningRequest(base=base, data=data, lora=lora, secure=secure_aggregation, privacy=privacy)
             found = draft_examples(self.name, self._hub.offers(), tuning)
-        job = Job.from_dict(found.document).replace(name=name)
+        job = Job.from_dict(with_baseline(found.document, is_wanted=local_baseline)).replace(name=name)
         job.notes = (*(f"warning: {line}" for line in found.warnings), *(f"note: {line}" for line in found.notes))
         for line in found.warnings:
             warn(line)

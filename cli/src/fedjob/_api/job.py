@@ -26,6 +26,7 @@ from fedjob._federation.hub import find_hub
 from fedjob._federation.submission import submit_job
 from fedjob._local.code import Code
 from fedjob._local.locations import local_path, location, without_slash
+from fedjob._manifest.baseline import with_baseline
 from fedjob._manifest.checks import check_here, home_of, own_modules
 from fedjob._manifest.examples import ExamplesRequest, draft_examples
 from fedjob._manifest.fields import merged
@@ -165,6 +166,7 @@ class Job:
         clients: int | None = None,
         privacy: Mapping[str, Any] | None = None,
         sites: Mapping[str, Mapping[str, Any]] | None = None,
+        local_baseline: bool = False,
         **parameters: Any,
     ) -> Self:
         """Read a table for each site, and choose a model for them, as `fedjob init --table` does.
@@ -180,6 +182,7 @@ class Job:
             privacy: The field of the spec, such as `{"secure_aggregation": {}}`. With secure sums alone, its `columns`
                 default to those of the files.
             sites: Parameters of single tables, such as `{"south": {"recode": {"crp": {"factor": 10}}}}`.
+            local_baseline: Let each site also [train alone](../local-baseline.md), for the report to compare.
             **parameters: With a formula: `by`, `subset`, `describe`, `robust`, `time_grid`, `site_estimates`. To
                 predict instead: `label`, or `time` and `event`. For both: `positive`, `ignore`, `categorical` and the
                 other [parameters of tables](../data.md), also in snake_case.
@@ -204,7 +207,7 @@ class Job:
             study=study,
             sites={site: _table_parameters(own) for site, own in (sites or {}).items()},
         )
-        return cls._drafted(draft(request), name)
+        return cls._drafted(draft(request), name, local_baseline=local_baseline)
 
     @classmethod
     def from_images(
@@ -216,6 +219,7 @@ class Job:
         name: str = "job",
         clients: int | None = None,
         privacy: Mapping[str, Any] | None = None,
+        local_baseline: bool = False,
         **parameters: Any,
     ) -> Self:
         """Draft a job that [fine-tunes](../fine-tuning.md) a classifier of pictures, as `fedjob init --images` does.
@@ -227,10 +231,15 @@ class Job:
             name: Name of the job.
             clients: Divide the examples of one path among this many clients.
             privacy: The field of the spec, such as `{"secure_aggregation": {}}`.
+            local_baseline: Let each site also [train alone](../local-baseline.md), for the report to compare.
             **parameters: `label`, `group` and the other [parameters of the data set](../data.md), also in snake_case.
         """
         request = _examples_request(IMAGES, images, base, parameters)
-        return cls._drafted(draft_examples(replace(request, lora=lora, clients=clients, privacy=privacy)), name)
+        return cls._drafted(
+            draft_examples(replace(request, lora=lora, clients=clients, privacy=privacy)),
+            name,
+            local_baseline=local_baseline,
+        )
 
     @classmethod
     def from_texts(
@@ -242,6 +251,7 @@ class Job:
         name: str = "job",
         clients: int | None = None,
         privacy: Mapping[str, Any] | None = None,
+        local_baseline: bool = False,
         **parameters: Any,
     ) -> Self:
         """Draft a job that fine-tunes a classifier of texts or a language model, as `fedjob init --texts` does.
@@ -253,15 +263,21 @@ class Job:
             name: Name of the job.
             clients: Divide the examples of one file among this many clients.
             privacy: The field of the spec, such as `{"secure_aggregation": {}}`.
+            local_baseline: Let each site also [train alone](../local-baseline.md), for the report to compare.
             **parameters: `text`, `label`, `group` and the other [parameters of the data set](../data.md), also in
                 snake_case. Without `label`, the job tunes a language model.
         """
         request = _examples_request(TEXTS, texts, base, parameters)
-        return cls._drafted(draft_examples(replace(request, lora=lora, clients=clients, privacy=privacy)), name)
+        return cls._drafted(
+            draft_examples(replace(request, lora=lora, clients=clients, privacy=privacy)),
+            name,
+            local_baseline=local_baseline,
+        )
 
     @classmethod
-    def _drafted(cls, found: Draft, name: str) -> Self:
-        job, survey = cls.from_dict(found.document).replace(name=name), found.rehearsal.survey
+    def _drafted(cls, found: Draft, name: str, *, local_baseline: bool) -> Self:
+        document = with_baseline(found.document, is_wanted=local_baseline)
+        job, survey = cls.from_dict(document).replace(name=name), found.rehearsal.survey
         job.notes = (*findings(survey), *(f"note: {choice}" for choice in found.choices))
         for line in (*survey.warnings, *(f"the job would fail: {error}" for error in survey.errors)):
             warn(line)

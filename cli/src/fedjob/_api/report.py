@@ -100,6 +100,17 @@ class Report:
         return Records(rows, None, self._content.warnings)
 
     @property
+    def local_baseline(self) -> Records[dict[str, Any]]:
+        """With `training.localBaseline`: a record for each site and metric. `details` also has matrices and curves."""
+        found = self._content.local_baseline
+        rows = (
+            {"site": site.site, "verdict": site.verdict, "metric": name, **(_record(item) if item else {})}
+            for site in (found.sites if found else ())
+            for name, item in site.metrics.items() or [(site.metric, None)]
+        )
+        return Records(rows, self.to_dict().get("localBaseline", {}), found.caveats if found else ())
+
+    @property
     def results(self) -> list[Records[Result]]:
         """The algorithm's results, in its order: the rows of a table, the points of a curve, or a text.
 

@@ -10,10 +10,17 @@ from fedjob._flower.overrides import clients_in
 from fedjob._manifest.flower import app_document, app_files, left_out
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.template import TEMPLATE
+from fedjob._manifest.template import TEMPLATE, WITH_BASELINE
 
 
-def init(file: Path | None, flower: Path | None, overrides: Sequence[str] = (), *, substitute: bool = False) -> None:
+def init(
+    file: Path | None,
+    flower: Path | None,
+    overrides: Sequence[str] = (),
+    *,
+    substitute: bool = False,
+    local_baseline: bool = False,
+) -> None:
     """Write a manifest; existing files are never replaced.
 
     Args:
@@ -21,12 +28,13 @@ def init(file: Path | None, flower: Path | None, overrides: Sequence[str] = (), 
         flower: Folder of a Flower app, which gets a manifest and a Dockerfile; ``None`` writes the template.
         overrides: Changes of the app's manifest.
         substitute: Leave out what the app's manifest cannot do.
+        local_baseline: Turn that setting on in the template.
 
     Raises:
         FedjobError: If a file exists or cannot be written, or the Flower app cannot be read.
     """
     file = file or (flower or Path()) / "job.yaml"
-    files = {file: TEMPLATE}
+    files = {file: WITH_BASELINE if local_baseline else TEMPLATE}
     if flower is not None:
         document = app_document(flower, clients=clients_in(overrides), substitute=substitute)
         check_document(document, overrides)

@@ -13,14 +13,25 @@ from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
 from fedjob._federation import examples as of_federation
 from fedjob._federation.hub import running_hub
 from fedjob._local.folder import choose
+from fedjob._manifest.baseline import baseline_comment, with_baseline
 from fedjob._manifest.examples import ExamplesRequest, draft_examples
 from fedjob._manifest.writing import manifest_text
 from fedjob._results.survey import contents, findings
 from fedjob_protocol.tables.summary import IMAGES, TEXTS
 
 _COLUMNS: Final = ("text", "label", "group")
-_ALLOWED: Final = (IMAGES, TEXTS, *_COLUMNS, "base", "lora", "secure_aggregation", "clients", "overrides")
-_OF_FEDERATION: Final = ("federation", "data", "base", "lora", "secure_aggregation", "overrides")
+_ALLOWED: Final = (
+    IMAGES,
+    TEXTS,
+    *_COLUMNS,
+    "base",
+    "lora",
+    "secure_aggregation",
+    "clients",
+    "overrides",
+    "local_baseline",
+)
+_OF_FEDERATION: Final = ("federation", "data", "base", "lora", "secure_aggregation", "overrides", "local_baseline")
 
 
 def init_examples(file: Path, options: Mapping[str, Any], cluster: Cluster | None = None) -> None:
@@ -57,11 +68,12 @@ def init_examples(file: Path, options: Mapping[str, Any], cluster: Cluster | Non
     if survey.errors:
         answer({"files": [], "errors": survey.errors})
         raise FedjobError(_remedy(file, " ".join(survey.errors)))
+    document = with_baseline(found.document, is_wanted=options.get("local_baseline"))
     choices = [f"note: {choice}" for choice in found.choices]
     above = [f"Fine-tuning on {data}. Check changes with `fedjob survey FILE`, and run it with `fedjob run FILE`."]
     below = [] if found.is_private else ["Found in the examples:", *facts]  # the sites get the manifest, too
     with file_errors(file), file.open("x", encoding="utf-8") as stream:
-        stream.write(manifest_text(found.document, [*above, *choices], below))
+        stream.write(manifest_text(document, [*above, *choices, *baseline_comment(document)], below))
     run = choose(found.document["metadata"]["name"], None, resume=False).path
     answer(
         {"files": [str(file)], "notes": [*survey.notes, *found.choices], "warnings": survey.warnings},
@@ -85,7 +97,8 @@ def _from_catalogue(file: Path, options: Mapping[str, Any], cluster: Cluster | N
         **{key: options[key] for key in ("base", "data", "overrides")},
     )
     offers = running_hub(name, cluster, folder).offers()
-    write_for_federation(file, of_federation.draft_examples(name, offers, request), name, cluster)
+    found = of_federation.draft_examples(name, offers, request)
+    write_for_federation(file, found, name, cluster, local_baseline=options.get("local_baseline"))
 
 
 def _check(options: Mapping[str, Any]) -> None:

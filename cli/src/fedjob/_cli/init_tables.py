@@ -16,6 +16,7 @@ from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
 from fedjob._federation.draft import FederationDraft, draft_for
 from fedjob._federation.hub import running_hub
+from fedjob._manifest.baseline import baseline_comment, with_baseline
 from fedjob._manifest.tables import Request, draft, site_of
 from fedjob._manifest.writing import manifest_text
 from fedjob._results.survey import contents, findings
@@ -54,13 +55,14 @@ def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None 
     if survey.errors:
         answer({"files": [], "errors": survey.errors})
         raise FedjobError(_remedy(file, " ".join(survey.errors)))
+    document = with_baseline(found.document, is_wanted=options.get("local_baseline"))
     choices = [f"note: {choice}" for choice in found.choices]
     above = ["A study of tables. Check changes with `fedjob survey FILE`, and run it with `fedjob run FILE`.", *choices]
     below = [f"Found in the {'analysed' if request.study else 'training'} rows:", *contents(survey), *findings(survey)]
     if found.is_private:  # the sites get the manifest, too
         below = []
     with file_errors(file), file.open("x", encoding="utf-8") as stream:
-        stream.write(manifest_text(found.document, above, below))
+        stream.write(manifest_text(document, [*above, *baseline_comment(document)], below))
     answer(
         {"files": [str(file)], "notes": [*survey.notes, *found.choices], "warnings": survey.warnings},
         *choices,
@@ -93,15 +95,18 @@ def _from_catalogue(file: Path, request: Request, options: Mapping[str, Any], cl
     offers = running_hub(name, cluster, request.folder).offers()
     with _explained(file):
         found = draft_for(name, offers, request, data=options["data"], secure=options["secure_aggregation"])
-    write_for_federation(file, found, name, cluster)
+    write_for_federation(file, found, name, cluster, local_baseline=options.get("local_baseline"))
 
 
-def write_for_federation(file: Path, found: FederationDraft, name: str, cluster: Cluster | None) -> None:
+def write_for_federation(
+    file: Path, found: FederationDraft, name: str, cluster: Cluster | None, *, local_baseline: bool | None
+) -> None:
     """Write a manifest that was drafted from the catalogue of a federation."""
+    document = with_baseline(found.document, is_wanted=local_baseline)
     lines = [*(f"note: {line}" for line in found.notes), *(f"warning: {line}" for line in found.warnings)]
     title = f"A study of the federation {name}. Check changes with `fedjob validate FILE{cluster_options(cluster)}`."
     with file_errors(file), file.open("x", encoding="utf-8") as stream:
-        stream.write(manifest_text(found.document, [title, *lines], []))
+        stream.write(manifest_text(document, [title, *lines, *baseline_comment(document)], []))
     answer(
         {"files": [str(file)], "notes": found.notes, "warnings": found.warnings},
         *lines,

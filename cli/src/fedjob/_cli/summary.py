@@ -20,6 +20,7 @@ from fedjob_operator.api._examples import job_traits
 from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core._baseline import baseline_line
 from fedjob_operator.core.clients import needs_evaluator
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.tables.summary import Outcome
@@ -31,6 +32,8 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
     lines = [f"{status.phase}: {status.message} ({seconds:.1f} s)"]
     if privacy := privacy_line(job):
         lines.append(f"privacy: {privacy}")
+    if not has_failed and (helped := baseline_line(job)):
+        lines.append(f"against training alone: {helped}")
     warnings = [] if has_failed else logged_warnings(folder.path)
     lines += [f"warning: {warning}" for warning in warnings[:MAX_WARNINGS]]
     if has_failed or len(warnings) > MAX_WARNINGS:
@@ -61,7 +64,7 @@ def _has_model(job: FederatedJob) -> bool:
 def _next_steps(job: FederatedJob, folder: RunFolder, *, has_results: bool) -> list[str]:
     """Return commands that show the rounds and use the model."""
     commands = [["rounds"], ["model", "show"]]
-    if (job.status.survey or has_results) and job.status.phase is Phase.COMPLETE:
+    if (job.status.survey or job.status.local_baseline or has_results) and job.status.phase is Phase.COMPLETE:
         commands.insert(0, ["report"])
     load: list[str] = []
     trainer = job.spec.client_groups[0].trainer

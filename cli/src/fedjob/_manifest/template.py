@@ -33,6 +33,7 @@ spec:
     batchSize: 32
     learningRate: 0.1
     # optimizer: {{name: SGD, parameters: {{momentum: 0.9}}}}
+    # localBaseline: true       # also train alone, to compare; needs Clients among evaluation.modes
 
   # strategy: {{name: FedAdam, parameters: {{clipNorm: 10}}}}   # how to aggregate the updates; default: FedAvg
 
@@ -58,3 +59,6 @@ spec:
   # stop: {{target: 0.97, patienceRounds: 5}}   # stop before the last round
   # activeDeadlineSeconds: 3600
 """  # noqa: S608 - not SQL
+WITH_BASELINE: Final = TEMPLATE.replace("# localBaseline: true ", "localBaseline: true   ").replace(
+    "# modes: []                 # no evaluation; remove the objective, too", "modes: [Evaluator, Clients]"
+)

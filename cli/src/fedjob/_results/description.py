@@ -22,6 +22,7 @@ from fedjob_operator.api.resolve import group_size, has_formula, rounds_text
 from fedjob_operator.api.status import Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core._baseline import baseline_line
 from fedjob_operator.core.clients import clients_per_pod
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.aggregator_api import LoggedFailure
@@ -104,7 +105,7 @@ def description(
         if job_traits(job).data_set and not job.spec.model.exclude:
             remedy = remedy.replace("model pull NAME", "model pull NAME --format pretrained")
         remedy = remedy.replace("NAME", target)
-    if status.survey and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
+    if (status.survey or status.local_baseline) and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
         remedy = f"Write the report: `fedjob report {target}`. {remedy}".strip()
     if continuation and (state == "Interrupted" or status.phase is Phase.FAILED):
         remedy = f"{remedy} Continue: `{continuation}`.".strip()
@@ -294,6 +295,7 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("strategy", "" if job.spec.strategy.name == "FedAvg" else job.spec.strategy.name),
         ("rounds", f"{summary.rounds or rounds_text(job.spec, 0)}{left}"),
         ("metric", summary.metric and f"{summary.metric}{best}"),
+        ("helped", baseline_line(job)),
         ("privacy", privacy_line(job)),
         ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and found.reason else ""),
         *(("sites", line) for line in _verdicts(job)),

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
 from fedjob_operator._report.characteristics import (
@@ -15,6 +16,7 @@ from fedjob_operator._report.characteristics import (
 from fedjob_operator._report.coefficients import coefficients
 from fedjob_operator._report.document import Coefficient, Metrics, Report, Row, Variable
 from fedjob_operator._report.fine_tuning import example_tables, fine_tuning, history
+from fedjob_operator._report.local_baseline import local_baseline
 from fedjob_operator._report.methods import caveats, methods, title
 from fedjob_operator._report.paper.assembly import with_result
 from fedjob_operator._report.performance import auc_interval, curves, overall_figures, site_metrics
@@ -81,6 +83,7 @@ def report_of(study: Study) -> Report:
         omissions=tuple(omissions(study)) or None,
         history=history(study, overall) if study.has_examples else None,
         fine_tuning=fine_tuning(study),
+        local_baseline=local_baseline(study, partial(_name, study), by_site),
         unit=study.unit,
     )
     result = next((each for each in final.results or () if isinstance(each, StudyResult)), None)

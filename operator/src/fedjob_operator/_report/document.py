@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from pydantic import Field
 
+from fedjob_protocol._baseline import Confusions, Rocs
 from fedjob_protocol._study.result import HypothesisTest
 from fedjob_protocol.algorithms import Result
 from fedjob_protocol.wire import Answer, is_absent
@@ -218,6 +219,53 @@ class RoundMetrics(Answer):
     metrics: dict[str, float]
 
 
+class ComparedFigure(Answer):
+    """A metric of both models at one site, with 95 % intervals where they can be computed."""
+
+    federated: float
+    alone: float
+    difference: float
+    """Federated less alone."""
+    federated_interval: tuple[float, float] | None = None
+    alone_interval: tuple[float, float] | None = None
+    difference_interval: tuple[float, float] | None = None
+
+
+class AloneRound(Answer):
+    """The deciding metric of both models after one round."""
+
+    round: int
+    federated: float
+    alone: float
+
+
+class SiteBaseline(Answer):
+    """The federated model against the one that a site has trained alone."""
+
+    site: str
+    verdict: str
+    metric: str | None = None
+    """The one that the verdict rests on."""
+    problem: str | None = None
+    is_hidden: bool = False
+    rounds_alone: int | None = None
+    rounds_counted: int | None = None
+    metrics: dict[str, ComparedFigure] = Field(default={})
+    confusion: Confusions | None = None
+    roc: Rocs | None = None
+    history: tuple[AloneRound, ...] = ()
+
+
+class LocalBaseline(Answer):
+    """The results of ``training.localBaseline``."""
+
+    summary: str
+    sites: tuple[SiteBaseline, ...]
+    classes: tuple[str, ...]
+    """Of the confusion matrices."""
+    caveats: tuple[str, ...]
+
+
 class Report(Answer):
     """The results of a complete job. Parts that do not apply are empty."""
 
@@ -263,6 +311,7 @@ class Report(Answer):
     history: tuple[RoundMetrics, ...] | None = Field(default=None, exclude_if=is_absent)
     """Only for pictures and texts."""
     fine_tuning: FineTuning | None = Field(default=None, exclude_if=is_absent)
+    local_baseline: LocalBaseline | None = Field(default=None, exclude_if=is_absent)
     unit: str = Field(default="rows", exclude=True)
     """The word for the examples."""
     time: str = Field(default="", exclude=True)

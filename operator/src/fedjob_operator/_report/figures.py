@@ -7,6 +7,7 @@ from typing import Any, Final
 from fedjob_operator._report.document import Coefficient, CurvePoint, GroupSurvival, Report
 from fedjob_operator._report.flowchart import flowchart
 from fedjob_operator._report.forest import axis_for
+from fedjob_operator._report.numerals import METRIC_TITLES
 from fedjob_operator._report.results import Scale, scale_of
 from fedjob_operator._report.templating import templates
 from fedjob_protocol._formula.tree import SITE
@@ -51,9 +52,24 @@ def _drawn(report: Report, draw: Any) -> Iterator[tuple[str, str]]:
             label = name.capitalize()
             line = Curve(title=f"{label} by round", x_label="Round", y_label=label, lines={"All sites": points})
             yield f"rounds-{name}", draw.curve(line, _whole(scale_of(line, 0)), scale_of(line, 1))
+    yield from _of_baseline(report, draw)
     for number, result in enumerate(report.results or (), 1):
         if isinstance(result, Curve):
             yield f"result-{number}", draw.curve(result, scale_of(result, 0), scale_of(result, 1))
+
+
+def _of_baseline(report: Report, draw: Any) -> Iterator[tuple[str, str]]:
+    for number, site in enumerate(report.local_baseline.sites if report.local_baseline else (), 1):
+        if len(site.history) > 1 and site.metric:
+            label = METRIC_TITLES.get(site.metric, site.metric)
+            lines = {
+                "Federated": [(each.round, each.federated) for each in site.history],
+                "Alone": [(each.round, each.alone) for each in site.history],
+            }
+            curve = Curve(title=f"{label} by round", x_label="Round", y_label=label, lines=lines)
+            yield f"alone-rounds-{number}", draw.alone_rounds(curve, _whole(scale_of(curve, 0)), scale_of(curve, 1))
+        if site.roc:
+            yield f"alone-roc-{number}", draw.alone_roc(site.roc)
 
 
 def _whole(scale: Scale) -> Scale:

@@ -1,9 +1,21 @@
 """Figures as a journal prints them."""
 
 import math
+from typing import Final
 
 from fedjob_operator._report.document import HIDDEN, Coefficient
 from fedjob_protocol._study.result import HypothesisTest
+
+METRIC_TITLES: Final = {
+    "auc": "AUC",
+    "concordance": "Concordance",
+    "r2": "R²",
+    "rmse": "RMSE",
+    "accuracy": "Accuracy",
+    "sensitivity": "Sensitivity",
+    "specificity": "Specificity",
+    "loss": "Loss",
+}
 
 
 def number_text(value: float, decimals: int) -> str:

@@ -3,10 +3,10 @@
 import csv
 import io
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final, TypeAlias
 
-from fedjob_operator._report.document import ArmRow, ArmTable, Report, Row
+from fedjob_operator._report.document import ArmRow, ArmTable, LocalBaseline, Report, Row, SiteBaseline
 from fedjob_protocol.algorithms import Curve, Table, Text
 from fedjob_protocol.wire import Answer
 
@@ -57,6 +57,7 @@ def _figures(report: Report) -> Iterator[Line]:
     for row in report.rows:
         yield from _cells("rows", row.name, "", row)
     yield from _training(report)
+    yield from _local_baseline(report.local_baseline) if report.local_baseline else ()
     for name, value in (report.privacy or {}).items():
         if value is not None:
             yield "privacy", report.job, "", "", name, value
@@ -71,6 +72,31 @@ def _training(report: Report) -> Iterator[Line]:
     if tuning := report.fine_tuning:
         yield from _fields(tuning, "fineTuning", report.job)
         yield from (("settings", report.job, "", "", *setting) for setting in tuning.settings.items())
+
+
+def _local_baseline(found: LocalBaseline) -> Iterator[Line]:
+    yield from (("localBaseline", "", "", "", "text", line) for line in (found.summary, *found.caveats))
+    for site in found.sites:
+        yield from (line for line in _fields(site, "localBaseline", "", site=site.site) if line[4] != "site")
+        for name, item in site.metrics.items():
+            yield from _fields(item, "localBaseline", name, site=site.site)
+            for key in ("federated", "alone", "difference"):
+                ends = zip((f"{key}Low", f"{key}High"), getattr(item, f"{key}_interval") or (), strict=False)
+                yield from (("localBaseline", name, "", site.site, *end) for end in ends)
+        for model in ("federated", "alone"):
+            yield from _of_model(site, model, found.classes)
+
+
+def _of_model(site: SiteBaseline, model: str, classes: Sequence[str]) -> Iterator[Line]:
+    """Yield curves and confusion matrix. The name of a cell is its true class, and the level the predicted one."""
+    for each in site.history:
+        yield "localBaselineHistory", site.metric or "", str(each.round), site.site, model, getattr(each, model)
+    for number, (false, true) in enumerate(getattr(site.roc, model, ()), 1):
+        yield "localBaselineRoc", model, str(number), site.site, "specificity", round(1 - false, 3)
+        yield "localBaselineRoc", model, str(number), site.site, "sensitivity", true
+    for name, row in zip(classes, getattr(site.confusion, model, ()), strict=False):
+        for predicted, count in zip(classes, row, strict=False):
+            yield "localBaselineConfusion", name, predicted, site.site, model, "" if count is None else count
 
 
 def _fields(item: Answer, section: str, name: str, level: str = "", site: str = "") -> Iterator[Line]:

@@ -6,23 +6,13 @@ from typing import Final
 
 from fedjob_operator._report.document import Report, Row
 from fedjob_operator._report.figures import figures
-from fedjob_operator._report.numerals import number_text
+from fedjob_operator._report.numerals import METRIC_TITLES, number_text
 from fedjob_operator._report.templating import templates
 
 POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
 """Content security policy of the file."""
 SITES_ACROSS: Final = 5
 """Sites that fit on a printed page. Of more, it has the range, and their tables are folded away."""
-_METRICS: Final = {
-    "auc": "AUC",
-    "concordance": "Concordance",
-    "r2": "R²",
-    "rmse": "RMSE",
-    "accuracy": "Accuracy",
-    "sensitivity": "Sensitivity",
-    "specificity": "Specificity",
-    "loss": "Loss",
-}
 
 
 def as_html(report: Report) -> str:
@@ -40,8 +30,9 @@ def as_html(report: Report) -> str:
             span=_span,
             data_url=_data_url,
             figures=figures(report),
+            metric_titles=METRIC_TITLES,
             crude={item.term: item for item in report.crude or ()},
-            metrics={name: _METRICS.get(name, name) for name in (*_METRICS, *sorted(shown)) if name in shown},
+            metrics={name: METRIC_TITLES.get(name, name) for name in (*METRIC_TITLES, *sorted(shown)) if name in shown},
         )
     )
 

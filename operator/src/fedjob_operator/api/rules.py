@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 
 from pydantic import BaseModel, ValidationError
 
+from fedjob_operator.api._baseline_rules import baseline_problems
 from fedjob_operator.api._federation_rules import federation_contradictions, unapprovable
 from fedjob_operator.api._pretrained_rules import built_in_optimizers, pretrained_problems
 from fedjob_operator.api._torch_rules import torch_problems
@@ -416,6 +417,7 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
             yield Problem("spec.strategy.name", "has a dot; name a class of your own as module:Class")
     else:  # they follow from its traits
         yield from table_problems(spec)
+        yield from baseline_problems(spec)
     external = [index for index, group in enumerate(spec.client_groups) if group.external is not None]
     if not has_on_demand_pods(spec):
         return

@@ -35,6 +35,7 @@ MAX_RECENT_ROUNDS = 10
 """Maximum number of rows of `status.recentRounds`."""
 MAX_CONTRIBUTORS = 1000
 """Maximum number of contributors in a row of `status.recentRounds`, so that the object stays small."""
+MAX_RESTARTED = 1000
 MAX_WARNINGS = 32
 MAX_ENDED_PODS = 1000
 MAX_LOG = 16_384
@@ -264,6 +265,23 @@ class Summary(Answer):
     """The objective's metric, such as accuracy 0.9120."""
     gpus: Text = ""
     """Held and requested GPUs, such as 20/20."""
+
+
+class BaselineStatus(Answer):
+    """The federated model against those that the clients have trained alone, each on its own held-out data."""
+
+    round: RoundNumber
+    """The last evaluated round."""
+    federated_better: Counter = 0
+    """Clients at which the federated model is clearly better."""
+    alone_better: Counter = 0
+    """Clients at which their own model is clearly better."""
+    undecided: Counter = 0
+    """The other clients that have evaluated."""
+    restarted: tuple[Index, ...] = Field(default=(), max_length=MAX_RESTARTED)
+    """Clients that have lost their own model, and so are not compared."""
+    message: Text
+    """The result in words. `fedjob report` has the figures."""
 
 
 class BestModel(Answer):
@@ -565,6 +583,8 @@ class FederatedJobStatus(Answer):
     """The last 10 committed rounds, oldest first. The aggregator's round log has all."""
     warnings: tuple[JobWarning, ...] | None = Field(default=None, max_length=MAX_WARNINGS)
     """Warnings about the result: one of each kind, and those of a study."""
+    local_baseline: BaselineStatus | None = Field(default=None, exclude_if=is_absent)
+    """With `training.localBaseline`: whether federating has helped."""
     best: BestModel | None = None
     """The best model by the objective."""
     last_improvement: BestModel | None = None

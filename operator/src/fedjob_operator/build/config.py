@@ -1,11 +1,18 @@
 """The configuration that client programs and the aggregator are started with."""
 
-from fedjob_operator.api.resolve import client_privacy, is_surveyed, runs_own_code, strategy_settings
+from fedjob_operator.api.resolve import (
+    built_in_parameter,
+    client_privacy,
+    is_surveyed,
+    runs_own_code,
+    strategy_settings,
+)
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.names import SERVER_ROLE
 from fedjob_operator.core.clients import client_group, client_indices, client_name, hosted_clients, needs_evaluator
 from fedjob_operator.core.observed import PodRole
+from fedjob_protocol._baseline import BaselineConfig
 from fedjob_protocol.config import (
     NEW_LEDGER_VARIABLE,
     ClientConfig,
@@ -70,6 +77,7 @@ def client_config(
         epochs=spec.training.epochs if group.external else None,
         **ClientConfig.naming(strategy_settings(spec)),
         privacy=None if is_evaluator else client_privacy(spec),
+        baseline=None if is_evaluator else _baseline(spec),
         hosts=len(hosted) if as_host and (hosted := hosted_clients(job, role, index)) else None,
     )
 
@@ -94,6 +102,13 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
     columns = job.status.columns.model if job.status.columns else None
     names = job.status.survey.class_names if job.status.survey else None
     return config.model_copy(update={**update, "columns": columns, "class_names": names})
+
+
+def _baseline(spec: FederatedJobSpec) -> BaselineConfig | None:
+    if not spec.training.local_baseline:
+        return None
+    ridge = built_in_parameter(spec.strategy, "ridge", 0.0)
+    return BaselineConfig(has_origin=spec.model.init_from is not None, ridge=ridge)
 
 
 def _table_data(spec: FederatedJobSpec, data: DataSpec, override: DataOverride | None) -> DataSpec:

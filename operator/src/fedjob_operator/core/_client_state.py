@@ -22,7 +22,8 @@ def wants_state_claims(spec: FederatedJobSpec) -> bool:
     # A job that brings the aggregator's claim may be on a cluster that provisions none. Personal layers ran there.
     storage = spec.aggregator.storage
     can_provision = storage.claim_name is None or storage.storage_class_name is not None
-    return traits(spec).keeps_memory or (bool(spec.model.exclude) and can_provision)
+    needs_claims = traits(spec).keeps_memory or bool(spec.training.local_baseline)
+    return needs_claims or (bool(spec.model.exclude) and can_provision)
 
 
 def state_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:

@@ -15,6 +15,7 @@ from fedjob_operator.api.status import (
     Metric,
     RecentRound,
 )
+from fedjob_operator.core._baseline import baseline_after
 from fedjob_operator.core.budget import spent_after, with_restart_warning
 from fedjob_operator.core.caveats import non_finite_loss, with_warnings
 from fedjob_operator.core.clients import is_due
@@ -50,6 +51,7 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
         "current_round": None,
         "failed_attempts": 0,
         "warnings": with_warnings(context.job, with_restart_warning(spec, status.warnings or ()), record) or None,
+        "local_baseline": baseline_after(context.job, status.local_baseline, record),
         "privacy": spent_after(spec, status.privacy, record),
     }
     if is_due(spec, record.round):

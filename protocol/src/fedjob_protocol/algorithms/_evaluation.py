@@ -129,6 +129,7 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
             examples=view.examples if view.examples is not None and 0 <= view.examples <= MAX_EXAMPLES else None,
             metrics=self.recordable(finite),
             problem=view.message[:MAX_MESSAGE] if view.message else None,
+            baseline=view.baseline and view.baseline.of_client(index),
         )
 
     def _limited(self, answers: Sequence[ClientEvaluation]) -> list[ClientEvaluation]:

@@ -55,6 +55,7 @@ OTHER_VALUES = {
     "mixed_precision": "BFloat16",
     "update_type": "Int8",
     "local_baseline": True,
+    "baseline": {},
     "class_names": {"1": "yes"},
     "trainer": "own:Trainer",
     "model_url": "http://127.0.0.1/model",

@@ -161,6 +161,12 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     default=None,
     help="Use secure sums, which reveal only totals.  [default: in a federation of three or more sites]",
 )
+@click.option(
+    "--local-baseline",
+    is_flag=True,
+    default=None,
+    help="Let each site also train alone, so that the report shows whether federating helps.",
+)
 @click.option("--clients", type=click.IntRange(1, 10_000), help="Divide the data of one site among this many clients.")
 @OVERRIDES
 @ON_CLUSTER
@@ -184,10 +190,12 @@ def init_command(
     if study["federation"] is None and (study["data"] or (cluster and (cluster.namespace or cluster.context))):
         raise click.UsageError("--data, --namespace and --context need --federation; name a file with --table")
     overrides = study.pop("overrides") if flower else ()
-    if all(value in (None, ()) for value in study.values()):
+    if flower and study["local_baseline"]:
+        raise click.UsageError("--local-baseline does not work with a Flower app; omit it")
+    if all(value in (None, ()) for name, value in study.items() if name != "local_baseline"):
         from fedjob._cli.init import init
 
-        init(file, flower, overrides, substitute=substitute)
+        init(file, flower, overrides, substitute=substitute, local_baseline=bool(study["local_baseline"]))
     elif flower is None and any(study[name] not in (None, ()) for name in _OF_FINE_TUNING):
         from fedjob._cli.init_examples import init_examples
 

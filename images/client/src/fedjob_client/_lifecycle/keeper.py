@@ -94,6 +94,11 @@ class StateKeeper:
         """With a `problem`: a step has started from what a repeated or an unfinished one has left."""
 
     @property
+    def settings(self) -> StateSettings:
+        """Where and how it stores the state."""
+        return self._settings
+
+    @property
     def has_no_state(self) -> bool:
         """True if the trainer is as its constructor has left it."""
         return self._state is not None and not (self.problem or self._current.has_values or self._current.generators)

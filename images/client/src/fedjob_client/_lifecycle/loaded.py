@@ -5,6 +5,7 @@ import os
 from collections.abc import Callable
 from typing import TypeVar
 
+from fedjob_client._lifecycle.generators import current_states, set_states
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
 from fedjob_client._lifecycle.meaning import MeaningTracker
 from fedjob_client._lifecycle.profile import TrainerProfile
@@ -47,6 +48,9 @@ class Loaded:
         self.meaning = meaning or MeaningTracker(hides_names=True)
         self.check_preparation: Callable[[Trainer, Preparation], None] = lambda *_: None
         """May refuse the inputs of a model, before any row is converted."""
+        self.load_twin: Callable[[tuple[str, ...] | None, Step], Loaded] | None = None
+        """Loads the job again, with a trainer and a state of its own. Set if training alone needs that."""
+        self._twin: Loaded | None = None
         self._make = make
         self._is_stale = False
         self.current_trainer: Trainer | None = make()
@@ -137,6 +141,31 @@ class Loaded:
             raise
         finally:
             self.keeper.end()
+
+    def call_alone(
+        self,
+        function: Callable[["Loaded"], Result],
+        *,
+        step: Step,
+        columns: tuple[str, ...] | None,
+        preparation: Preparation | None,
+    ) -> Result:
+        """Within a `call`, do the same for the model that the client trains alone. This job's state is not changed."""
+        if self.load_twin is None:
+            return function(self)
+        generators = current_states()
+        try:
+            self._twin = twin = self._twin or self.load_twin(columns, step)
+            return twin.call(self.config.index, function, step=step, columns=columns, preparation=preparation)
+        finally:
+            set_states(generators)
+            if self._twin and self._twin.keeper.settings.is_dropped and self._twin.is_disposable:
+                self._twin = None
+
+    @property
+    def is_disposable(self) -> bool:
+        """True if nothing is lost with this object."""
+        return self.keeper.is_disposable and (self._twin is None or self._twin.is_disposable)
 
     def _begin(self, step: Step | None, columns: tuple[str, ...] | None, preparation: Preparation | None) -> None:
         self.keeper.step = step

@@ -7,6 +7,7 @@ import sys
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import ModuleType
@@ -30,6 +31,7 @@ from fedjob_client.data.shared import SharedData
 from fedjob_client.data.table import NotSurveyedError
 from fedjob_client.errors import RefusedError, TrainerError
 from fedjob_client.local._algorithm import import_algorithm
+from fedjob_client.local._alone import ALONE
 from fedjob_client.local.model_files import LoadedModel, read_model_file
 from fedjob_client.local.personal import Folder, Personal, Store
 from fedjob_client.local.training import announced_examples
@@ -88,7 +90,9 @@ class TrainerLoader:
             self._factory = self.bases.wrap(self._factory)
         import_algorithm(config, is_member=bool(settings.server_urls))  # last: it may be in the trainer's module
         self._model = None if config.model_file is None else read_model_file(config.model_file, config.model_digest)
-        self._declares_state = config.role is Role.TRAINER and bool(config.model.exclude or config.traits.keeps_memory)
+        trains_alone = config.baseline and config.traits.trains
+        has_state = config.model.exclude or config.traits.keeps_memory or trains_alone
+        self._declares_state = config.role is Role.TRAINER and bool(has_state)
 
     def for_data_of(self, config: ClientConfig) -> Self:
         """Return a loader with the same trainer and base, for a client of the job that has other data."""
@@ -116,7 +120,27 @@ class TrainerLoader:
             ClientError: The trainer or its data cannot be used.
         """
         set_identity(os.environ, config)
+        loaded = self._loaded(config, self._context(config), create, columns, step)
+        if config.baseline and (config.trainer or config.model.exclude):  # our trainers keep nothing else
+            loaded.load_twin = partial(self._load_twin, config)
+        if self._shared_data is None and config.role is not Role.SERVER:
+            loaded.meaning.announced(loaded.trainer)  # now, since reading a large base would hold up a request
+        self._provenance.settle()
+        return loaded
+
+    def _load_twin(self, config: ClientConfig, columns: tuple[str, ...] | None, step: Step) -> Loaded:
         context = self._context(config)
+        context = replace(context, state_folder=context.state_folder and context.state_folder / ALONE)
+        return self._loaded(config, context, lambda make, _: make(), columns, step)
+
+    def _loaded(
+        self,
+        config: ClientConfig,
+        context: ClientContext,
+        create: Create,
+        columns: tuple[str, ...] | None,
+        step: Step | None,
+    ) -> Loaded:
         if columns and context.column_order:
             context.column_order.adopt(columns)
         store: Store = {}
@@ -130,11 +154,7 @@ class TrainerLoader:
             return keeper.create(partial(create, partial(self._make_for, config, store, context, meaning), context))
 
         make = partial(self._make, config, context, make_for)
-        loaded = Loaded(config, context, make, self._model, keeper, self._provenance, meaning)
-        if self._shared_data is None and config.role is not Role.SERVER:
-            meaning.announced(loaded.trainer)  # now, since reading a large base would hold up a request
-        self._provenance.settle()
-        return loaded
+        return Loaded(config, context, make, self._model, keeper, self._provenance, meaning)
 
     def _import(self, reference: str, config: ClientConfig) -> TrainerFactory:
         first = self.profile.first_states

@@ -1,22 +1,4 @@
 """Digests of the globals and class attributes in a trainer's own modules, which name the state that leaks."""
 
-from collections.abc import Iterable
-from types import ModuleType
-from typing import Any
-
-from fedjob_client._lifecycle.attributes import Attributes
-from fedjob_client._lifecycle.fingerprints import Snapshot
 from fedjob_client._lifecycle.loader import own_modules as own_modules  # noqa: PLC0414 - released here
-
-
-def digests_of(modules: Iterable[ModuleType]) -> dict[str, object]:
-    """Return a digest for each global and class attribute, by its full name."""
-    values: dict[str, Any] = {}
-    for module in modules:
-        for name, value in vars(module).items():
-            values[f"{module.__name__}.{name}"] = value
-            if isinstance(value, type) and value.__module__ == module.__name__:
-                values |= {f"{module.__name__}.{name}.{key}": item for key, item in vars(value).items()}
-    values = {name: value for name, value in values.items() if not name.endswith(("__", "._abc_impl"))}
-    snapshot = Snapshot(Attributes(values=values, named={}), lambda _name, _position, _item: False)
-    return {name: snapshot.digest(name) for name in values}
+from fedjob_client._lifecycle.module_state import digests_of as digests_of  # noqa: PLC0414 - released here

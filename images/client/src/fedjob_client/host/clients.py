@@ -57,7 +57,7 @@ class HostedClients:
         except BaseException:
             self._loader.bases.clear()
             raise
-        if step is not None and not loaded.keeper.is_disposable:
+        if step is not None and not loaded.is_disposable:
             self._residents[index] = loaded
         is_unchanged = is_training(step) and index not in self._residents and loaded.keeper.has_no_state
         self._cache.release(is_unchanged=is_unchanged)

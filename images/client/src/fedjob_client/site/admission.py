@@ -59,6 +59,7 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
         raise RefusedError(f"require.secureAggregation: the job has no secure sums; {hint}")
     check_study(site, wanted)
     check_algorithm(site, wanted)
+    _check_baseline(site, wanted)
     trainer = wanted.trainer or f"{BUILT_IN}{wanted.model.name}"
     if trainer not in site.trainers and (wanted.trainer is not None or (site.is_complete and _needs_trainer(wanted))):
         hint = "list it in the site's policy" if site.is_complete else "start the client with --trainer"
@@ -87,6 +88,16 @@ def check_epochs(site: Site, epochs: int) -> None:
     most = site.limits.epochs_per_round
     if most is not None and epochs > most:
         raise RefusedError(f"limits.epochsPerRound: {epochs} epochs are more than {most}")
+
+
+def _check_baseline(site: Site, wanted: ClientConfig) -> None:
+    if wanted.baseline is None:
+        return
+    if wanted.privacy:
+        raise RefusedError("report.localBaseline: it would tell what the job's privacy is to hide; remove one of them")
+    if site.is_complete and not site.report.local_baseline:
+        hint = "write `report: {localBaseline: true}` in the site's policy, or remove spec.training.localBaseline"
+        raise RefusedError(f"report.localBaseline: this site does not report on a model of its own; {hint}")
 
 
 def _check_offered(site: Site, wanted: ClientConfig) -> None:

@@ -27,7 +27,7 @@ from fedjob_protocol.builtin import TRAITS
 from fedjob_protocol.metric_names import is_loss
 from fedjob_protocol.privacy.secure_api import Identity
 from fedjob_protocol.privacy.settings import MAX_PARTIES, MIN_PARTIES
-from fedjob_protocol.wire import Identifier, Message
+from fedjob_protocol.wire import Identifier, Message, is_absent
 
 DEFAULT_MAX_MODEL_BYTES: Final = 1 << 30
 BUILT_IN: Final = "builtin:"
@@ -99,6 +99,8 @@ class Reported(Message):
     metrics: tuple[str, ...] | None = None
     """Names of the metrics; ``None``: all."""
     errors: Literal["type", "message"] = "type"
+    local_baseline: StrictBool = Field(default=False, exclude_if=is_absent)
+    """Also train alone for a job, and report how that model compares. A client without a policy file does."""
 
 
 class Allowance(StrEnum):

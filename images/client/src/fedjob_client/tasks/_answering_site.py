@@ -3,8 +3,10 @@
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
+from fedjob_client._baseline.comparison import with_baseline
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.differential.evaluation import check_evaluation
 from fedjob_client.errors import ColumnError
@@ -62,7 +64,9 @@ class AnsweringSite:
         """Evaluate the step's model."""
         assert self.model is not None
         task = EvaluateTask(**self.task.about_model(), batch_size=batch_size, parameters=dict(parameters))
-        view = evaluation_of(self.job, site=self.policy, model=self.model, task=task)
+        evaluation = partial(evaluation_of, self.job, site=self.policy, model=self.model, task=task)
+        is_compared = self.job.config.baseline and task.base.round > 0
+        view = with_baseline(self.job, self.policy, self.model, task, evaluation) if is_compared else evaluation()
         self.recorder.evaluations.labels(outcome=view.state.value).inc()
         self.recorder.evaluation_seconds.observe(view.seconds or 0.0)
         return view

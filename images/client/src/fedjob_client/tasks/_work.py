@@ -7,6 +7,7 @@ from typing import Any
 
 from typing_extensions import override
 
+from fedjob_client._baseline.training import train_alone
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.errors import RefusedError
 from fedjob_client.local.encoding import EncodedUpdate
@@ -71,7 +72,11 @@ class RoundWork(Work):
         check_epochs(self._site, task.config.epochs)
         config = task.config.model_copy(update={"seed": task.seeds[job.config.index]})
         own = TrainTask(**task.about_model(), config=config, destination=task.destination)
-        return train_for(job, job.trainer, model, task.round, own, self.progress)
+        update = train_for(job, job.trainer, model, task.round, own, self.progress)
+        if job.config.baseline and self.progress.round == task.round:  # an algorithm need not train in each step
+            # Before the upload, after which the pod may be gone.
+            train_alone(job, model, task.round, own, self.progress.check_cancelled)
+        return update
 
 
 def _initial(job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:

@@ -18,6 +18,7 @@ from fedjob_client.site._studies import allows_site_estimates, in_words, receive
 from fedjob_client.site._tuning import tuning_in_words
 from fedjob_client.site.offers import EXAMPLES, OUTCOME, declared_format, format_for, is_built_in
 from fedjob_client.site.policy import Allowance
+from fedjob_protocol._baseline import CONFUSION, ROC
 from fedjob_protocol._federation.analysis import Analysis
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._models import model_traits
@@ -97,6 +98,9 @@ def _computation(analysis: Analysis, policy: Site, terms: Mandate | None) -> Ite
         yield from _training(analysis)
     else:
         yield f"It adds up figures over the rows, with the algorithm {config.site_algorithm.name}."
+    if config.baseline:
+        effort = "which doubles the time of training" if config.traits.trains else "from its own rows"
+        yield f"This site also makes such a model alone, {effort}. The report compares the two."
     yield f"Data: {config.data.name}" + (f", from {entry.path}" if entry and entry.path else "")
     if terms is not None and not tuned_data_set(config):
         yield f"Columns: {_columns(terms, given)}"
@@ -203,8 +207,20 @@ def _sent(analysis: Analysis, policy: Site) -> Iterator[str]:
     if analysis.evaluates or (config.traits.trains and not privacy.hides_clients):
         names = "all" if policy.report.metrics is None else ", ".join(policy.report.metrics) or "none"
         yield f"- how well the model fits this site's rows (metrics: {names})"
+    if config.baseline:
+        yield from (f"- {line}" for line in _of_baseline(policy))
     if limits.allow_small_groups:
         yield f"The policy allows groups of fewer than {limits.min_cell} rows, whose figures can show single patients."
+
+
+def _of_baseline(policy: Site) -> Iterator[str]:
+    yield "the same metrics of the model that this site trains alone, with intervals; that model stays here"
+    if (limits := policy.statistics) is None:
+        return
+    if policy.shown({CONFUSION: 0}):
+        yield f"of both classifiers: how often each class is taken for each other, in multiples of {limits.min_cell}"
+    if policy.shown({ROC: 0}):
+        yield f"with two classes: both ROC curves, in steps of at least {limits.min_cell} examples"
 
 
 def _has_examples(policy: Site, name: str) -> bool:

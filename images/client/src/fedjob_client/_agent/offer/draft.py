@@ -57,6 +57,10 @@ statistics:
   allowSimilarRows: false
   allowEventTimes: false
 
+report:
+  # Jobs may also train a model on this site's data alone. It stays here; its metrics and confusion matrix are sent.
+  localBaseline: false
+
 # Ask: a person approves each job. Policy: all jobs that this file allows run at once.
 approval: Ask
 

@@ -1,0 +1,35 @@
+"""Add ``training.localBaseline`` to a drafted manifest, or mention it."""
+
+from typing import Any, Final
+
+from fedjob._errors import ManifestError, UsageError
+from fedjob._manifest.overrides import apply_overrides
+from fedjob._manifest.reading import check_document
+from fedjob_operator.api._baseline_rules import baseline_problems
+from fedjob_operator.api.resolve import federation_of, is_secure
+
+_SETTING: Final = "spec.training.localBaseline=true"
+
+
+def with_baseline(document: dict[str, Any], *, is_wanted: bool | None) -> dict[str, Any]:
+    """Return a draft with the setting, if it is wanted; raise `FedjobError` if the job cannot have it."""
+    changed: dict[str, Any] = apply_overrides(document, [_SETTING]) if is_wanted else document
+    spec = check_document(changed).spec
+    if problems := list(baseline_problems(spec)):
+        if is_secure(spec) and federation_of(spec):
+            secure = "--no-secure-aggregation, or in Python secure_aggregation=False, if the sites accept that"
+            raise UsageError(f"{problems[0].path}: {problems[0].message}; draft the job with {secure}")
+        raise ManifestError(problems)
+    storage = changed["spec"].get("aggregator", {}).get("storage", {})
+    if is_wanted and storage.get("size", "1Gi") != "1Gi" and not spec.client_state and not federation_of(spec):
+        changed["spec"]["clientState"] = {"persistent": True, "size": storage["size"]}  # it follows from the model's
+    return changed
+
+
+def baseline_comment(document: dict[str, Any]) -> list[str]:
+    """Return a line for the head of a manifest, if its job can have the setting."""
+    if check_document(document).spec.training.local_baseline:
+        return ["With localBaseline, each site also trains alone, and the report compares the two models."]
+    if any(baseline_problems(check_document(apply_overrides(document, [_SETTING])).spec)):
+        return []
+    return ["To learn whether federating helps each site, set spec.training.localBaseline to true."]

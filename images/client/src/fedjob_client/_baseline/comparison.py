@@ -1,0 +1,98 @@
+"""Evaluate both models on a client's held-out examples, and tell as much as its site allows."""
+
+import logging
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+
+import numpy as np
+
+from fedjob_client._baseline.figures import Evaluated, compared_metrics, confusions, rocs
+from fedjob_client._baseline.outcomes import Outcomes, inner_trainer, with_outcomes
+from fedjob_client._baseline.own_fit import own_fit
+from fedjob_client._baseline.training import lone_models
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.errors import GpuFailedError, one_line
+from fedjob_client.local._alone import LoneModel
+from fedjob_client.local.model_files import LoadedModel
+from fedjob_client.local.training import evaluate
+from fedjob_client.site import Site
+from fedjob_client.tables._example_table import ExampleRows
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.trainer import Array, Trainer
+from fedjob_protocol._baseline import CONFUSION, MAX_DETAILED_CLIENTS, ROC, Baseline
+from fedjob_protocol.client_api import EvaluateTask, EvaluationView
+
+_log = logging.getLogger(__name__)
+
+
+def with_baseline(
+    job: Loaded, site: Site, model: LoadedModel, task: EvaluateTask, evaluation: Callable[[], EvaluationView]
+) -> EvaluationView:
+    """Run the evaluation of the federated model, and add the comparison. A failure of that becomes its problem."""
+    view, outcomes = with_outcomes(job.trainer, model.params, evaluation)
+    try:
+        baseline = _compared(job, site, model, task, Evaluated(view.metrics, outcomes), view.examples)
+    except GpuFailedError:
+        raise
+    except Exception as error:  # noqa: BLE001 - a trainer may raise anything
+        _log.warning("failed to evaluate the model trained alone: %s", one_line(error), exc_info=error)
+        baseline = Baseline(problem="its own model could not be evaluated; its log has the cause")
+    return view.model_copy(update={"baseline": baseline})
+
+
+def _compared(
+    job: Loaded, site: Site, model: LoadedModel, task: EvaluateTask, federated: Evaluated, examples: int | None
+) -> Baseline:
+    lone, least = _lone_model(job, model, task.base.round), (job.context.disclosure or Disclosure()).min_cell
+    if lone is None or lone.problem:
+        return Baseline(problem=lone.problem if lone else "it has not trained yet, or has lost its state")
+    if isinstance(job.trainer, TableTrainer) and not job.trainer.site.holds_out:
+        return Baseline(problem="it holds nothing out, and its training data would favour its own model")
+    if examples is not None and examples < least:
+        return Baseline(problem=f"it has fewer than {least} held-out examples")
+    evaluate_alone = partial(_evaluated, replace(model, params=lone.params), task)
+    step = (task.base.round, 1)
+    alone = job.call_alone(evaluate_alone, step=step, columns=task.columns, preparation=model.preparation)
+    metrics = compared_metrics(federated, alone, least, _patients(job.trainer, federated.outcomes))
+    if not metrics:
+        return Baseline(problem="the two models have no finite metric in common that the site tells")
+    is_detailed = job.context.disclosure is not None and job.config.index < MAX_DETAILED_CLIENTS
+    allowed = site.shown({CONFUSION: 0, ROC: 0}) if is_detailed else {}
+    return Baseline(
+        rounds=lone.rounds,
+        metrics=metrics,
+        confusion=confusions(federated, alone, least) if CONFUSION in allowed else None,
+        roc=rocs(federated, alone, least) if ROC in allowed else None,
+    )
+
+
+def _lone_model(job: Loaded, model: LoadedModel, number: int) -> LoneModel | None:
+    models = lone_models(job)
+    if job.config.traits.trains:
+        return models.latest(before=number + 1)
+    if (fit := models.latest()) is None:
+        assert isinstance(job.trainer, TableTrainer)
+        assert job.config.baseline is not None
+        models.store(0, fit := own_fit(job.trainer, model.params, job.config.baseline.ridge))
+    return fit
+
+
+def _evaluated(model: LoadedModel, task: EvaluateTask, alone: Loaded) -> Evaluated:
+    (metrics, _), outcomes = with_outcomes(alone.trainer, model.params, partial(evaluate, alone.trainer, model, task))
+    return Evaluated(metrics, outcomes)
+
+
+def _patients(trainer: Trainer, outcomes: Outcomes) -> Array | None:
+    """Return the patient of each outcome; an empty array if there are patients, but they cannot be assigned."""
+    rows = trainer.site.test if isinstance(trainer, TableTrainer) else None
+    if not isinstance(rows, ExampleRows) or not rows.listing.has_patients:
+        return None
+    patients: Array = rows.groups[rows.numbers]
+    if outcomes.weights is not None:  # a language model leaves out texts without a token to learn
+        return np.asarray(patients[list(inner_trainer(trainer)._rows("test"))])  # noqa: SLF001 - our own
+    assert isinstance(trainer, TableTrainer)
+    assert trainer.dataset is not None
+    is_in_order = outcomes.y is not None and np.array_equal(outcomes.y, trainer.dataset.test.y)
+    return patients if is_in_order else patients[:0]

@@ -1,0 +1,164 @@
+"""Turn two evaluations into the figures that leave a site. Pure."""
+
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+
+from fedjob_client._baseline.intervals import Intervals, of_aucs, of_means, of_shares
+from fedjob_client._baseline.outcomes import Outcomes
+from fedjob_client.trainer import Array
+from fedjob_protocol._baseline import (
+    MAX_CLASSES,
+    MAX_COMPARED_METRICS,
+    MAX_ROC_STEPS,
+    ComparedMetric,
+    Confusions,
+    Interval,
+    Roc,
+    Rocs,
+    coarsened,
+)
+from fedjob_protocol.metric_names import is_loss
+
+_LARGEST: Final = 1e99
+_FIRST: Final = ("loss", "accuracy", "auc", "concordance")
+_RATES: Final = {"sensitivity": 1, "specificity": 0}
+
+
+@dataclass(frozen=True, slots=True)
+class Evaluated:
+    """One model on the held-out examples."""
+
+    metrics: Mapping[str, float]
+    outcomes: Outcomes
+
+    def values(self, name: str) -> Array | None:
+        """Return each example's value of a metric, if their mean is what the trainer has reported."""
+        found, weights = self.outcomes.values.get(name), self.outcomes.weights
+        if name in _RATES and self.outcomes.classes == 2:
+            found = self.outcomes.values["accuracy"][self.outcomes.y == _RATES[name]]
+        if found is None or not len(found) or name not in self.metrics or not np.isfinite(found).all():
+            return None
+        mean = float(np.average(found, weights=weights))
+        return found if math.isclose(mean, self.metrics[name], rel_tol=1e-4, abs_tol=1e-6) else None
+
+    @property
+    def is_classified(self) -> bool:
+        """True if the outcomes have the classes that the trainer predicts."""
+        name = "accuracy" if "accuracy" in self.metrics else "loss"
+        return self.outcomes.predicted is not None and self.values(name) is not None
+
+
+def compared_metrics(
+    federated: Evaluated, alone: Evaluated, least: int, groups: Array | None = None
+) -> dict[str, ComparedMetric]:
+    """Compare the metrics that both have. ``groups`` has the patient of each example, if some have several."""
+    names = [name for name, value in federated.metrics.items() if abs(value) <= _LARGEST]
+    names = [name for name in names if abs(alone.metrics.get(name, math.inf)) <= _LARGEST]
+    if _has_few_errors(alone.outcomes, least):  # the rates would tell the cells that its confusion matrix hides
+        names = [name for name in names if name not in _RATES]
+    names.sort(key=lambda name: not (name in _FIRST or is_loss(name)))
+    found = {}
+    for name in names[:MAX_COMPARED_METRICS]:
+        intervals = _intervals(name, federated, alone, groups) if _are_paired(federated, alone) else Intervals()
+        first, second, difference = map(_rounded, intervals)
+        found[name] = ComparedMetric(
+            federated=federated.metrics[name],
+            alone=alone.metrics[name],
+            federated_interval=first,
+            alone_interval=second,
+            difference_interval=difference,
+        )
+    return found
+
+
+def _has_few_errors(of: Outcomes, least: int) -> bool:
+    if of.y is None or of.classes != 2:
+        return False
+    return any(0 < count < least for count in np.bincount(2 * of.y + of.predicted))
+
+
+def _are_paired(federated: Evaluated, alone: Evaluated) -> bool:
+    one, other = federated.outcomes, alone.outcomes
+    return all(np.array_equal(getattr(one, name), getattr(other, name)) for name in ("y", "weights", "classes"))
+
+
+def _intervals(name: str, federated: Evaluated, alone: Evaluated, groups: Array | None) -> Intervals:
+    one, other = federated.outcomes, alone.outcomes
+    if name == "auc" and one.scores is not None and other.scores is not None:
+        is_ours = groups is None and all(_has_auc(each) for each in (federated, alone))
+        return of_aucs(one.scores, other.scores, np.asarray(one.y == 1)) if is_ours else Intervals()
+    first, second = federated.values(name), alone.values(name)
+    if first is None or second is None or len(first) != len(second):
+        return Intervals()
+    if groups is not None and len(groups) != len(first):
+        return Intervals()
+    are_shares = bool(np.isin(first, (0, 1)).all() and np.isin(second, (0, 1)).all())
+    if are_shares and groups is None and one.weights is None:
+        return of_shares(first == 1, second == 1)
+    intervals = of_means(first, second, one.weights, groups)
+    return Intervals(*(each and (each[0], min(each[1], 1)) for each in intervals)) if name == "accuracy" else intervals
+
+
+def _has_auc(model: Evaluated) -> bool:
+    """Return whether the trainer's AUC is that of the scores, and not a mean over batches."""
+    scores, is_yes = model.outcomes.scores, model.outcomes.y == 1
+    assert scores is not None
+    others, own = np.sort(scores[~is_yes]), scores[is_yes]
+    pairs = np.searchsorted(others, own, "left").sum() + np.searchsorted(others, own, "right").sum()
+    return math.isclose(pairs / max(2 * len(own) * len(others), 1), model.metrics["auc"], abs_tol=1e-4)
+
+
+def _rounded(interval: Interval | None) -> Interval | None:
+    return interval and (float(f"{interval[0]:.5g}"), float(f"{interval[1]:.5g}"))
+
+
+def confusions(federated: Evaluated, alone: Evaluated, least: int) -> Confusions | None:
+    """Return the matrices of two classifiers, without counts below ``least``."""
+    classes = federated.outcomes.classes
+    if not (federated.is_classified and alone.is_classified and _are_paired(federated, alone)) or classes > MAX_CLASSES:
+        return None
+
+    def matrix(of: Outcomes) -> list[list[int]]:
+        assert of.y is not None
+        counts = np.bincount(of.y * classes + of.predicted, minlength=classes**2).reshape(classes, classes)
+        return [[int(count) for count in row] for row in counts]
+
+    first, second = (coarsened(matrix(each.outcomes), least) for each in (federated, alone))
+    return Confusions(federated=first, alone=second, min_cell=least)
+
+
+def rocs(federated: Evaluated, alone: Evaluated, least: int) -> Rocs | None:
+    """Return the curves of two classifiers with two classes, if each class has ``least`` examples."""
+    one, other = federated.outcomes, alone.outcomes
+    if one.scores is None or other.scores is None or not _are_paired(federated, alone):
+        return None
+    is_yes = np.asarray(one.y == 1)
+    if not (federated.is_classified and alone.is_classified) or min(is_yes.sum(), (~is_yes).sum()) < least:
+        return None
+    return Rocs(federated=_roc(one.scores, is_yes, least), alone=_roc(other.scores, is_yes, least), min_cell=least)
+
+
+def _roc(scores: Array, is_yes: Array, least: int) -> Roc:
+    place = np.unique(-scores, return_inverse=True)[1]
+    no, yes = (np.bincount(place, flags).cumsum().astype(int).tolist() for flags in (~is_yes, is_yes))
+    corners = _corners(list(zip(no, yes, strict=True)), least)
+    return tuple((round(false / no[-1], 3), round(true / yes[-1], 3)) for false, true in corners)
+
+
+def _corners(counts: list[tuple[int, int]], least: int) -> Iterator[tuple[int, int]]:
+    """Yield the numbers of no and yes above some thresholds, of which no two differ by a small count."""
+
+    def is_step(lower: tuple[int, int], upper: tuple[int, int]) -> bool:
+        return not any(0 < more - fewer < least for fewer, more in zip(lower, upper, strict=True))
+
+    last, end = (0, 0), counts[-1]
+    yield last
+    for corner in counts[:-1]:
+        is_far = (sum(corner) - sum(last)) * MAX_ROC_STEPS >= sum(end)
+        if is_far and is_step(last, corner) and is_step(corner, end):
+            yield (last := corner)
+    yield end

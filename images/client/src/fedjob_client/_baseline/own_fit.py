@@ -1,0 +1,39 @@
+"""Fit a regression to the rows of one site, as Newton does to those of all."""
+
+from typing import Final
+
+import numpy as np
+
+from fedjob_client.local._alone import LoneModel
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.trainer import Params
+from fedjob_protocol._study.fit import SEPARATED
+from fedjob_protocol.algorithms import State, Totals
+from fedjob_protocol.strategies.newton import Newton
+from fedjob_protocol.tables.fit import FitState
+from fedjob_protocol.tables.summary import Outcome
+
+MAX_STEPS: Final = 200
+NO_FIT: Final = "its own rows have no fit: "
+"""The reasons name no column, since the site may not have told its small groups."""
+
+
+def own_fit(trainer: TableTrainer, like: Params, ridge: float) -> LoneModel:
+    """Return the fit in the shapes of ``like``. A column that is constant or follows from others is left out."""
+    y, preparation = trainer.prepared_rows().examples[1], trainer.preparation
+    assert preparation is not None
+    if preparation.design.outcome is Outcome.CLASSES and len(np.unique(y)) < 2:
+        return LoneModel(problem=f"{NO_FIT}they have only one class")
+    newton = Newton(ridge=ridge, omit_inestimable=True)
+    state = State(model={name: np.zeros(array.shape) for name, array in like.items()}, preparation=preparation)
+    for _ in range(MAX_STEPS):
+        state = newton.update(state, Totals(trainer.derivatives(state.model), {0: 1}, 1))
+        assert state.fit is not None
+        if state.fit.state is FitState.SEPARATED or any(at.reason == SEPARATED for at in state.fit.inestimable or ()):
+            remedy = "" if ridge else "; the strategy's parameter ridge gives one"
+            return LoneModel(problem=f"{NO_FIT}some columns separate the outcomes{remedy}")
+        if state.fit.state is FitState.COLLINEAR:
+            return LoneModel(problem=f"{NO_FIT}they do not determine the coefficients")
+        if state.fit.state is FitState.CONVERGED:
+            return LoneModel(params=dict(state.model))
+    return LoneModel(problem=f"{NO_FIT}it has not converged in {MAX_STEPS} steps")

@@ -1,0 +1,115 @@
+"""Train a client's own model for one round, with the settings and the seed of its federated training."""
+
+import logging
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Final
+
+import numpy as np
+
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.loader import own_modules
+from fedjob_client._lifecycle.module_state import digests_of
+from fedjob_client.errors import Cancelled, GpuFailedError, NonFiniteError, SettingsError, TrainerError, one_line
+from fedjob_client.local._alone import LoneModel, LoneModels
+from fedjob_client.local._copies import lent
+from fedjob_client.local.model_files import LoadedModel
+from fedjob_client.local.training import all_finite, checked_params, delta_of, trained
+from fedjob_client.trainer import Params, TrainConfig
+from fedjob_protocol.client_api import TrainTask
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.seeds import init_seed
+
+WATCHED_ROUNDS: Final = 2
+"""A global that is only overwritten shows in the second round: in the first, both trainings give the same values."""
+
+_log = logging.getLogger(__name__)
+
+
+class _SharedStateError(TrainerError):
+    """The two trainings would disturb each other."""
+
+
+def lone_models(job: Loaded) -> LoneModels:
+    """Return a client's files; raise `SettingsError` if it has no folder for them."""
+    if job.context.state_folder is None:
+        raise SettingsError("training.localBaseline keeps a model at each client; start the client with --state-dir")
+    return LoneModels(job.context.state_folder, job.keeper.settings.job_digest)
+
+
+def train_alone(
+    job: Loaded, base: LoadedModel, number: int, task: TrainTask, check_cancelled: Callable[[], None]
+) -> None:
+    """Train and store the model, after the federated training of a round. If it fails, only the comparison ends.
+
+    Raises:
+        Cancelled: The training was cancelled.
+        ClientError: The model cannot be read or stored, or the trainer changes global variables.
+    """
+    models, began = lone_models(job), time.perf_counter()
+    before = models.latest(before=number)
+    if before and before.problem:
+        return
+    config = TrainConfig(
+        **dict(task.config) | {"proximal_mu": 0.0},
+        round=number,
+        on_epoch=lambda *_: check_cancelled(),
+        check_cancelled=check_cancelled,
+    )
+    try:
+        after = before or _first(job, base, task)
+        if after.problem is None:
+            train = partial(_trained, after, config)
+            after = job.call_alone(train, step=(number, 0), columns=task.columns, preparation=base.preparation)
+            _log.info("round %d: trained alone in %.2f s", number, time.perf_counter() - began)
+    except (Cancelled, GpuFailedError, _SharedStateError):
+        raise
+    except Exception as error:  # noqa: BLE001 - a trainer may raise anything
+        _log.warning("round %d: the training alone failed, and ends here: %s", number, one_line(error), exc_info=error)
+        how = "diverged" if isinstance(error, NonFiniteError) else "failed"
+        after = LoneModel(problem=f"its training alone {how} in round {number}; its log has the cause")
+    models.store(number, after)
+
+
+def _first(job: Loaded, base: LoadedModel, task: TrainTask) -> LoneModel:
+    """Return the job's initial model. A client that begins in a later round creates it from the seed."""
+    assert job.config.baseline is not None
+    if base.round != 0 and job.config.baseline.has_origin:
+        return LoneModel(problem="it lacks the model of initFrom, as it has missed round 1 or lost its state")
+    if base.round == 0 and job.config.trainer is None:
+        return LoneModel(params=base.params)
+
+    def init(alone: Loaded) -> Params:  # also for the state that it leaves in the trainer
+        params = checked_params(alone.trainer.init(init_seed(seed=job.config.seed)))
+        return base.params if base.round == 0 else {name: np.array(array) for name, array in params.items()}
+
+    return LoneModel(params=job.call_alone(init, step=(0, 0), columns=task.columns, preparation=base.preparation))
+
+
+def _trained(before: LoneModel, config: TrainConfig, alone: Loaded) -> LoneModel:
+    with _unchanged_globals(alone, is_watched=before.rounds < WATCHED_ROUNDS):
+        update = trained(alone.trainer, lent(alone.trainer, before.params, "train"), config)
+    config.check_cancelled()
+    delta = delta_of(update, before.params)
+    del update
+    with np.errstate(over="ignore"):
+        params = {name: np.asarray(array + delta.pop(name)) for name, array in before.params.items()}
+    if not all(map(all_finite, params.values())):
+        raise NonFiniteError("the model has values that are not finite")
+    return LoneModel(params=params, rounds=before.rounds + 1)
+
+
+@contextmanager
+def _unchanged_globals(job: Loaded, *, is_watched: bool) -> Iterator[None]:
+    """Refuse a training that changes its modules. The federated one has come first, and filled their caches."""
+    modules = own_modules(job.config) if is_watched and job.config.trainer else []
+    modules = [module for module in modules if not module.__name__.startswith("fedjob_client")]
+    before = digests_of(modules)
+    yield
+    if changed := [name for name, digest in digests_of(modules).items() if digest != before.get(name)]:
+        raise _SharedStateError(
+            f"training.localBaseline: train changes {shortened(changed, 3)}, which the federated model and the one "
+            "trained alone would share; keep that in self, or remove the setting"
+        )
