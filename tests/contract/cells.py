@@ -119,6 +119,7 @@ def _member_options(subject, root, index):
         "trainers": [subject.trainer or f"builtin:{subject.model}"],
         "algorithms": [subject.strategy if subject.traits.has_site_code else "FedAvg"],
         "statistics": {},
+        "report": {"localBaseline": "localBaseline" in subject.training},
     }
     if subject.has_formula:
         policy["trainers"] = [f"builtin:{subject.parameters.get('model', subject.cohort)}"]

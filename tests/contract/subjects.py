@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from fedjob_protocol.algorithms import Analysis, Traits
 from fedjob_protocol.builtin import STRATEGIES, TRAITS
 
+_ALONE = {"localBaseline": True}
 _SMOKER = {"name": "smoker", "categories": [0, 1]}
 
 
@@ -57,6 +58,9 @@ SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
     "trainer with state": Subject("FedProx", TRAITS["FedProx"], {"mu": 0.1}, "own_code:Momentum", {"SettingIgnored"}),
     "8 bits": Subject("FedAvg", TRAITS["FedAvg"], {"clipNorm": 1}, "own_code:Wide", training={"updateType": "Int8"}),
     "16 bits": Subject("Median", TRAITS["Median"], {}, "own_code:Wide", training={"updateType": "Float16"}),
+    "state, and alone": Subject("FedAvg", TRAITS["FedAvg"], {}, "own_code:Momentum", training=_ALONE),
+    "Scaffold, and alone": Subject("Scaffold", TRAITS["Scaffold"], training=_ALONE),
+    "Newton, and alone": Subject("Newton", TRAITS["Newton"], warnings={"SiteConfounds"}, training=_ALONE),
     "own algorithm": Subject("own_code:Cooling", Traits()),
     "own analysis": Subject(
         "own_analysis:Quantiles",

@@ -35,6 +35,7 @@ def promised(outcome):
         "digests": [record.digest for record in records],
         "results": [(record.results, record.fit) for record in records],
         "loss": (records[-1].metrics or {}).get("loss", 0),
+        "baselines": [[item.baseline for item in record.client_evaluations if item.baseline] for record in records],
         "warnings": {(warning.reason, warning.round) for warning in status.warnings or ()},
         # With masks, a warning of the survey names no site.
         "doubtful columns": {name for text in status.survey.warnings for name in re.findall(r"column '(\w+)'", text)},
@@ -49,9 +50,11 @@ def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp
 
     outcome = run(subject, cell, tmp_path, rounds_before_kill=int(len(expected["digests"]) > 2))
 
-    if cell.sums == "masked" and subject.traits.reads_each_site:
+    is_compared = "localBaseline" in subject.training
+    assert any(each.metrics for each in expected["baselines"][-1]) == is_compared
+    if cell.sums == "masked" and (subject.traits.reads_each_site or is_compared):
         assert outcome.exit != 0
-        assert re.search(r"spec\.strategy.* secure", outcome.output)
+        assert re.search(r"spec\.(strategy|training\.localBaseline).* secure", outcome.output)
         assert outcome.folder.committed() == -1
     else:
         if cell.sums == "masked":  # Newton's check needs the sites' own means, as docs/prediction.md says
