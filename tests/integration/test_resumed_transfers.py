@@ -9,12 +9,15 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from fedjob_aggregator._hub.forwarding import Forwarder, Passage
+from fedjob_client.local._narrowing import narrowed
 from fedjob_client.local.encoding import encode_update
 from fedjob_client.tasks._pieces import window
 from fedjob_client.tasks.transfer import Transfer, TransferError, open_session
 from fedjob_protocol._pieces import MAX_IN_FLIGHT, PIECE_BYTES
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.client_api import Destination, ModelOrigin
+from fedjob_protocol.tensors import decode, encode
+from fedjob_protocol.training import TrainingConfig
 from tests.support.cutting_proxy import cutting_proxy
 from tests.support.nginx import needs_nginx, nginx
 from tests.support.outside import hand_started
@@ -58,12 +61,12 @@ async def connected(folder, way="direct"):
             yield SimpleNamespace(api=api, link=link, transfer=transfer, lines=lines)
 
 
-async def deliver(site, update):
+async def deliver(site, update, target=TARGET, number=0):
     """Upload with retries, as a member's runner does; return the committed model."""
 
     async def is_sent():
         try:
-            await site.transfer.upload(TARGET, update, seconds=WAIT_SECONDS)
+            await site.transfer.upload(target, update, seconds=WAIT_SECONDS)
         except TransferError as error:
             if not error.retryable:
                 raise
@@ -71,7 +74,7 @@ async def deliver(site, update):
         return True
 
     await async_wait_until(is_sent, "the update is delivered")
-    record = (await site.api.wait(0))["record"]
+    record = (await site.api.wait(number))["record"]
     assert record["contributors"][0]["digest"] == update.digest
     return MODEL.model_copy(update={"digest": record["digest"]})
 
@@ -110,6 +113,22 @@ async def test_one_line_precedes_all_pieces(tmp_path, update):
     async with connected(tmp_path) as site:
         await deliver(site, update)
     assert site.lines == [(0, update.size, update.digest)]
+
+
+async def test_a_rounded_update_is_resumed_and_audited_as_it_is_sent(tmp_path):
+    model = {"w": np.zeros((2001, 2001), np.float32)}
+    ones = encode_update({"w": model["w"] + 127}, examples=7, report=TrainingReport())
+    update = narrowed(ones, model, frozenset(model), TrainingConfig(update_type="Int8"))
+    async with connected(tmp_path) as site:
+        await site.api.upload(0, body=encode(model))
+        await site.api.wait(0)
+        await site.api.open(1, clients=1, updateType="Int8")
+        site.link.up.cuts = [3 * MB]
+        target = TARGET.model_copy(update={"upload_url": URL.replace("rounds/0", "rounds/1")})
+        await deliver(site, update, target, 1)
+        assert (decode(await site.api.get("/v1/models/1"))[0]["w"] == 127).all()
+    assert not site.link.up.cuts
+    assert {line[1:] for line in site.lines} == {(update.size, update.digest)}
 
 
 async def test_nothing_leaves_without_its_line(tmp_path, update):
