@@ -6,8 +6,8 @@ from http import HTTPStatus
 import aiohttp
 import numpy as np
 
-from fedjob_client._heap import make_room
 from fedjob_client.tasks._responses import TransferError
+from fedjob_protocol._heap import make_room
 from fedjob_protocol.client_api import ModelOrigin
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.tensors import Digest
