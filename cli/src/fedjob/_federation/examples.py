@@ -49,7 +49,7 @@ def draft_examples(federation: str, offers: Offers, request: TuningRequest) -> F
     model = _model_for(data, sets)
     spec, choices = _pinned(model, request, having)
     group = group_for(federation, offers, data, request.privacy, secure=request.secure)
-    spec |= {"strategy": {"name": "FedAvg"}, "data": {"name": data}}
+    spec |= {"strategy": spec.get("strategy", {"name": "FedAvg"}), "data": {"name": data}}
     spec |= {"clientGroups": [{"name": "sites", "external": group.external}], "evaluation": {"modes": ["Clients"]}}
     if group.privacy:
         spec["privacy"] = merged({}, group.privacy, Privacy)

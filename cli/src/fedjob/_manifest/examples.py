@@ -116,6 +116,11 @@ def pinned_spec(model: str, base: str, folder: Path, *, lora: bool) -> tuple[dic
     if lora:
         size = math.ceil(size * ADAPTER_SHARE)
         choices.append(f"LoRA adapters are trained; the base's {found['weights']:,} weights stay as they are")
+    elif parameters.get("frozenEmbeddings"):
+        choices.append(
+            f"the base's {found['weights']:,} weights are trained except for the embeddings of the tokens "
+            f"(frozenEmbeddings); {option('--lora', 'True')} sends only small adapters"
+        )
     else:
         choices.append(
             f"all {found['weights']:,} weights are trained, so each update has {math.ceil(size / 1e6):,} MB; "
@@ -123,7 +128,8 @@ def pinned_spec(model: str, base: str, folder: Path, *, lora: bool) -> tuple[dic
         )
     if 2 * size > DEFAULT_MAX_MODEL_BYTES:
         spec["model"]["maxBytes"] = 2 * size
-    spec["aggregator"] = {"storage": {"size": f"{max(math.ceil(STORED_MODELS * size / 2**30), 1)}Gi"}}
+    stored = STORED_MODELS * size * (2 if "strategy" in spec else 1)  # with each model, its momentum
+    spec["aggregator"] = {"storage": {"size": f"{max(math.ceil(stored / 2**30), 1)}Gi"}}
     return spec, choices
 
 
