@@ -2745,8 +2745,8 @@ spec:
                       description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
                         StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit, DataChanged, CodeChanged,
                         CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored, UnweightedEvaluation,
-                        UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall, ClassesDiffer, UpdateNotDelivered,
-                        EvaluationNotDelivered, SiteMissing or Study.
+                        UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, ClassesDiffer,
+                        UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or Study.
                       type: string
                       maxLength: 1024
                     round:

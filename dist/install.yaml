@@ -3817,9 +3817,9 @@ spec:
                         StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
                         DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
                         ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
-                        NegativeVariance, TextsTruncated, VolumeTooSmall, ClassesDiffer,
-                        UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or
-                        Study.
+                        NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller,
+                        ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered,
+                        SiteMissing or Study.
                       maxLength: 1024
                       type: string
                     round:
