@@ -14,6 +14,7 @@ from fedjob_protocol._baseline import Baseline, ComparedMetric
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.metric_names import is_loss
+from fedjob_protocol.wire import MAX_MESSAGE
 
 MAX_NAMED: Final = 3
 _MAIN: Final = ("auc", "accuracy", "concordance", "loss")
@@ -105,7 +106,7 @@ def baseline_after(job: FederatedJob, before: BaselineStatus | None, record: Rou
         alone_better=counts[Finding.ALONE],
         undecided=len(findings) - counts[Finding.FEDERATED] - counts[Finding.ALONE],
         restarted=restarted,
-        message=in_words(findings),
+        message=in_words(findings)[:MAX_MESSAGE],
     )
 
 
