@@ -14,6 +14,13 @@ FROZEN: Final = "requires_grad of model"
 HOOKS: Final = ("_forward_hooks", "_forward_pre_hooks", "_backward_hooks", "_backward_pre_hooks")
 TENSOR_HOOKS: Final = ("_backward_hooks", "_post_accumulate_grad_hooks")
 LIGHTNING_PACKAGES: Final = ("lightning.pytorch", "pytorch_lightning")
+KERAS_BOOKKEEPING: Final = frozenset(
+    {"_tracker", "_layers", "_losses", "_losses_override", "_loss_ids", "_build_shapes_dict", "output_names"}
+    | {"_inbound_nodes", "_outbound_nodes", "_nodes", "_nodes_by_depth", "_operations", "_operations_by_depth"}
+    | {"_inputs", "_inputs_struct", "_outputs", "_outputs_struct"}
+    | {"_call_context_args", "_call_has_context_arg", "call_signature_parameters"}
+)
+"""The graph of a layer of Keras, and the notes of its last call. They differ in each copy, and cannot be unpickled."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,10 +70,11 @@ def attributes_of(trainer: Any) -> Attributes:
     own = sys.modules["fedjob_client.torch.trainer"].MODULE_BOOKKEEPING
     flags, structure = [], []
     lightning = tuple(sys.modules[name].LightningModule for name in LIGHTNING_PACKAGES if name in sys.modules)
+    keras_layer = getattr(sys.modules.get("keras"), "Layer", ())
     for path, layer in trainer.model.named_modules(prefix="model"):
-        found = vars(layer)
+        found, skipped = vars(layer), own | KERAS_BOOKKEEPING if isinstance(layer, keras_layer) else own
         named[path] = layer
-        values |= {f"{path}.{name}": value for name, value in found.items() if name not in own}
+        values |= {f"{path}.{name}": value for name, value in found.items() if name not in skipped}
         if isinstance(layer, lightning):  # each fit attaches its own, and Lightning does not pickle it either
             values.pop(f"{path}._trainer", None)
         tensors = {

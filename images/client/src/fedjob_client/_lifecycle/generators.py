@@ -7,12 +7,12 @@ import secrets
 import sys
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
-from copy import copy
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias
 
 import numpy as np
 
+from fedjob_client._keras_names import KERAS_GLOBALS, layer_numbers, restart_numbering, start_numbering
 from fedjob_client.data.dataset import seed_torch
 from fedjob_client.randomness import _after_import, _once_private, _scrambled, privacy_source
 
@@ -21,8 +21,6 @@ States: TypeAlias = dict[str, Any]
 
 CHOSEN_SEEDS: Final = 2**32
 """Our seeds for PyTorch are above this, so that they differ from those that people choose."""
-KERAS_GLOBALS: Final = "keras.src.backend.common.global_state"
-"""The public ``clear_session`` would also drop settings that the import has made, such as mixed precision."""
 
 
 def current_states() -> States:
@@ -92,11 +90,10 @@ class FirstStates:
         with self.watching(-1) as seeded:
             yield
         names = seeded()
-        keras = sys.modules.get(KERAS_GLOBALS)
         self.after_import = AfterImport(
             seeded={name: state for name, state in current_states().items() if name in names},
             torch_seed=_torch_seed() if "torch" in names else None,
-            keras_names=copy(keras.get_global_attribute("object_name_uids")) if keras else None,
+            keras_names=layer_numbers(),
         )
 
     @contextmanager
@@ -105,6 +102,7 @@ class FirstStates:
 
         The others become secret as soon as it turns out to add noise. PyTorch is seeded if the code imports it.
         """
+        restart_numbering()
         names: set[str] = set()
         ours = {_torch_seed()}
 
@@ -135,8 +133,8 @@ class FirstStates:
         if self.after_import.torch_seed is not None:
             seed_torch(self.after_import.torch_seed)
         set_states(self.after_import.seeded)
+        start_numbering(self.after_import.keras_names)
         if keras := sys.modules.get(KERAS_GLOBALS):
-            keras.set_global_attribute("object_name_uids", copy(self.after_import.keras_names))
             keras.set_global_attribute("global_seed_generator", None)
 
     def seed(self, *numbers: int) -> None:

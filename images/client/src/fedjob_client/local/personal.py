@@ -17,6 +17,7 @@ from typing import Any, Final, TypeAlias, cast
 import numpy as np
 from typing_extensions import override
 
+from fedjob_client._keras_names import numbered_anew
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
 from fedjob_protocol.errors import Refusal
@@ -169,7 +170,8 @@ class Personal:
         if rounds:
             return self._store[max(rounds)]
         if self._first is None:
-            arrays = self._trainer.init(self._seed)
+            with numbered_anew():
+                arrays = self._trainer.init(self._seed)
             self._first = {name: np.array(array) for name, array in arrays.items() if self._is_excluded(name)}
         return self._first
 

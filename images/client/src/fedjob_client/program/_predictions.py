@@ -9,6 +9,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
+from fedjob_client._keras_names import numbered_anew
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.data.pictures import WRITING, parse_size, read_pictures
 from fedjob_client.errors import ClientError, DataError, one_line
@@ -207,7 +208,7 @@ async def _in_worker(
 ) -> Result:
     try:
         async with asyncio.timeout(PREDICT_SECONDS):
-            return await service.worker.run(work)
+            return await service.worker.run(numbered_anew()(work))
     except TimeoutError:
         raise Refusal(ErrorCode.UNAVAILABLE, late) from None
     except Refusal:

@@ -6,6 +6,7 @@ from typing import Any
 
 import torch
 
+from fedjob_client._keras_names import numbered_anew
 from fedjob_client.torch.tensors import fingerprint, tensors_of
 
 
@@ -20,12 +21,16 @@ def write_marks(model: Any) -> dict[str, object]:
 
 @contextmanager
 def attributes_restored(trainer: object) -> Iterator[None]:
-    """Undo assignments to a trainer: ``make_model`` may keep layers or an optimizer of the module that it creates."""
+    """Run ``make_model`` again as if for the first time, and undo its assignments to the trainer.
+
+    It may keep layers or an optimizer of the module that it creates.
+    """
     attributes = vars(trainer)
     before = dict(attributes)
     attributes.update({name: value.copy() for name, value in before.items() if type(value) in (dict, list, set)})
     try:
-        yield
+        with numbered_anew():
+            yield
     finally:
         attributes.clear()
         attributes.update(before)

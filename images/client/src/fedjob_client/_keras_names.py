@@ -1,0 +1,54 @@
+"""Give the layers of Keras the same names wherever and whenever a trainer creates them.
+
+Keras names layers ``dense``, ``dense_1`` and so on, from counters that each thread has, and the names of tensors follow
+from these. So each constructor, and each call of a trainer, counts on from where the trainer's import has stopped.
+"""
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from copy import copy
+from typing import Final, TypeAlias
+
+Numbers: TypeAlias = dict[str, int] | None
+
+KERAS_GLOBALS: Final = "keras.src.backend.common.global_state"
+"""The public ``clear_session`` would also drop settings that the import has made, such as mixed precision."""
+_COUNTERS: Final = "object_name_uids"
+
+_after_import: Numbers = None
+"""A process has one trainer's code at a time."""
+
+
+def layer_numbers() -> Numbers:
+    """Return a copy of this thread's counters."""
+    keras = sys.modules.get(KERAS_GLOBALS)
+    return copy(keras.get_global_attribute(_COUNTERS)) if keras else None
+
+
+def start_numbering(after_import: Numbers) -> None:
+    """Set the counters from which this and each later call starts."""
+    global _after_import  # noqa: PLW0603 - as global as Keras's own
+    _after_import = after_import
+    restart_numbering()
+
+
+def restart_numbering() -> None:
+    """Begin a call of the trainer."""
+    _set(_after_import)
+
+
+@contextmanager
+def numbered_anew() -> Iterator[None]:
+    """Run a block as a call of its own, of which the surrounding one notices nothing."""
+    before = layer_numbers()
+    restart_numbering()
+    try:
+        yield
+    finally:
+        _set(before)
+
+
+def _set(numbers: Numbers) -> None:
+    if keras := sys.modules.get(KERAS_GLOBALS):
+        keras.set_global_attribute(_COUNTERS, copy(numbers))
