@@ -3,6 +3,8 @@
 With ``shared = "trainable"``, a later trainer gets a copy of the result of ``make_model``, in which the frozen
 parameters share their memory. The rest of its constructor runs as usual. A client's first module is always its own,
 and it gets copies only of a module that had the same fingerprint.
+
+The module of a built-in pretrained model is the same for all clients, so only the first trainer loads it.
 """
 
 import copy
@@ -53,13 +55,18 @@ class BaseCache:
         """By client."""
         self._template: _Template | None = None
         self._is_possible = True
+        self._built_in: tuple[object, Any] | None = None
+        """The classes for which a built-in trainer has loaded its module, and that module."""
 
     def clear(self) -> None:
         """Drop the base, which a failed call may have changed."""
-        self._template = None
+        self._template = self._built_in = None
 
     def wrap(self, kind: Any) -> TrainerFactory:
         """Return a factory that uses the cache, if the class is one whose trainings leave the base unchanged."""
+        pretrained = getattr(sys.modules.get("fedjob_client._pretrained.trainer"), "PretrainedTrainer", None)
+        if isinstance(kind, partial) and pretrained in getattr(kind.func, "__mro__", ()):
+            return partial(self._construct_built_in, kind)
         base = getattr(sys.modules.get("fedjob_client.torch.trainer"), "TorchTrainer", None)
         factory: TrainerFactory = kind
         is_plain = base in getattr(kind, "__mro__", ()) and kind.__new__ is object.__new__
@@ -82,6 +89,30 @@ class BaseCache:
             return trainer
 
         return construct
+
+    def _construct_built_in(self, factory: Any, context: ClientContext) -> Any:
+        if not self._is_possible:
+            return factory(context)
+        trainer = object.__new__(factory.func)
+        vars(trainer)["make_model"] = partial(self._built_in_model, trainer)
+        trainer.__init__(context, **factory.keywords)
+        return trainer
+
+    def _built_in_model(self, trainer: Any) -> Any:
+        del vars(trainer)["make_model"]  # `init` draws from another seed
+        classes, owners = trainer.data.num_classes, (trainer, trainer.context)
+        # Without adapters, each call begins by overwriting all parameters. Clones would only double the memory.
+        copied = partial(_copied, shared=[], owners=owners, new_owners=owners, clones=trainer.shared != "all")
+        if self._built_in is not None and self._built_in[0] == classes:
+            return copied({"model": self._built_in[1]})["model"]
+        self._built_in = None  # first, to make room
+        values = {"model": trainer.make_model().to(trainer.device)}
+        try:
+            _check_copyable(self._snapshot(values, owners), values["model"])
+            self._built_in = classes, copied(values)["model"]
+        except Exception as error:  # noqa: BLE001 - objects refuse copying with errors of many types
+            self._refuse(one_line(error))
+        return values["model"]
 
     def _make_model(self, trainer: Any) -> Any:
         del vars(trainer)["make_model"]  # a second call, such as for a teacher, is the user's own
@@ -187,10 +218,17 @@ def _check_copyable(snapshot: Snapshot, model: Any) -> None:
 
 
 def _copied(
-    values: dict[str, Any], shared: list[Any], owners: tuple[object, object], new_owners: tuple[object, object]
+    values: dict[str, Any],
+    shared: list[Any],
+    owners: tuple[object, object],
+    new_owners: tuple[object, object],
+    *,
+    clones: bool = True,
 ) -> dict[str, Any]:
+    """Return a deep copy whose parameters share their memory; with ``clones``, only the frozen ones."""
     memo = {id(item): item for item in shared} | dict(zip(map(id, owners), new_owners, strict=True))
     for item in values["model"].parameters():
-        memo[id(item)] = twin = type(item)(item.data.clone() if item.requires_grad else item.data, item.requires_grad)
+        data = item.data.clone() if clones and item.requires_grad else item.data
+        memo[id(item)] = twin = type(item)(data, item.requires_grad)
         vars(twin).update(vars(item))
     return copy.deepcopy(values, memo)
