@@ -17,6 +17,15 @@ def pictures(folder):
     return {"name": "image-classifier", "parameters": {"base": "./base"}}, {"name": "images", "path": "data"}
 
 
+def labelled_texts(folder):
+    tiny_bases.write_base("bert", folder / "base")
+    pairs = zip(*tiny_bases.texts(120), strict=True)
+    lines = (json.dumps({"text": text, "colour": tiny_bases.COLOURS[label]}) + "\n" for text, label in pairs)
+    (folder / "data.jsonl").write_text("".join(lines), encoding="utf-8")
+    data = {"name": "texts", "path": "data.jsonl", "parameters": {"label": "colour"}}
+    return {"name": "text-classifier", "parameters": {"base": "./base"}}, data
+
+
 def prompts(folder):
     tiny_bases.write_base("llama", folder / "base")
     pairs = zip(*tiny_bases.texts(120), strict=True)
@@ -26,7 +35,7 @@ def prompts(folder):
     return {"name": "language-model", "parameters": parameters}, {"name": "texts", "path": "data.jsonl"}
 
 
-@pytest.mark.parametrize(("write", "warnings"), [(pictures, []), (prompts, ["TextsTruncated"])])
+@pytest.mark.parametrize(("write", "warnings"), [(pictures, []), (labelled_texts, []), (prompts, ["TextsTruncated"])])
 def test_neither_a_host_nor_a_kill_changes_the_results(tmp_path, write, warnings):
     model, data = write(tmp_path)
     spec = {
