@@ -1,5 +1,6 @@
 # Personal layers: the clients train the first layer together, and each has its own last layer, which it never sends.
 # Run it: fedjob run examples/53-personal-layers/job.yaml
+# One client's whole model: fedjob model pull runs/personal-layers --client clients-3
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata:

@@ -1,5 +1,7 @@
 """The state of clients outlasts their pods, or the job says that it did not."""
 
+import re
+
 import pytest
 
 import fedjob
@@ -15,8 +17,9 @@ from tests.e2e.jobs import (
     running,
     uids_of,
 )
-from tests.support.kubectl import RESOURCE, committed
+from tests.support.kubectl import RESOURCE, command, committed
 from tests.support.packings import completed
+from tests.support.repository import ROOT, blocks
 from tests.support.runs import write_manifest
 
 TRAINERS = """
@@ -109,3 +112,20 @@ def test_a_job_without_claims_warns_before_and_after_a_loss(kubectl):
     kubectl.apply(digits("bare", rounds=MANY_ROUNDS, clients=1, **spec))
     assert [*state_warnings(more_rounds(kubectl, "bare"))] == ["StateNotKept"]
     assert "spec.clientState.persistent" in state_warnings(replace_clients(kubectl, "bare"))["StateLost"]
+
+
+def test_a_personal_model_comes_from_the_copy_of_its_claim(kubectl, loaded_images, tmp_path):
+    kubectl.apply(digits("own", clients=2, **PERSONAL))
+    kubectl.wait_for_job("own", is_complete, "Complete", SLOW_SECONDS)
+    run = fedjob.open("own", namespace=kubectl.namespace)
+    with pytest.raises(fedjob.UsageError, match="is on the claim") as refusal:
+        run.model(client=1)
+    claim = re.search(r"claim (\S+);", refusal.value.message)[1]
+    start = (
+        f'claim={claim} image={loaded_images["client"]}; kubectl() {{ command kubectl -n {kubectl.namespace} "$@"; }}'
+    )
+    copying = blocks(ROOT / "docs/personal-models.md", "sh")[-1]
+    command("bash", "-euo", "pipefail", "-c", f"{start}\n{copying}", cwd=tmp_path, seconds=SLOW_SECONDS)
+    local = fedjob.open(completed(write_manifest(tmp_path, digits("own", clients=2, **PERSONAL)), "run").path)
+    own, expected = run.model(client=1, state_dir=tmp_path / "state"), local.model(client=1)
+    assert {name: own[name].tobytes() for name in own} == {name: expected[name].tobytes() for name in expected}

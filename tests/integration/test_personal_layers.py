@@ -9,7 +9,7 @@ import pytest
 
 from fedjob_protocol.tensors import decode
 from tests.integration.steering import holding, invoke
-from tests.support.repository import ROOT
+from tests.support.repository import ROOT, blocks
 from tests.support.runs import fedjob, live_run
 
 EXAMPLE = ROOT / "examples" / "53-personal-layers" / "job.yaml"
@@ -47,6 +47,20 @@ def test_a_prediction_with_the_shared_part_alone_names_the_missing_layers(undist
     done = invoke("predict", undisturbed[1], cwd=undisturbed[1])
     assert done.exit_code == 0, done.stderr
     assert done.stderr.startswith("note: spec.model.exclude: ?2 were kept on the clients and are untrained here")
+
+
+@pytest.mark.slow
+def test_the_commands_of_the_guide_predict_with_a_clients_model(undisturbed, tmp_path, monkeypatch):
+    guide = ROOT / "docs/personal-models.md"
+    shutil.copytree(undisturbed[1], tmp_path / "runs/personal")
+    for line in blocks(guide, "sh")[0].splitlines()[1:]:
+        done = invoke(*line.split()[1:], cwd=tmp_path)
+        assert (done.exit_code, done.stderr) == (0, "")
+    assert done.stdout.startswith("model of round 10\n")
+    monkeypatch.chdir(tmp_path)
+    names: dict = {}
+    exec(blocks(guide, "python")[0], names)
+    assert np.array_equal(names["own"]["w2"], heads(undisturbed[1])[3])
 
 
 def test_every_client_has_an_output_layer_of_its_own(undisturbed):

@@ -17,11 +17,13 @@ from fedjob._errors import UsageError
 from fedjob._local.locations import local_path, location, written
 from fedjob._observer import option
 from fedjob._results.adapter import adapter_bytes, is_adapter_file, write_config
-from fedjob._results.card import card_inputs, model_card
+from fedjob._results.card import card_inputs, model_card, own_card
 from fedjob._results.models import as_tensors, check_has_model, choose_round, read_model, restored, write_model
+from fedjob._results.own_model import read_own_model, wanted_model
 from fedjob._results.pretrained import PRETRAINED, write_pretrained
 from fedjob._results.source import Source
 from fedjob_operator.api._examples import pretrained_settings
+from fedjob_protocol._own_model import OwnModel
 from fedjob_protocol.tensors import decode, sha256_of
 
 FORMATS: Final = {".safetensors": "safetensors", ".npz": "npz", ".pt": "pt", ".pth": "pt"}
@@ -33,7 +35,7 @@ class Model(Mapping[str, NDArray[Any]]):
     round: int
     """The round that committed it."""
     digest: str
-    """SHA-256 of its checkpoint."""
+    """SHA-256 of its checkpoint; for a client's own model, of the file that `save` writes as safetensors."""
 
     def __init__(self, source: Source, which: str) -> None:
         self._job = source.load()
@@ -45,6 +47,24 @@ class Model(Mapping[str, NDArray[Any]]):
         known = next((record.digest for record in self._records if record.round == self.round), None)
         self._data, _, self._header = read_model(source, self._job, self.round, known)
         self.digest = known or sha256_of(self._data)
+        self._own: OwnModel | None = None
+
+    def _become_own(self, source: Source, client: str | int, state_dir: Path | None, *, is_alone: bool) -> None:
+        """Turn the job's model into that of a client after the same round."""
+        self._own = own = wanted_model(self._job, client, self.digest, is_alone=is_alone)
+        records = [record for record in self._records if record.round <= self.round]
+        self._data = read_own_model(source, self._job, own, self._data, records, state_dir)
+        self.digest = sha256_of(self._data)
+
+    @property
+    def _name(self) -> str:
+        own = f"-{self._own.client}{'-alone' * self._own.is_alone}" if self._own else ""
+        return f"{self._job.metadata.name}{own}-round-{self.round}"
+
+    @property
+    def _title(self) -> str:
+        own = f", {self._own.client}{' alone' * self._own.is_alone}" if self._own else ""
+        return f"Model of {self._job.metadata.name}{own}, round {self.round}"
 
     def _as(self, kind: str) -> Mapping[str, NDArray[Any]]:
         arrays: Mapping[str, NDArray[Any]] = decode(self._data)[0]
@@ -57,7 +77,8 @@ class Model(Mapping[str, NDArray[Any]]):
 
     def _card(self, arrays: Mapping[str, Any]) -> dict[str, Any]:
         job, records = self._job, self._records
-        return model_card(job, self.round, self.digest, arrays, records) | card_inputs(job, self._header, records)
+        card = model_card(job, self.round, self.digest, arrays, records) | card_inputs(job, self._header, records)
+        return own_card(card, self._own, records) if self._own else card
 
     @property
     def card(self) -> dict[str, Any]:
@@ -65,7 +86,7 @@ class Model(Mapping[str, NDArray[Any]]):
         return self._card(self._arrays)
 
     def state_dict(self) -> dict[str, Any]:
-        """Return tensors for PyTorch's `load_state_dict`. Layers that stay at the clients are not among them."""
+        """Return tensors for PyTorch's `load_state_dict`. Only the model of a client has its personal layers."""
         return as_tensors(self._as("pt"))
 
     def save(self, file: StrPath | None = None, *, format: str | None = None, force: bool = False) -> str:
@@ -82,7 +103,7 @@ class Model(Mapping[str, NDArray[Any]]):
             return self.save_pretrained(file, force=force)
         if kind not in FORMATS.values():
             raise UsageError(f"there is no format {kind!r}; use safetensors, npz or pt, or pretrained for a folder")
-        path = location(file or f"{self._job.metadata.name}-round-{self.round}.{kind}")
+        path = location(file or f"{self._name}.{kind}")
         is_tuned = pretrained_settings(self._job) is not None
         if isinstance(path, Path) and (path.is_dir() or (is_tuned and os.fspath(file or "").endswith("/"))):
             other = f", or use {option('--format', 'pretrained')}" * is_tuned
@@ -108,9 +129,9 @@ class Model(Mapping[str, NDArray[Any]]):
             folder: A new or empty folder on this machine. Default: `JOB-round-N`.
             force: Replace a folder that this method has written, if it has no other files.
         """
-        path = local_path(folder or f"{self._job.metadata.name}-round-{self.round}")
+        path = local_path(folder or self._name)
         card = self._card(self._as("safetensors"))
-        write_pretrained(self._job, self._data, self.digest, card, path, force=force)
+        write_pretrained(self._job, self._data, self.digest, card, path, force=force, is_own=self._own is not None)
         return str(path)
 
     @override
@@ -135,8 +156,8 @@ class Model(Mapping[str, NDArray[Any]]):
 
     @override
     def __repr__(self) -> str:
-        return f"<Model of {self._job.metadata.name}, round {self.round}: {len(self)} tensors, {self.digest}>"
+        return f"<{self._title}: {len(self)} tensors, {self.digest}>"
 
     def _repr_html_(self) -> str:
         rows = [{"tensor": name, "type": array.dtype, "shape": array.shape} for name, array in self.items()]
-        return heading(f"Model of {self._job.metadata.name}, round {self.round}") + table([*rows[0]], rows)
+        return heading(self._title) + table([*rows[0]], rows)

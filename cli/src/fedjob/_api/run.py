@@ -31,6 +31,7 @@ from fedjob._local.locations import local_path, location
 from fedjob._local.logs import LogLine, ProgramFilter, run_logs
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._manifest.reading import check_document
+from fedjob._observer import option
 from fedjob._page.serve import PageServer
 from fedjob._results.description import Description, describe_source, read_timeline
 from fedjob._results.inputs import Inputs
@@ -139,15 +140,37 @@ class Run:
         records = self._source.rounds(job) if job.status.start_time or self.dir else []
         return Records(map(round_row, records[1:]), records)
 
-    def model(self, checkpoint: str | int = "final") -> Model:
-        """Read and verify a model: `"final"`, `"best"`, or the number of a round whose model is kept."""
-        return Model(self._source, str(checkpoint))
+    def model(
+        self,
+        checkpoint: str | int = "final",
+        *,
+        client: str | int | None = None,
+        alone: bool = False,
+        state_dir: StrPath | None = None,
+    ) -> Model:
+        """Read and verify a model: `"final"`, `"best"`, or the number of a round whose model is kept.
+
+        Args:
+            checkpoint: The round.
+            client: Name or index of a client, for its [personal model](../personal-models.md).
+            alone: With `client`: the model that it has trained alone instead.
+            state_dir: With `client`: its state directory, such as a copy of its claim. Default: that of a local run.
+        """
+        if client is None and (alone or state_dir is not None):
+            given = option("--alone" if alone else "--state-dir")
+            raise UsageError(f"{given} is for the model of one client; name it with {option('--client')}")
+        model = Model(self._source, str(checkpoint))
+        if client is not None:
+            model._become_own(
+                self._source, client, None if state_dir is None else local_path(state_dir), is_alone=alone
+            )
+        return model
 
     def report(self) -> Report:
         """Return the report of a complete job: Table 1, coefficients, metrics and methods."""
         return Report(report_of(read_study(self._source)))
 
-    def predict(
+    def predict(  # noqa: PLR0913 - the options of the command
         self,
         inputs: Any = None,
         *,
@@ -157,6 +180,7 @@ class Run:
         invert: bool = False,
         samples: int = 8,
         checkpoint: str | int | None = None,
+        model: Model | StrPath | None = None,
         trainer_path: StrPath | None = None,
     ) -> Records[dict[str, Any]]:
         """Return a record for each input, with its `prediction` and the probabilities of the classes.
@@ -169,6 +193,7 @@ class Run:
             invert: Invert the images.
             samples: Without other inputs: number of held-out examples of a local run.
             checkpoint: As for `model`. Default: that of the job's model servers, or else the final one.
+            model: Instead of a checkpoint: a result of `model`, such as a client's own, or its file of safetensors.
             trainer_path: Folder of your trainer, for a run from `open`. Its code is executed on this machine.
         """
         code = self._code if trainer_path is None else Code(local_path(trainer_path).resolve())
@@ -179,7 +204,8 @@ class Run:
                 inputs=file, images=pictures, image_size=image_size, is_inverted=invert, samples=samples, texts=given
             )
             which = None if checkpoint is None else str(checkpoint)
-            found, names = prediction(self._source, wanted, which=which, code=code)
+            file_of = model._data if isinstance(model, Model) else None if model is None else local_path(model)
+            found, names = prediction(self._source, wanted, which=which, code=code, model=file_of)
         index = getattr(inputs, "index", None) if hasattr(inputs, "columns") else None
         return Records(prediction_rows(found, names), found, found.get("notes") or (), index)
 

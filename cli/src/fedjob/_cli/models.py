@@ -1,6 +1,7 @@
 """``fedjob model`` and ``verify``."""
 
 from pathlib import Path
+from typing import Any
 
 from fedjob._api.run import Run
 from fedjob._cli.output import answer, wants_json
@@ -38,9 +39,9 @@ def show_model(source: Source) -> None:
     answer({"round": number, "digest": digest, "path": path, "metadata": metadata, "tensors": shapes}, *lines)
 
 
-def pull(source: Source, *, which: str, kind: str, file: Location | None, force: bool) -> None:
-    """Write a model and its card; see `Model.save`."""
-    model = Run(source).model(which)
+def pull(source: Source, *, which: str, kind: str, file: Location | None, force: bool, **whose: Any) -> None:
+    """Write a model and its card; see `Run.model`, which takes ``whose``, and `Model.save`."""
+    model = Run(source).model(which, **whose)
     path, number = model.save(file, format=kind, force=force), model.round
     card = str(Path(path, CARD)) if kind == PRETRAINED else f"{path}.json"
     answer(

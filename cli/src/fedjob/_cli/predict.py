@@ -13,25 +13,33 @@ from fedjob._local.code import Code
 from fedjob._local.folder import RunFolder
 from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import prediction
-from fedjob._results.source import results_of
+from fedjob._results.source import Source, results_of
 from fedjob_protocol.wire import printable
 
 TITLE_LENGTH: Final = 80
 
 
-def predict(path: Path, inputs: Inputs, *, which: str, trainer_path: Path | None) -> None:
+def predict(path: Path, inputs: Inputs, *, which: str, trainer_path: Path | None, model: Path | None = None) -> None:
     """Predict with a model of a run, and print the result."""
-    _show(
-        *prediction(RunFolder(path), inputs, which=which, code=Code(trainer_path.resolve()) if trainer_path else None)
-    )
+    _predict(RunFolder(path), inputs, which, trainer_path, model)
 
 
 def predict_on_cluster(
-    cluster: Cluster, name: str, inputs: Inputs, *, which: str = "final", trainer_path: Path | None = None
+    cluster: Cluster,
+    name: str,
+    inputs: Inputs,
+    *,
+    which: str = "final",
+    trainer_path: Path | None = None,
+    model: Path | None = None,
 ) -> None:
     """Predict with a model of a job on a cluster, and print the result."""
+    _predict(results_of(name, cluster), inputs, which, trainer_path, model)
+
+
+def _predict(source: Source, inputs: Inputs, which: str, trainer_path: Path | None, model: Path | None) -> None:
     code = Code(trainer_path.resolve()) if trainer_path else None
-    _show(*prediction(results_of(name, cluster), inputs, which=None if which == "final" else which, code=code))
+    _show(*prediction(source, inputs, which=None if which == "final" else which, code=code, model=model))
 
 
 def _show(found: dict[str, Any], names: Mapping[str, str]) -> None:

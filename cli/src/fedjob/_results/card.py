@@ -9,6 +9,7 @@ from fedjob_operator._report.study import named_survey
 from fedjob_operator.api._examples import examples_kind, spelt_classes
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol._own_model import OwnModel
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.csv_columns import hashed
 from fedjob_protocol.tables.preparation import preparation_of
@@ -48,6 +49,19 @@ def model_card(
         "tensors": {name: {"dtype": str(array.dtype), "shape": list(array.shape)} for name, array in arrays.items()},
         "chain": chain,
     } | dict.fromkeys(unknown)
+
+
+def own_card(card: Mapping[str, Any], own: OwnModel, records: Sequence[RoundRecord]) -> dict[str, Any]:
+    """Turn a card into that of a client's own model, which has other metrics, and none of the job's privacy."""
+    evaluations = (each for record in records if record.round == card["round"] for each in record.client_evaluations)
+    found = next((each for each in evaluations if each.client == own.index), None)
+    metrics = dict(found.metrics) if found else {}
+    if own.is_alone:
+        compared = found.baseline.metrics if found and found.baseline else {}
+        metrics = {name: each.alone for name, each in compared.items()}
+    client = {"name": own.client, "index": own.index, "trainedAlone": own.is_alone, "checkpoint": own.checkpoint}
+    dropped = {"privacy", "examples", "isBest", *["chain"] * own.is_alone}
+    return {name: value for name, value in card.items() if name not in dropped} | {"metrics": metrics, "client": client}
 
 
 def _privacy(job: FederatedJob, record: RoundRecord | None, records: Sequence[RoundRecord]) -> dict[str, Any]:

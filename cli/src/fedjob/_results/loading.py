@@ -14,7 +14,7 @@ def loading_lines(spec: FederatedJobSpec, description: ModelDescription | None, 
     lines.append("net.eval()")
     if spec.model.exclude:
         excluded = ", ".join(spec.model.exclude)
-        lines.append(f"# kept on the clients, so not trained in net: {excluded}")
+        lines.append(f"# kept on the clients, so not trained in net: {excluded}; add --client NAME to pull them")
     if description and description.lacks_constants:
         lines.append(f"# constant tensors are not in the file: if some are random, call torch.manual_seed({spec.seed})")
         lines.append("# before you create net")

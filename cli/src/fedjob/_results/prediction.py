@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from fedjob._cluster.job import ClusterJob
 from fedjob._errors import ClusterError, FedjobError, ResultError, UsageError, file_errors
@@ -18,11 +18,13 @@ from fedjob._local.processes import start_predictor
 from fedjob._observer import observer, option, warn
 from fedjob._results.inputs import Inputs
 from fedjob._results.models import check_has_model, choose_round, manifest_folder
+from fedjob._results.own_model import identified
 from fedjob._results.requests import example_requests, json_requests, picture_requests
 from fedjob._results.source import Source
 from fedjob_operator.api._examples import class_names, examples_kind
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.config import server_config
+from fedjob_operator.build.config import client_config, server_config
+from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.config import Device
 from fedjob_protocol.routes import CLIENT_PORT, MAX_JSON_BODY_BYTES
@@ -31,9 +33,12 @@ from fedjob_protocol.tables.summary import TEXTS
 Send: TypeAlias = Callable[[dict[str, Any]], bytes]
 Predicted: TypeAlias = tuple[dict[str, Any], dict[str, str]]
 """The answer of ``/predict``, and the classes as the sites spell them."""
+_OF_THE_CLIENT: Final = ("index", "data", "trainer", "trainer_path")
 
 
-def prediction(source: Source, inputs: Inputs, *, which: str | None, code: Code | None) -> Predicted:
+def prediction(
+    source: Source, inputs: Inputs, *, which: str | None, code: Code | None, model: Path | bytes | None = None
+) -> Predicted:
     """Predict on this machine, or on the servers of a job that has some.
 
     Args:
@@ -41,36 +46,41 @@ def prediction(source: Source, inputs: Inputs, *, which: str | None, code: Code 
         inputs: The inputs.
         which: ``final``, ``best`` or the number of a round; ``None`` for the served model, or else the final one.
         code: The job's own trainer. It is never read from the job, because it is executed here.
+        model: A pulled or exported file of this job, or its content, instead of ``which``.
     """
+    if model is not None and which is not None:
+        raise UsageError(f"use {option('--model')} or {option('--checkpoint')}, not both")
     job = source.load()
     check_has_model(source, job)
     if isinstance(source, ClusterJob):
         if inputs.are_samples:
             other = option("--text" if examples_kind(job) == TEXTS else "--image")
             raise UsageError(f"use {option('--inputs')} or {other}; only local runs have held-out examples")
-        if job.spec.serve.replicas and which is None:
+        if job.spec.serve.replicas and which is None and model is None:
             return _served(ClusterJob(source.cluster, source.name), job, inputs)
-    return _here(source, job, inputs, choose_round(job, which or "final"), code)
+    return _here(source, job, inputs, choose_round(job, which or "final") if model is None else model, code)
 
 
-def _here(source: Source, job: FederatedJob, inputs: Inputs, number: int, code: Code | None) -> Predicted:
+def _here(source: Source, job: FederatedJob, inputs: Inputs, model: int | Path | bytes, code: Code | None) -> Predicted:
     with ExitStack() as stack:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="fedjob-")))
-        if isinstance(source, RunFolder):
-            file = source.checkpoint(job, number).resolve()
-        else:
-            with file_errors(file := scratch / "model.safetensors"):
-                file.write_bytes(source.model(job, number)[0])
-        if exclude := job.spec.model.exclude:
-            message = f"{', '.join(exclude)} were kept on the clients and are untrained here"
-            warn(f"note: spec.model.exclude: {message}; /predict of a client has its own")
+        file = _model_file(source, job, model, scratch)
         ask, records = _question(job, inputs), source.rounds(job)
-        digest = next((record.digest for record in records if record.round == number), None)
+        if isinstance(model, int):
+            digest, own = next((record.digest for record in records if record.round == model), None), None
+        else:
+            digest, own = identified(job, records, file)
         if digest is None:
-            raise ResultError(f"the round log of {source.target} has no round {number}")
-        config = server_config(
-            job, digest=digest, model_file=str(file), trainer_path=code.write(scratch) if code else None
-        )
+            raise ResultError(f"the round log of {source.target} has no round {model!r}")
+        if own is None and (exclude := job.spec.model.exclude):
+            message = f"{', '.join(exclude)} were kept on the clients and are untrained here"
+            remedy = f"pull a client's model with {option('--client')}, and pass it as {option('--model')}"
+            warn(f"note: spec.model.exclude: {message}; {remedy}")
+        trainer_path = code.write(scratch) if code else None
+        config = server_config(job, digest=digest, model_file=str(file), trainer_path=trainer_path)
+        if own is not None:  # that client's trainer, held-out examples and units
+            its = client_config(job, role=PodRole.CLIENT, index=own.index, trainer_path=trainer_path)
+            config = config.model_copy(update={name: getattr(its, name) for name in _OF_THE_CLIENT})
         if config.trainer is not None and code is None:
             message = f"needs the code of {config.trainer}; set its folder with {option('--trainer-path')}"
             cells = source.path / MODULES_FOLDER if isinstance(source, RunFolder) else None
@@ -85,6 +95,16 @@ def _here(source: Source, job: FederatedJob, inputs: Inputs, number: int, code: 
         with observer().waiting("loading the model"):
             url = client.url() + inputs.path
             return ask(lambda part: call(url, "the client", **part)), _class_names(job, records)
+
+
+def _model_file(source: Source, job: FederatedJob, model: int | Path | bytes, scratch: Path) -> Path:
+    if isinstance(model, Path):
+        return model.resolve()
+    if isinstance(model, int) and isinstance(source, RunFolder):
+        return source.checkpoint(job, model).resolve()
+    with file_errors(file := scratch / "model.safetensors"):
+        file.write_bytes(source.model(job, model)[0] if isinstance(model, int) else model)
+    return file
 
 
 def _served(source: ClusterJob, job: FederatedJob, inputs: Inputs) -> Predicted:

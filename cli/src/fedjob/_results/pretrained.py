@@ -24,14 +24,21 @@ CARD: Final = "fedjob.json"
 
 
 def write_pretrained(
-    job: FederatedJob, model: bytes, digest: str, card: Mapping[str, Any], folder: Path, *, force: bool
+    job: FederatedJob,
+    model: bytes,
+    digest: str,
+    card: Mapping[str, Any],
+    folder: Path,
+    *,
+    force: bool,
+    is_own: bool = False,
 ) -> None:
-    """Write the folder beside its place, and then rename it.
+    """Write the folder beside its place, and then rename it. ``is_own``: the model has a client's personal layers.
 
     Raises:
         FedjobError: If the job has fine-tuned no base, the base is not available, or the folder has other files.
     """
-    _check_model(job)
+    _check_model(job, is_own=is_own)
     target = folder.resolve()
     with file_errors(folder):
         _check_folder(folder, force=force)
@@ -49,14 +56,15 @@ def write_pretrained(
             _swap(fresh, target, earlier)
 
 
-def _check_model(job: FederatedJob) -> None:
+def _check_model(job: FederatedJob, *, is_own: bool) -> None:
     model, others = job.spec.model, f"use {option('--format')} safetensors, npz or pt"
     if trainer := next((group.trainer for group in job.spec.client_groups if group.trainer), None):
         raise UsageError(f"only the trainer {trainer} knows the base and the processor of this model; {others}")
     if pretrained_settings(job) is None:
         raise UsageError(f"the model {model.name} is not fine-tuned from a pretrained base; {others}")
-    if model.exclude:
-        raise UsageError(f"{shortened([*model.exclude], 5)} stayed at the sites, so the model is not whole; {others}")
+    if model.exclude and not is_own:
+        found = f"{shortened([*model.exclude], 5)} stayed at the sites, so the model is not whole"
+        raise UsageError(f"{found}; name one with {option('--client')}, or {others}")
 
 
 def _check_folder(folder: Path, *, force: bool) -> None:

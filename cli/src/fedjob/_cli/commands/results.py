@@ -8,6 +8,7 @@ import click
 from fedjob._cli.commands.options import (
     CHECKPOINT,
     EXISTING_FOLDER,
+    FILE,
     FILE_OR_URL,
     MLFLOW,
     ON_CLUSTER,
@@ -95,6 +96,14 @@ def model_show_command(target: str, cluster: "Cluster | None") -> None:
     help="File or object URL to write; for pretrained, a folder.  [default: JOB-round-N.FORMAT]",
 )
 @click.option("--force", is_flag=True, help="Replace an existing file, or a folder that was pulled before.")
+@click.option("--client", metavar="NAME", help="Write this client's personal model: the job's, with its own layers.")
+@click.option("--alone", is_flag=True, help="With --client: write the model that it has trained alone instead.")
+@click.option(
+    "--state-dir",
+    type=EXISTING_FOLDER,
+    metavar="DIR",
+    help="With --client: its state directory, such as a copy of its claim.  [default: that of a local run]",
+)
 @ON_CLUSTER
 def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -> None:
     """Download a model of a run or job, and write a model card to FILE.json.
@@ -143,9 +152,12 @@ def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -
     "--trainer-path", type=EXISTING_FOLDER, metavar="DIR", help="Folder of your trainer, whose code is executed."
 )
 @CHECKPOINT
+@click.option(
+    "--model", type=FILE, metavar="FILE", help="Pulled or exported file of this job to use, such as a client's model."
+)
 @ON_CLUSTER
 def predict_command(
-    target: str, which: str, cluster: "Cluster | None", trainer_path: Path | None, **options: Any
+    target: str, which: str, cluster: "Cluster | None", trainer_path: Path | None, model: Path | None, **options: Any
 ) -> None:
     """Predict with a model of a run or job. A job with model servers uses these."""
     from fedjob._cli.predict import predict, predict_on_cluster
@@ -153,9 +165,9 @@ def predict_command(
 
     inputs = Inputs(**options)
     if cluster is not None:
-        predict_on_cluster(cluster, target, inputs, which=which, trainer_path=trainer_path)
+        predict_on_cluster(cluster, target, inputs, which=which, trainer_path=trainer_path, model=model)
     else:
-        predict(Path(target), inputs, which=which, trainer_path=trainer_path)
+        predict(Path(target), inputs, which=which, trainer_path=trainer_path, model=model)
 
 
 @cli.command("verify")

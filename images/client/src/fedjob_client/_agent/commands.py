@@ -25,7 +25,7 @@ _TYPED: Final = Parameter(allow_config=False)
 
 def add_commands(app: App) -> None:
     """Add the commands to the client's command line."""
-    for command in (join, keys, confirm, predict, rotate, leave, service):
+    for command in (join, keys, confirm, predict, export, rotate, leave, service):
         app.command(command, help_epilogue="")
 
 
@@ -113,20 +113,50 @@ def confirm(
         confirm_keys(where.open(), "".join(code).strip(), agrees_to_plain_sums=without_secure_aggregation)
 
 
-def predict(job: str, file: Path, /, *, where: FolderOptions = FolderOptions()) -> None:
+def predict(
+    job: str, file: Path, /, *, alone: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()
+) -> None:
     """Apply the model of a complete job to new data, and print CSV. Nothing is sent.
 
     Args:
         job: Its name, or the start of its id.
         file: Rows with this site's own names, units and codes, which the policy converts. They need no outcome.
+        alone: Use the model that this site has trained alone.
         where: The site's folder.
     """
     from fedjob_client._agent.prediction import predictions
 
     with _reporting():
-        rows, notes = predictions(where.open(), job, file)
+        rows, notes = predictions(where.open(), job, file, is_alone=alone)
     sys.stderr.writelines(f"note: {printable(note)}\n" for note in notes)
     csv.writer(sys.stdout, lineterminator="\n").writerows([printable(str(cell)) for cell in row] for row in rows)
+
+
+def export(
+    job: str,
+    /,
+    *,
+    file: Annotated[Path, _TYPED],
+    kind: Annotated[Literal["safetensors", "pretrained"], Parameter(name="--format"), _TYPED] = "safetensors",
+    alone: Annotated[bool, _TYPED] = False,
+    force: Annotated[bool, _TYPED] = False,
+    where: FolderOptions = FolderOptions(),
+) -> None:
+    """Write this site's personal model of a job that has ended: the final model with its own layers. Nothing is sent.
+
+    Args:
+        job: Its name, or the start of its id.
+        file: File to write; for pretrained, a new folder.
+        kind: File format. pretrained writes a fine-tuned model as a folder for transformers.
+        alone: Write the model that this site has trained alone instead.
+        force: Replace an existing file.
+        where: The site's folder.
+    """
+    from fedjob_client._agent.export import export_own_model
+
+    with _reporting():
+        own = export_own_model(where.find(), job, file, is_alone=alone, as_folder=kind == "pretrained", force=force)
+        say(f"The {own.title} is in {file}.")
 
 
 def rotate(*, force: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()) -> None:

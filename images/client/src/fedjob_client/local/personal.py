@@ -39,6 +39,12 @@ def forget_old_jobs(state: Path) -> None:
         shutil.rmtree(job, ignore_errors=True)
 
 
+def given_layers(params: Params, exclude: Sequence[str]) -> Store:
+    """Return a store with the excluded tensors of an exported model, or an empty one for a checkpoint."""
+    own = {name: array for name, array in params.items() if any(fnmatchcase(name, pattern) for pattern in exclude)}
+    return {0: own} if own else {}
+
+
 class Folder(Store):
     """Files in a directory, which is created when needed. Raises `DataError` if one cannot be read or written."""
 

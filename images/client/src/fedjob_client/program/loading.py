@@ -8,11 +8,13 @@ from typing import Final
 from typing_extensions import override
 
 from fedjob_client._lifecycle.loader import TrainerLoader
+from fedjob_client._lifecycle.meaning import MeaningTracker
 from fedjob_client.data._offer import offer_of
 from fedjob_client.data.shared import SharedData
 from fedjob_client.data.table import NotSurveyedError
 from fedjob_client.errors import ModelError, RefusedError, SettingsError
 from fedjob_client.local.model_files import LoadedModel
+from fedjob_client.local.personal import Store, given_layers
 from fedjob_client.program._strict import guard_rows
 from fedjob_client.program.backend import job_placement
 from fedjob_client.settings import Settings
@@ -46,6 +48,12 @@ class JobLoader(TrainerLoader):
         if isinstance(trainer, TableTrainer):
             job_placement(config, trainer)  # tries the GPU, which takes too long for the first request
         return trainer
+
+    @override
+    def _make_for(self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker) -> Trainer:
+        if config.role is Role.SERVER and self._model is not None:
+            store = given_layers(self._model.params, config.model.exclude)
+        return super()._make_for(config, store, context, meaning)
 
 
 def _without_data_set(make: Callable[[ClientContext], Trainer], objection: str, context: ClientContext) -> Trainer:

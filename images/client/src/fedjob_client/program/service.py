@@ -13,6 +13,7 @@ import aiohttp
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.data.reading.reader import load_libraries
 from fedjob_client.errors import ClientError, public_message
+from fedjob_client.local._final_model import keep_final_model
 from fedjob_client.local.personal import forget_old_jobs
 from fedjob_client.local.training import announced_examples
 from fedjob_client.program._answers import described
@@ -225,15 +226,19 @@ class Service:
             await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
 
     async def keep_model(self, model: ModelOrigin) -> None:
-        """Fetch the final model of a member's job, for predictions."""
+        """Fetch the final model of a member's job, for predictions and for the export of its own model."""
         if self.loaded is None or not self.is_outside or self.guard:  # an agent fetches it itself
             return
-        limit = self.loaded.config.max_model_bytes
-        source = model.model_copy(update={"max_model_bytes": limit})
+        config, folder = self.loaded.config, self.loaded.context.state_folder
+        source = model.model_copy(update={"max_model_bytes": config.max_model_bytes})
         try:
-            await self.transfer.load_with_retries(source, seconds=FINAL_SECONDS)
+            final = await self.transfer.load_with_retries(source, seconds=FINAL_SECONDS)
+            if folder is not None:
+                await asyncio.to_thread(keep_final_model, folder, config, final)
         except TransferError as error:
             _log.warning("the final model cannot be fetched; /predict uses an earlier one: %s", error.message)
+        except OSError as error:
+            _log.warning("the final model cannot be stored, so `fedjob-client export` will not find it: %s", error)
 
     async def close(self) -> None:
         """Stop all steps, and refuse all waiting calls. May be called twice."""

@@ -30,7 +30,7 @@ def describe(model: Any, entries: Sequence[Entry], *, is_partial: bool, with_con
     is_whole = loadable.union(*(item.names for item in constants)) == model.state_dict(keep_vars=True).keys()
     return ModelDescription(
         statistics=tuple(entry.name for entry in shared if entry.is_buffer),
-        dtypes={entry.name: kind for entry in shared if (kind := type_name(tensors[entry.key]))},
+        dtypes={entry.name: kind for entry in entries if entry.is_trained and (kind := type_name(tensors[entry.key]))},
         constants=constants,
         lacks_constants=sum(entry.fate is Fate.CONSTANT for entry in entries) > sum(len(c.names) for c in constants),
         loading="Peft" if is_partial and is_adapter(model) else "Whole" if is_whole else "Part",

@@ -1,0 +1,123 @@
+"""Get one client's own model from its state folder. It passes through no aggregator, hub or operator."""
+
+import json
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from fedjob._errors import EXIT_USAGE, ResultError, UsageError, file_errors
+from fedjob._local.folder import RunFolder
+from fedjob._local.processes import run_module
+from fedjob._observer import option
+from fedjob._results.source import Source
+from fedjob_operator.api.types import dump
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build.claims import STATE_VOLUME, client_claims
+from fedjob_operator.core.clients import client_group, client_name, groups_of, pod_index, site_name
+from fedjob_protocol._own_model import OwnModel, own_model_of
+from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.errors import Refusal, quote, shortened
+from fedjob_protocol.tensors import read_header, sha256_of
+
+
+def wanted_model(job: FederatedJob, client: str | int, checkpoint: str, *, is_alone: bool) -> OwnModel:
+    """Return the mark of a client's model; raise `UsageError` if the job has no such client or model."""
+    index, spec, name = _index_of(job, str(client)), job.spec, job.metadata.name
+    if is_alone and not spec.training.local_baseline:
+        raise UsageError(f"the clients of job {name} have not trained alone; run it with spec.training.localBaseline")
+    if not (is_alone or spec.model.exclude):
+        other = f", or add {option('--alone', 'True')}" * bool(spec.training.local_baseline)
+        raise UsageError(
+            f"job {name} has no personal layers (spec.model.exclude), so all its clients have the job's model; omit "
+            f"{option('--client')}{other}"
+        )
+    return OwnModel(
+        job_uid=job.training_uid, client=client_name(job, index), index=index, is_alone=is_alone, checkpoint=checkpoint
+    )
+
+
+def _indices(job: FederatedJob) -> list[int]:
+    return [index for entry, _ in groups_of(job) for index in range(entry.first, entry.first + entry.count)]
+
+
+def _index_of(job: FederatedJob, typed: str) -> int:
+    indices = _indices(job)
+    for name_of in (client_name, site_name, lambda _, index: str(index)):
+        if found := [index for index in indices if name_of(job, index) == typed]:
+            return found[0]
+    names = shortened([site_name(job, index) for index in indices], 8)
+    raise UsageError(f"job {job.metadata.name} has no client {quote(typed)}; use an index, or one of {names}")
+
+
+def read_own_model(
+    source: Source,
+    job: FederatedJob,
+    own: OwnModel,
+    checkpoint: bytes,
+    records: Sequence[RoundRecord],
+    state_dir: Path | None,
+) -> bytes:
+    """Return the file with all tensors. ``records`` end with the round of the checkpoint.
+
+    Raises:
+        FedjobError: If the client's state is not here, or has no such model.
+    """
+    state_dir = (state_dir or _state_dir(source, job, own)).absolute()
+    answers = ((record.round, each) for record in records if record.round for each in record.contributors)
+    trained = [number for number, each in answers if each.client == own.index and each.examples]
+    state = state_dir / own.job_uid
+    if not (state / f"client-{own.index}").is_dir():
+        raise _absent(own, state_dir, has_trained=bool(trained))
+    with tempfile.TemporaryDirectory(prefix="fedjob-") as name, file_errors(scratch := Path(name)):
+        (scratch / "shared").write_bytes(checkpoint)
+        request = {
+            "own": dump(own),
+            "modelFile": str(scratch / "shared"),
+            "exclude": job.spec.model.exclude,
+            "state": str(state),
+            # A user's algorithm may let a client answer without a training.
+            "trainedRound": trained[-1] if trained and job.spec.strategy.traits is None else None,
+        }
+        module, task = "fedjob_client.checks._own_model", "reading the client's state"
+        done = run_module(module, str(scratch / "own"), folder=scratch, task=task, text=json.dumps(request))
+        if done.returncode:
+            raise ResultError(done.stderr)
+        return (scratch / "own").read_bytes()
+
+
+def identified(job: FederatedJob, records: Sequence[RoundRecord], file: Path) -> tuple[str, OwnModel | None]:
+    """Return the digest of a file, and its mark if it is a client's; raise `FedjobError` unless it is of this job."""
+    with file_errors(file, exit_code=EXIT_USAGE):
+        data = file.read_bytes()
+    try:
+        digest, own = sha256_of(data), own_model_of(read_header(data).metadata)
+    except (Refusal, ValueError):
+        raise UsageError(f"{file} is not a whole model in the format safetensors; pull it in that format") from None
+    is_committed = (own.checkpoint if own else digest) in {record.digest for record in records}
+    if not is_committed or (own and own.index not in _indices(job)):
+        raise UsageError(f"{file} is not a model of job {job.metadata.name}; name the run or job that it comes from")
+    return digest, own
+
+
+def _state_dir(source: Source, job: FederatedJob, own: OwnModel) -> Path:
+    if client_group(job, own.index).external is not None:
+        command = f"fedjob-client export {job.metadata.name}{' --alone' * own.is_alone}"
+        raise UsageError(f"the {own.title} is only at its site; export it there with `{command}`")
+    if isinstance(source, RunFolder):
+        return source.path / "clients"
+    if claim := client_claims(job, pod_index(job, own.index)).get(STATE_VOLUME):
+        found = f"is on the claim {claim['metadata']['name']}; copy that to a folder, as docs/personal-models.md shows"
+    else:
+        found = "has no claim (spec.clientState), so it ends with its pod; copy that pod's FEDJOB_STATE_DIR to a folder"
+    raise UsageError(f"the {own.title} {found}, and name the folder with {option('--state-dir')}")
+
+
+def _absent(own: OwnModel, state_dir: Path, *, has_trained: bool) -> ResultError:
+    if not has_trained:
+        return ResultError(f"there is no {own.title}: it has not trained up to this round; choose another client")
+    jobs = sorted({folder.parent.name for folder in state_dir.glob("*/client-*")})
+    if jobs and own.job_uid not in jobs:
+        found = f"has the state of another job ({shortened(jobs, 3)}), not of {own.job_uid}"
+        return ResultError(f"{state_dir} {found}; use the folder that this job has written")
+    lacking = state_dir / own.job_uid / f"client-{own.index}"
+    return ResultError(f"the state of {own.client} is lost or elsewhere: there is no folder {lacking}; restore it")

@@ -1,0 +1,31 @@
+"""A site of a federation exports and applies its personal model from its own folder."""
+
+import csv
+
+import numpy as np
+import pytest
+
+from fedjob_protocol.tensors import decode
+from tests.integration.federation.jobs import training
+from tests.support.federations import confirm
+
+pytestmark = pytest.mark.slow
+
+
+def test_a_site_exports_its_personal_model_after_the_job(heart):
+    heart.join(["north", "south"])
+    confirm(heart.agents, "--without-secure-aggregation")
+    document = training("own", secure=False, model={"name": "logistic", "exclude": ["b"]})
+    document["spec"]["data"]["parameters"]["heldOut"] = 0
+    run, south = heart.run(document), heart.agents["south"]
+    heart.complete(run)
+    shared = decode((south.results("own") / "model.safetensors").read_bytes())[0]
+    south.command("export", "own", "--file", "own.safetensors")
+    own = decode((south.folder / "own.safetensors").read_bytes())[0]
+    assert (own.keys() - shared.keys(), np.array_equal(own["w"], shared["w"])) == ({"b"}, True)
+
+    predicted = csv.DictReader(south.command("predict", "own", south.file).stdout.splitlines())
+    truth = [row["ill"] for row in csv.DictReader(south.file.read_text().splitlines())]
+    loss = -np.mean([np.log(float(row[f"probability_{ill}"])) for row, ill in zip(predicted, truth, strict=True)])
+    assert loss == pytest.approx(run.folder.rounds()[-1].client_evaluations[1].metrics["loss"], rel=1e-4)
+    assert "trained alone" in south.command("export", "own", "--alone", "--file", "x", check=False).stderr
