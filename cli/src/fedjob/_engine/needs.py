@@ -57,7 +57,7 @@ def measured_needs(
     groups = [each for each in job.spec.client_groups if processes.get(each.name) and has_torch[bool(each.trainer)]]
     if all(group.clients_per_pod for group in groups) or _have_ample_room(job, groups, processes, machine, home):
         return {}
-    job, by_kind, needs = with_layout(job), dict[object, Need | None](), {}
+    job, by_kind, needs = with_layout(job), dict[object, Need | None](), dict[str, Need]()
     for entry in job.status.layout:
         if entry.count and (group := client_group(job, entry.first)) in groups:
             if (kind := (group.trainer, group.device, group.gpus)) not in by_kind:

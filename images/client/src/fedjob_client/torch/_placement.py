@@ -30,7 +30,8 @@ def _source_of(kind: type) -> str | None:
     """Return the imported modules of a class's packages, and those beside them; ``None`` if one cannot be read."""
     packages = {each.__module__.partition(".")[0] for each in kind.__mro__}
     packages -= {"fedjob_client", *sys.stdlib_module_names}
-    files = {name: getattr(module, "__file__", None) for name, module in list(sys.modules.items())}
+    # Asking a lazy module for an attribute would import it.
+    files = {name: getattr(module, "__dict__", {}).get("__file__") for name, module in list(sys.modules.items())}
     folders = {name: _folder_of(file) for name, file in files.items() if isinstance(file, str) and "." not in name}
     if not packages <= folders.keys():
         return None

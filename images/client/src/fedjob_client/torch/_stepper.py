@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from functools import partial
 from typing import Any, Final
 
 import torch
@@ -33,7 +32,7 @@ class Stepper:
         self._precision, self._batches = config.mixed_precision, config.gradient_accumulation or 1
         self._sizes: list[int] = []
         """Examples of each batch since the last step."""
-        self.around_step: Callable[[], AbstractContextManager[float]] = partial(nullcontext, 1)
+        self.around_step: Callable[[], AbstractContextManager[float]] = lambda: nullcontext(1.0)
         """Completes the gradients of a step, and gives a factor for them."""
         self._scaler: Any = None
         if self._precision is Precision.BFLOAT16 and device.type == "cuda" and not torch.cuda.is_bf16_supported():

@@ -120,7 +120,7 @@ class _SplitLoop(Loop):
         return True
 
     def _add_gradients(self, weighted: Sequence[tuple[Any, float]], sums: Means, *, is_last: bool) -> None:
-        first, *rest = (*weighted, *[(None, 0.0)] * (self._ranks - len(weighted)))
+        first, *rest = list(weighted) + [(None, 0.0)] * (self._ranks - len(weighted))
         for rank, (part, weight) in enumerate(rest, 1):
             processes().tell(rank, Part(part=part, weight=weight, is_last=is_last))
         self._own.add_gradient(*first, sums, is_last=is_last)

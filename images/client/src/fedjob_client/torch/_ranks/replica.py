@@ -116,4 +116,5 @@ class _Unpickler(pickle.Unpickler):
                 item = item if values is None else item.copy_(values)
                 self._tensors[key] = torch.nn.Parameter(item, learns) if is_parameter else item
                 return self._tensors[key]
-        return self._trainer if pid == ("trainer",) else self._device
+            case _:
+                return self._trainer if pid == ("trainer",) else self._device
