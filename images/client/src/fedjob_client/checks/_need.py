@@ -23,8 +23,8 @@ from fedjob_protocol.training import TrainingConfig
 
 STEPS: Final = 2
 """The second one has the optimizer's state beside its activations."""
-MODELS_IN_TRANSFER: Final = 4
-"""A client also holds the download, the checked update and its encoding, and the memory that the last ones had."""
+MODELS_IN_TRANSFER: Final = 2
+"""A client also holds the download and its encoded update."""
 MODELS_IN_TRAINING: Final = 6
 """For a loop that is not run: the weights, the gradient, two moments, the result and its difference."""
 MARGIN: Final = 1.1
