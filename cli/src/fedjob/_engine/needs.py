@@ -10,6 +10,7 @@ from fedjob._engine.preloading import built_in_libraries, libraries_of, shared_l
 from fedjob._errors import ProgramError
 from fedjob._local.machine import Machine
 from fedjob._local.processes import BASE_SECONDS, TASK_SECONDS, run_module
+from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._manifest.reading import with_layout
 from fedjob._observer import inform
 from fedjob_operator.api.spec import ClientGroup
@@ -55,6 +56,7 @@ def measured_needs(
     """
     has_torch = {True: "torch" in libraries_of(job, import_path), False: "torch" in built_in_libraries(job)}
     groups = [each for each in job.spec.client_groups if processes.get(each.name) and has_torch[bool(each.trainer)]]
+    groups = [each for each in groups if each.trainer != FLOWER_TRAINER]  # its initial model runs the ServerApp
     if all(group.clients_per_pod for group in groups) or _have_ample_room(job, groups, processes, machine, home):
         return {}
     job, by_kind, needs = with_layout(job), dict[object, Need | None](), dict[str, Need]()

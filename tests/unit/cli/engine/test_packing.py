@@ -10,6 +10,7 @@ from fedjob._engine.packing import choose_packing, packed, process_bytes, with_p
 from fedjob._engine.preparation import check_resumed, resumed
 from fedjob._local.folder import RunFolder
 from fedjob._local.machine import Machine, this_machine
+from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob_operator.adapters.local import JobFile
 from fedjob_operator.api.privacy_rules import privacy_problems
 from fedjob_operator.api.status import Clients
@@ -206,6 +207,8 @@ def test_only_a_job_that_may_not_fit_is_measured(tmp_path, monkeypatch):
     monkeypatch.setattr(needs, "_measured", lambda job, *_: asked.append(job) or a_need(3))
     (tmp_path / "own.py").write_text("import torch\n")
     packed(a_job().clients(4, **OWN).build(), None, str(tmp_path), tmp_path)
+    app = a_job().clients(5, trainer=FLOWER_TRAINER).having(model={"name": "a", "parameters": {"clientapp": "own:app"}})
+    packed(app.build(), None, str(tmp_path), tmp_path)
     assert not asked
     with pytest.warns(FedjobWarning, match=r"5 clients run in 1 process, up to 5 in each \(a client needs 3.00 GB\)"):
         packed(a_job().clients(5, **OWN).build(), None, str(tmp_path), tmp_path)
