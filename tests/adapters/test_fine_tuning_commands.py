@@ -95,7 +95,9 @@ def test_texts_are_classified_with_the_names_of_the_sites(folder):
     transformers.BertModel(transformers.BertConfig(vocab_size=save_tokenizer(folder), **sizes)).save_pretrained("base")
     *_, predicted = follow(NOTES, folder, f"{BRIEFLY} --set spec.training.epochs=12")
     assert re.search(r"trouble breathing.: yes  \(probability .*\n.*dry skin.: no  \(probability", predicted)
-    assert "Classes of the training texts" in page_text(folder / "notes-report.html")
+    text = page_text(folder / "notes-report.html")
+    assert "Classes of the training texts" in text
+    assert "were trained, except for the embeddings of the tokens" in text
 
     run = fedjob.open("runs/notes")
     rows = run.predict("south.csv")

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pkgutil import resolve_name
 from typing import Annotated, Any, Final, Literal, TypeAlias
 
-from pydantic import BeforeValidator, Field, Strict, field_validator
+from pydantic import BeforeValidator, Field, Strict, StrictBool, field_validator
 
 from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.algorithms import Traits
@@ -164,6 +164,13 @@ class MlpParameters(Message):
     def layer_width(self) -> int:
         """Width of the widest layer, which a site limits."""
         return max(self.hidden_sizes)
+
+
+class TextClassifierParameters(TextModelParameters):
+    """``model.parameters`` of ``text-classifier``."""
+
+    frozen_embeddings: StrictBool | None = None
+    """Neither train nor send the embeddings of the tokens, a large part of a small base. Default false."""
 
 
 Column: TypeAlias = Annotated[
@@ -424,7 +431,7 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "none": (NoParameters, "fedjob_client.models._none:NoModel"),
     "poisson": (NoParameters, "fedjob_client.models._poisson:PoissonRegression"),
     "softmax": (NoParameters, "fedjob_client.models.softmax:SoftmaxRegression"),
-    "text-classifier": (TextModelParameters, "fedjob_client.models._pretrained:TextClassifier"),
+    "text-classifier": (TextClassifierParameters, "fedjob_client.models._pretrained:TextClassifier"),
     "cifar10": (NoParameters, "fedjob_client.data.cifar10:cifar10"),
     "csv": (CsvParameters, "fedjob_client.data.csv_table:csv_table"),
     "digits": (NoParameters, "fedjob_client.data.digits:digits"),

@@ -87,5 +87,7 @@ def example_methods(study: Study, tool: str) -> Iterator[str]:
         if settings.lora:
             parts = f"LoRA adapters of rank {settings.lora.rank}{' and the classification head' * bool(classes)}"
             yield f"{parts} were trained; the base's weights stayed frozen."
+        elif tuning.settings.get("frozenEmbeddings"):
+            yield "All of its weights were trained, except for the embeddings of the tokens."
         else:
             yield "All of its weights were trained."

@@ -10,7 +10,7 @@ import numpy as np
 import torch
 from typing_extensions import override
 
-from fedjob_client._pretrained.trainer import PretrainedTrainer, name_classes
+from fedjob_client._pretrained.trainer import PretrainedTrainer, name_classes, unfilled
 from fedjob_client.errors import DataError
 from fedjob_client.gpu import named
 from fedjob_client.models.ranking import class_metrics, class_sums
@@ -89,7 +89,7 @@ class Classifier(PretrainedTrainer, ABC):
         return found
 
     def _log_probabilities(self, params: Params, items: Iterable[Any]) -> Array:
-        with named("evaluating on the GPU"), torch.no_grad(), reproducible():
+        with named("evaluating on the GPU"), torch.no_grad(), reproducible(), unfilled():
             self.load(params)
             self.model.eval()
             parts = [self._logits(batch).cpu().double() for batch in _batches(items, self.evaluation_rows)]

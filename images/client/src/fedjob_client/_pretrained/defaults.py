@@ -20,6 +20,7 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
     check_fit(model, traits.data_set, pinned)
     parameters: dict[str, Any] = {"base": pinned.base, "revision": pinned.revision, "digest": pinned.digest}
     parameters["lora"] = LoraParameters().model_dump(exclude_none=True) if lora else None
+    parameters["frozenEmbeddings"] = traits.data_set == "texts" and not traits.generates_text and not lora
     return {
         "rounds": 5 if traits.data_set == "texts" else 8,
         "model": {"name": model, "parameters": {name: value for name, value in parameters.items() if value}},

@@ -6,15 +6,24 @@ from typing import Any
 
 from typing_extensions import override
 
+from fedjob_client._pretrained.bases import PinnedBase
 from fedjob_client._pretrained.classifier import Classifier
 from fedjob_client._pretrained.texts import TextTrainer
 from fedjob_client.errors import DataError
+from fedjob_client.models._pretrained import TextClassifierParameters
+from fedjob_client.trainer import ClientContext
 
 
 class TextClassifierTrainer(TextTrainer, Classifier):
     """Classifies strings."""
 
     auto_class = "AutoModelForSequenceClassification"
+
+    def __init__(self, context: ClientContext, base: PinnedBase, settings: TextClassifierParameters) -> None:
+        self._freezes_embeddings = bool(settings.frozen_embeddings)
+        if self._freezes_embeddings:
+            vars(self)["shared"] = "trainable"
+        super().__init__(context, base, settings)
 
     @override
     def _load_processor(self, folder: Path, config: Any) -> Any:
@@ -32,6 +41,8 @@ class TextClassifierTrainer(TextTrainer, Classifier):
         model = super().make_model()
         # A decoder classifies by the last token that is not this one.
         model.config.get_text_config().pad_token_id = self.processor.pad_token_id
+        if self._freezes_embeddings and not self._lora:  # adapters leave them frozen anyway
+            model.get_input_embeddings().requires_grad_(requires_grad=False)
         return model
 
     @override

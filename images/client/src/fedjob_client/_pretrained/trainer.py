@@ -16,8 +16,8 @@ from fedjob_client._pretrained.bases import PinnedBase
 from fedjob_client._pretrained.lora import with_adapters
 from fedjob_client.errors import ClientError, SettingsError, one_line
 from fedjob_client.models._pretrained import PretrainedParameters
-from fedjob_client.torch.trainer import TorchTrainer
-from fedjob_client.trainer import ClientContext, Params, TrainConfig
+from fedjob_client.torch.trainer import Fit, TorchTrainer
+from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol.errors import shortened
 
 SplitName = Literal["train", "test"]
@@ -45,7 +45,9 @@ class PretrainedTrainer(TorchTrainer, ABC):
         os.environ.setdefault("TOKENIZERS_PARALLELISM", "false")  # its threads would ignore the client's share
         os.environ["USE_HUB_KERNELS"] = "NO"  # some architectures would download compiled code
         with self._reading() as folder:
-            self.processor = self._load_processor(folder, self._load_config(folder))
+            # Once, since a base of timm reads the names of ImageNet's classes each time.
+            self._config = context.once(("base's config", self.data.num_classes), lambda: self._load_config(folder))
+            self.processor = self._load_processor(folder, copy.deepcopy(self._config))
         if self._lora:
             vars(self)["shared"] = "trainable"
         super().__init__(context)
@@ -99,7 +101,7 @@ class PretrainedTrainer(TorchTrainer, ABC):
         with self._reading() as folder:
             model, found = getattr(transformers, self.auto_class).from_pretrained(
                 folder,
-                config=self._load_config(folder),
+                config=copy.deepcopy(self._config),
                 dtype=torch.float32,  # small steps would vanish in the 16 bits that many bases are stored in
                 use_safetensors=True,
                 ignore_mismatched_sizes=True,
@@ -138,6 +140,16 @@ class PretrainedTrainer(TorchTrainer, ABC):
                 group["fused"] = True  # on the CPU, a plain step of Adam takes nearly as long as a small batch
         return optimizer
 
+    @override
+    def train_with(self, fit: Fit, params: Params, config: TrainConfig) -> Update:
+        with unfilled():
+            return super().train_with(fit, params, config)
+
+    @override
+    def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
+        with unfilled():
+            return super().evaluate(params, config)
+
     def save_pretrained(self, params: Params, folder: Path, class_names: Sequence[str] | None = None) -> None:
         """Write a folder that ``transformers.pipeline`` loads: weights with merged adapters, labels and processor."""
         self.load(params)
@@ -154,6 +166,20 @@ class PretrainedTrainer(TorchTrainer, ABC):
 def name_classes(config: Any, names: Sequence[str]) -> None:
     """Replace the classes of a configuration."""
     config.id2label, config.label2id = dict(enumerate(names)), {name: at for at, name in enumerate(names)}
+
+
+@contextmanager
+def unfilled() -> Iterator[None]:
+    """Keep PyTorch's deterministic mode from filling each new tensor with NaN, which takes up to a fifth of a step.
+
+    That only guards against code that reads a tensor before it is written.
+    """
+    settings: Any = torch.utils.deterministic
+    before, settings.fill_uninitialized_memory = settings.fill_uninitialized_memory, False
+    try:
+        yield
+    finally:
+        settings.fill_uninitialized_memory = before
 
 
 @contextmanager

@@ -2,7 +2,7 @@
 
 from typing import Annotated, ClassVar
 
-from pydantic import Field
+from pydantic import Field, StrictBool
 
 from fedjob_protocol.declaration import ModelTraits, built_in
 from fedjob_protocol.wire import Message, Number, Sha256Digest, Whole
@@ -48,6 +48,13 @@ class TextModelParameters(PretrainedParameters):
     """Tokens after which a text is cut. Default: the base's limit, but at most 1024."""
 
 
+class TextClassifierParameters(TextModelParameters):
+    """``model.parameters`` of ``text-classifier``."""
+
+    frozen_embeddings: StrictBool | None = None
+    """Neither train nor send the embeddings of the tokens, a large part of a small base. Default false."""
+
+
 class Pretrained:
     """Declares a pretrained model, without importing its libraries."""
 
@@ -64,7 +71,7 @@ class ImageClassifier(Pretrained):
     trainer = "fedjob_client._pretrained.image_classifier:ImageClassifierTrainer"
 
 
-@built_in("text-classifier", TextModelParameters)
+@built_in("text-classifier", TextClassifierParameters)
 class TextClassifier(Pretrained):
     """The model ``text-classifier``."""
 

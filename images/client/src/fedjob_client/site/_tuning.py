@@ -23,7 +23,9 @@ def tuning_in_words(model: ModelConfig) -> Iterator[str]:
     revision = "" if given.get("revision") else " (the job names no revision)"
     yield f"Base: {base_in_words(model)}{revision}"
     yield f"Digest of its files: {given.get('digest') or 'none, so this site cannot verify them'}"
-    if given.get("lora") is None:
+    if given.get("lora") is None and given.get("frozenEmbeddings"):
+        yield "All its weights are trained and sent, except for the embeddings of the tokens."
+    elif given.get("lora") is None:
         yield "All its weights are trained, so each update is as large as the model."
     else:
         head = "" if traits.generates_text else " and the last layer"
