@@ -24,6 +24,7 @@ HELD_OUT: Final = 6
 class Problem:
     """Examples, which are also in a folder."""
 
+    title: str
     classes: Sequence[str]
     train: Mapping[str, list[Example]]
     held_out: Mapping[str, list[Example]]
@@ -63,6 +64,7 @@ def pictures(source: Path, folder: Path, count: int, size: int) -> Problem:
 
     train, held_out = divided(read("train", count))
     return Problem(
+        title=f"pictures at {size} pixels",
         classes=CLOTHES,
         train={name: written(own, f"{name}/train") for name, own in train.items()},
         held_out={name: written(own, f"{name}/val") for name, own in held_out.items()},
@@ -90,4 +92,5 @@ def texts(source: Path, folder: Path, count: int) -> Problem:
             lines = (json.dumps({"text": text, "topic": TOPICS[label]}) + "\n" for text, label in own)
             (folder / file).write_text("".join(lines), encoding="utf-8")
         options += [f"--texts={name}.jsonl", f"--set=spec.clientGroups[{index}].data.parameters.testPath={file}"]
-    return Problem(classes=TOPICS, train=train, held_out=held_out, test=test, options=options)
+    title = "fortunes of six topics"
+    return Problem(title=title, classes=TOPICS, train=train, held_out=held_out, test=test, options=options)

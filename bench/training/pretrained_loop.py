@@ -1,7 +1,15 @@
-"""Fine-tune with transformers and PyTorch alone, with the settings of a manifest."""
+"""Fine-tune with transformers and PyTorch alone, with the settings of a manifest.
 
+The program reads the pickled arguments of `results` from standard input, and prints JSON.
+"""
+
+import json
 import math
+import pickle
+import sys
+import time
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
@@ -9,7 +17,7 @@ import torch
 import transformers
 from PIL import Image
 
-from bench.training.pretrained_data import Example
+from bench.training.pretrained_data import Example, Problem
 
 
 class PlainModel:
@@ -42,7 +50,9 @@ class PlainModel:
     def fit(self, train: Sequence[Example], held_out: Sequence[Example], spec: Mapping[str, Any]) -> None:
         """Train one epoch for each round and evaluate it, as the job does; Adam keeps its state throughout."""
         rate, size = spec["training"]["learningRate"], spec["training"]["batchSize"]
-        optimizer = torch.optim.Adam(self.model.parameters(), rate, fused=True)
+        if spec["model"]["parameters"].get("frozenEmbeddings"):
+            self.model.get_input_embeddings().requires_grad_(requires_grad=False)
+        optimizer = torch.optim.Adam([item for item in self.model.parameters() if item.requires_grad], rate, fused=True)
         for epoch in range(spec["rounds"]):
             optimizer.param_groups[0]["lr"] = rate * (1 + math.cos(math.pi * epoch / spec["rounds"])) / 2
             self.model.train()
@@ -61,3 +71,29 @@ class PlainModel:
         with torch.no_grad():
             right = sum(int((meaning[logits.argmax(1)] == y).sum()) for logits, y in self._batches(examples, 32))
         return right / len(examples)
+
+
+def results(
+    problem: Problem, spec: Mapping[str, Any], groups: Mapping[str, Sequence[str]], tuned: Path | None, began: float
+) -> Iterator[tuple[str, float, float]]:
+    """Yield name, accuracy and seconds of a model for each group of sites, and test the folder of a job.
+
+    The seconds of the first model count from ``began``, and so include the start of this process.
+    """
+    given, has_pictures = spec["model"]["parameters"], spec["data"]["name"] == "images"
+    options = {"size": given.get("imageSize"), "revision": given["revision"], "num_labels": len(problem.classes)}
+    for name, members in groups.items():
+        model = PlainModel(given["base"], has_pictures=has_pictures, **options)
+        train, held_out = ([each for at in members for each in part[at]] for part in (problem.train, problem.held_out))
+        model.fit(train, held_out, spec)
+        seconds = time.time() - began
+        yield name, model.accuracy(problem.test), seconds
+        began = time.time()
+    if tuned:
+        yield "federated", PlainModel(tuned, has_pictures=has_pictures).accuracy(problem.test, problem.classes), 0.0
+
+
+if __name__ == "__main__":
+    with redirect_stdout(sys.stderr):
+        found = list(results(*pickle.load(sys.stdin.buffer)))
+    json.dump(found, sys.stdout)
