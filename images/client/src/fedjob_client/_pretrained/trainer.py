@@ -16,7 +16,7 @@ from fedjob_client._pretrained.bases import PinnedBase
 from fedjob_client._pretrained.lora import with_adapters
 from fedjob_client.errors import ClientError, SettingsError, one_line
 from fedjob_client.models._pretrained import PretrainedParameters
-from fedjob_client.torch.trainer import Fit, TorchTrainer
+from fedjob_client.torch.trainer import TorchTrainer
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol.errors import shortened
 
@@ -141,9 +141,13 @@ class PretrainedTrainer(TorchTrainer, ABC):
         return optimizer
 
     @override
-    def train_with(self, fit: Fit, params: Params, config: TrainConfig) -> Update:
+    def _only_reads_params(self, method: str) -> bool:
+        return True  # no subclass is a user's
+
+    @override
+    def train(self, params: Params, config: TrainConfig) -> Update:
         with unfilled():
-            return super().train_with(fit, params, config)
+            return super().train(params, config)
 
     @override
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
