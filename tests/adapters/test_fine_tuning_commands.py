@@ -71,6 +71,7 @@ def test_pictures_become_a_folder_that_predicts_as_the_job_does(folder):
     text = page_text(folder / "job-report.html")
     for words in ("Classes of the training pictures", "Circle", "Accuracy by round", "3 classes, united by name"):
         assert words in text
+    assert "FedAvgM" in text
 
     predicted, _ = follow(APPLY.replace("fedjob predict", "fedjob predict -o json"), folder)
     found = json.loads(predicted)

@@ -11,7 +11,7 @@ CONVOLUTIONAL: Final = ("resnet", "resnext", "regnet", "efficientnet", "mobilene
 
 
 def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # noqa: FBT001 - an option of the command
-    """Return the fields ``rounds``, ``model``, ``training`` and ``objective`` of a spec.
+    """Return the fields ``rounds``, ``model``, ``training`` and ``objective`` of a spec, and perhaps ``strategy``.
 
     Raises:
         SettingsError: The base does not take the model's kind of examples.
@@ -21,6 +21,8 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
     parameters: dict[str, Any] = {"base": pinned.base, "revision": pinned.revision, "digest": pinned.digest}
     parameters["lora"] = LoraParameters().model_dump(exclude_none=True) if lora else None
     parameters["frozenEmbeddings"] = traits.data_set == "texts" and not traits.generates_text and not lora
+    # The mean of the sites' updates gets less far than an epoch over all examples. Momentum makes up for a part of it.
+    momentum = {"strategy": {"name": "FedAvgM", "parameters": {"momentum": 0.5}}}
     return {
         "rounds": 5 if traits.data_set == "texts" else 8,
         "model": {"name": model, "parameters": {name: value for name, value in parameters.items() if value}},
@@ -31,16 +33,21 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
             "learningRateSchedule": {"name": "Cosine"},
             "optimizer": {"name": "Adam"},
         },
+        **(momentum if _is_convolutional(pinned) and not lora else {}),
         "objective": {"metric": "loss", "mode": "Min"}
         if traits.generates_text
         else {"metric": "accuracy", "mode": "Max"},
     }
 
 
-def _learning_rate(pinned: PinnedBase, *, lora: bool) -> float:
+def _is_convolutional(pinned: PinnedBase) -> bool:
     architecture = str(pinned.config.get("architecture" if pinned.is_timm else "model_type"))
-    if any(name in architecture for name in CONVOLUTIONAL):
-        return 0.002
+    return any(name in architecture for name in CONVOLUTIONAL)
+
+
+def _learning_rate(pinned: PinnedBase, *, lora: bool) -> float:
+    if _is_convolutional(pinned):
+        return 0.002 if lora else 0.003
     if lora:
         return 0.0005
     # BERT's usual rate at its width of 768. Narrow models need larger steps, and wide ones do not survive them.
