@@ -1,5 +1,6 @@
 """The trainers of the pretrained models, compared with what transformers computes from the folder that they save."""
 
+from contextlib import nullcontext
 from functools import cache
 
 import numpy as np
@@ -7,8 +8,11 @@ import pytest
 import torch
 import transformers
 
+from fedjob_client._pretrained import bases
 from fedjob_client._pretrained.tokens import tokens_of
+from fedjob_client._pretrained.trainer import PretrainedTrainer
 from fedjob_client.builtin import built_in_factory
+from fedjob_client.checks import _rehearsal
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.data.examples import LazyExamples, PromptAnswer
 from fedjob_client.errors import DataError, SettingsError
@@ -16,6 +20,7 @@ from fedjob_client.trainer import ClientContext, EvalConfig, TrainConfig, make_t
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.config import ClientConfig, Device, Role
 from tests.adapters import tiny_bases
+from tests.support.example_sites import folders
 
 IMAGE, TEXT, LANGUAGE = "image-classifier", "text-classifier", "language-model"
 NAMES = ["red", "green", "blue"]
@@ -60,6 +65,7 @@ def trained(trainer, epochs=6):
         (IMAGE, "resnet", {"imageSize": 16}),
         (IMAGE, "vit", {}),
         (TEXT, "bert", {"maxLength": 12}),
+        (TEXT, "bert", {"frozenEmbeddings": True}),
         (TEXT, "gpt2", {}),
     ],
 )
@@ -142,6 +148,42 @@ def test_cut_texts_are_counted_and_those_without_an_answer_left_out(base, caplog
     assert "leaving out 1 training examples" in caplog.text
     with pytest.raises(DataError, match=r"none of the training examples .* raise model\.parameters\.maxLength"):
         trained(trainer_of(LANGUAGE, dataset(items[2:3]), base=base("gpt2"), maxLength=8))
+
+
+@pytest.mark.parametrize(("kind", "name"), [("bert", "word_embeddings.weight"), ("gpt2", "wte.weight")])
+def test_frozen_embeddings_are_neither_sent_nor_changed(base, kind, name):
+    data = dataset(*tiny_bases.texts(12))
+    whole, frozen = (trainer_of(TEXT, data, base=base(kind), frozenEmbeddings=each) for each in (False, True))
+    initial, (_, update) = whole.init(0), trained(frozen, epochs=1)
+    (absent,) = initial.keys() - update.delta.keys()
+    assert absent.endswith(name)
+    np.testing.assert_array_equal(frozen.model.get_input_embeddings().weight, initial[absent])
+
+
+def test_a_training_fills_no_new_tensor_and_has_the_same_result(base, monkeypatch):
+    trainer = trainer_of(IMAGE, dataset(*tiny_bases.pictures(12)), base=base("timm"), imageSize=32)
+    seen, settings = set(), torch.utils.deterministic
+    trainer.model.register_forward_hook(lambda *_: seen.add(settings.fill_uninitialized_memory))
+    params, _ = trained(trainer, epochs=1)
+    trainer.evaluate(params, EVALUATION)
+    assert (seen, settings.fill_uninitialized_memory) == ({False}, True)
+    monkeypatch.setattr("fedjob_client._pretrained.trainer.unfilled", nullcontext)
+    np.testing.assert_equal(trained(trainer, epochs=1)[0], params)
+    assert True in seen
+
+
+def test_a_survey_of_three_sites_verifies_and_loads_the_base_once(base, tmp_path, monkeypatch):
+    model, calls, configs = {"name": IMAGE, "parameters": {"base": base("resnet")}}, [], []
+    for index in range(3):
+        data = {"name": "images", "path": str(folders(tmp_path / str(index), count=10 * (index + 1)))}
+        identity = {"job_uid": "u", "job_name": "job", "index": index, "name": f"c{index}", "group": f"g{index}"}
+        configs.append(ClientConfig(**identity, model=model, data=data, device=Device.CPU))
+    for owner, name in ((bases, "verified"), (PretrainedTrainer, "make_model")):
+        original = getattr(owner, name)
+        monkeypatch.setattr(owner, name, lambda given, call=original: calls.append(call.__name__) or call(given))
+    found = _rehearsal.run(_rehearsal.Request(clients=configs))
+    assert [site.summary.rows for site in found.survey.sites] == [24, 48, 72]
+    assert calls == ["verified", "make_model"]
 
 
 @pytest.mark.parametrize("lora", [None, {}], ids=["whole", "lora"])

@@ -9,8 +9,10 @@ from collections.abc import Iterable, Mapping
 from contextlib import redirect_stdout
 from typing import Final
 
+from fedjob_client.data.shared import SharedData
 from fedjob_client.errors import ClientError, DataError
 from fedjob_client.local._simulation import run_rounds
+from fedjob_client.program.loading import JobLoader
 from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.tables.trainer import TableTrainer
@@ -52,6 +54,20 @@ class Result(Message):
     preparation: Preparation | None
     fit: Fit | None = None
     census: StudyResult | None = None
+
+
+class _Sites:
+    """Loads the clients of a job. Those of a pretrained model verify and load its base once, as on a host."""
+
+    def __init__(self) -> None:
+        self._pretrained: JobLoader | None = None
+
+    def load(self, config: ClientConfig) -> Trainer:
+        if config.trainer or not model_traits(config.model.name).data_set:
+            return load_job(config, Settings()).trainer
+        first = self._pretrained
+        self._pretrained = first.for_data_of(config) if first else JobLoader(config, Settings(), SharedData())
+        return self._pretrained.load(config).trainer
 
 
 def survey_here(trainers: Mapping[str, TableTrainer]) -> tuple[TableSurvey, Preparation | None]:
@@ -107,10 +123,11 @@ def rehearse(trainer: Trainer) -> SiteSummary | None:
 def run(request: Request) -> Result:
     """Survey the clients of a job."""
     trainers, groups = {}, [config.group for config in request.clients]
+    load = _Sites().load
     for config in request.clients:
         name = config.group if groups.count(config.group) == 1 else config.name
         try:
-            trainer = load_job(config.model_copy(update={"newton": config.newton or request.fits}), Settings()).trainer
+            trainer = load(config.model_copy(update={"newton": config.newton or request.fits}))
         except ClientError as error:
             if config.algorithm is None or str(config.data.path) in str(error):
                 raise
