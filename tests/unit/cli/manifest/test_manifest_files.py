@@ -126,7 +126,11 @@ def offered_lines():
     return [index for index, line in enumerate(lines) if line.startswith(" ") and line.lstrip().startswith("# ")]
 
 
-NEEDS = {"overSelect": ["spec.roundPolicy.clientsPerRound=3"], "modes": ["spec.objective=null"]}
+NEEDS = {
+    "overSelect": ["spec.roundPolicy.clientsPerRound=3"],
+    "modes": ["spec.objective=null"],
+    "localBaseline": ["spec.evaluation.modes=[Clients]"],
+}
 """Additional changes that a template field requires, according to its comment."""
 
 
