@@ -95,7 +95,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--images", type=Path, metavar="DIR", help="the gzipped IDX files of Fashion-MNIST")
     parser.add_argument("--texts", type=Path, metavar="DIR", help="the files of Debian's package fortunes")
-    parser.add_argument("--pictures", type=int, default=2000, help="at all sites together [default: %(default)s]")
+    parser.add_argument("--pictures", type=int, default=3000, help="at all sites together [default: %(default)s]")
     parser.add_argument("--image-size", type=int, default=32, help="in pixels [default: %(default)s]")
     parser.add_argument("--fortunes", type=int, default=480, help="at all sites together [default: %(default)s]")
     parser.add_argument("--only", choices=PARTS, action="append", help="train only these models")

@@ -1,17 +1,20 @@
 """A job that fine-tunes a base on folders of pictures, from `kubectl apply`, with fake GPUs and a killed pod."""
 
 import base64
+import os
 from pathlib import Path
 
 import pytest
 
 from tests.e2e import pytorch
 from tests.e2e.gpus import GPU, devices_of
+from tests.e2e.installation import IMAGE_SECONDS, load
 from tests.e2e.jobs import JOB_SECONDS, MANY_ROUNDS, client_selector, digits, is_complete, running, uids_of
 from tests.support.kubectl import RESOURCE, Document, command, committed
 from tests.support.repository import ROOT
 
 SLOW_SECONDS = 5 * JOB_SECONDS
+GPUS = {"north": 2, "south": 1}
 WRITE_FILES = """
 import sys
 from pathlib import Path
@@ -25,8 +28,16 @@ write_pictures(folder / "south", 75, 2, ("red", "green"))
 
 @pytest.fixture
 def with_libraries(kubectl, cluster, loaded_images):
+    """Fields of a group: for the default image client-torch, or for the plain one with this machine's libraries."""
+    if os.environ.get("FEDJOB_E2E_LARGE_IMAGES"):
+        if "FEDJOB_E2E_TAG" not in os.environ:
+            command("make", "image-torch", "TAG=e2e", cwd=ROOT, seconds=IMAGE_SECONDS)
+            load(cluster, "fedjob.invalid/client-torch:e2e")
+        yield {"template": {"spec": {"containers": [{"name": "client", "volumeMounts": []}], "volumes": []}}}
+        return
     folder = pytorch.site_packages(loaded_images["client"])
-    yield pytorch.pod_template(kubectl, pytorch.copy_to_nodes(cluster, folder, pretrained=True))
+    template = pytorch.pod_template(kubectl, pytorch.copy_to_nodes(cluster, folder, pretrained=True))
+    yield {"image": loaded_images["client"], "template": template}
     kubectl("delete", "persistentvolume", kubectl.namespace, "--wait=false")
 
 
@@ -44,19 +55,22 @@ def mount(kubectl, template: Document, folder: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(2400)
-def test_a_killed_pod_does_not_change_the_fine_tuned_model(kubectl, plugin, loaded_images, with_libraries, tmp_path):
+def test_a_killed_pod_does_not_change_the_fine_tuned_model(kubectl, plugin, with_libraries, tmp_path):
     plugin.start()
     plugin.set(4)
     command(ROOT / ".venv-adapters/bin/python", "-c", WRITE_FILES, tmp_path, cwd=ROOT, seconds=SLOW_SECONDS)
     for name in ("base", "north", "south"):
-        mount(kubectl, with_libraries, tmp_path / name)
-    # The plain image with this machine's libraries stands in for client-torch.
-    group = {"replicas": 1, "gpus": 1, "image": loaded_images["client"], "template": with_libraries}
+        mount(kubectl, with_libraries["template"], tmp_path / name)
+    group = {"replicas": 1, **with_libraries}
+    training = {"epochs": 3, "batchSize": 8, "learningRate": 0.01, "optimizer": {"name": "Adam"}}
     spec = {
         "model": {"name": "image-classifier", "parameters": {"base": "/files/base"}},
         "data": {"name": "images"},
-        "training": {"epochs": 3, "batchSize": 8, "learningRate": 0.01, "optimizer": {"name": "Adam"}},
-        "clientGroups": [{"name": name, "data": {"path": f"/files/{name}"}, **group} for name in ("north", "south")],
+        "training": training | {"updateType": "Int8", "localBaseline": True},
+        "evaluation": {"modes": ["Clients"]},
+        "clientGroups": [
+            {"name": name, "gpus": gpus, "data": {"path": f"/files/{name}"}, **group} for name, gpus in GPUS.items()
+        ],
     }
 
     def reach(number: int) -> Document:
@@ -66,8 +80,8 @@ def test_a_killed_pod_does_not_change_the_fine_tuned_model(kubectl, plugin, load
 
     kubectl.apply(digits("killed", rounds=MANY_ROUNDS, **spec))
     assert "client-torch" in reach(2)["images"]["clientTorch"]
-    for pod in kubectl.list("pods", client_selector("killed")):
-        assert pod["spec"]["containers"][0]["resources"]["limits"][GPU] == "1"
+    containers = [pod["spec"]["containers"][0] for pod in kubectl.list("pods", client_selector("killed"))]
+    assert [container["resources"]["limits"][GPU] for container in containers] == ["2", "1"]
     pods = running(kubectl, client_selector("killed"))
     assert len({devices_of(kubectl, pod) for pod in pods}) == 2
 
@@ -75,9 +89,11 @@ def test_a_killed_pod_does_not_change_the_fine_tuned_model(kubectl, plugin, load
     kubectl("delete", "pod", pods[0], "--now")
     status = reach(committed(kubectl.status("killed")) + 3)
     assert len(before & uids_of(kubectl, client_selector("killed"))) == 1
+    assert not status["localBaseline"].get("restarted")
     kubectl("delete", RESOURCE, "killed")
 
     kubectl.apply(digits("calm", rounds=status["model"]["round"], **spec))
     calm = kubectl.wait_for_job("calm", is_complete, "Complete", SLOW_SECONDS)
     assert calm["model"] == status["model"]
+    assert sum(calm["localBaseline"].get(key, 0) for key in ("federatedBetter", "aloneBetter", "undecided")) == 2
     assert next(item["value"] for item in calm["metrics"] if item["name"] == "accuracy") > 0.9
