@@ -54,6 +54,26 @@ class Normed(Net):
         return nn.Sequential(nn.Linear(5, 8), nn.BatchNorm1d(8), nn.Dropout(0.3), nn.Linear(8, 3))
 
 
+class OwnLoss(Net):
+    """Has the loss that ``model.parameters`` name."""
+
+    def loss(self, outputs, targets):
+        entropy, weights = nn.functional.cross_entropy, torch.tensor([1.0, 2.0, 4.0])
+        match self.context.model.parameters["loss"]:
+            case "sum":
+                return entropy(outputs, targets, reduction="sum")
+            case "divided by weights":
+                return entropy(outputs, targets, weights)
+            case "ignored class":
+                return entropy(outputs, targets, ignore_index=0)
+            case "pairs":
+                return entropy(outputs, targets) + torch.cdist(outputs, outputs).mean()
+            case "weighted":
+                return entropy(outputs, targets, weights, reduction="none").mean()
+            case "penalty":
+                return entropy(outputs, targets) + 0.1 * self.model[0].weight.square().sum()
+
+
 class Failing(Net):
     """Does what ``model.parameters`` say in one rank."""
 

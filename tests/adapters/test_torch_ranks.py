@@ -13,7 +13,7 @@ from fedjob_client.torch._ranks.parts import parts_of
 from fedjob_client.torch._ranks.processes import processes
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol._gpus import GPUS_VARIABLE
-from tests.adapters.split_trainers import Branches, Failing, Net, Normed
+from tests.adapters.split_trainers import Branches, Failing, Net, Normed, OwnLoss
 from tests.unit.client.builders import a_context
 
 
@@ -88,6 +88,12 @@ def test_batch_norm_gets_no_part_of_one_row_and_a_training_repeats_exactly(size)
     assert flat(trained(trainer, 1)).tobytes() == flat(trained(Normed(a_context()), 1)).tobytes()
 
 
+@pytest.mark.parametrize("loss", ["weighted", "penalty"])
+def test_an_own_mean_gives_the_update_of_one_device(loss):
+    one, two = (trained(OwnLoss(a_context(loss=loss)), gpus) for gpus in (1, 2))
+    np.testing.assert_allclose(flat(two), flat(one), atol=1e-5)
+
+
 def test_a_trainer_that_has_not_opted_in_keeps_its_bits():
     class Released(Normed):
         splits_batches = False
@@ -141,6 +147,12 @@ def test_what_the_other_ranks_would_lack_is_refused(change, problem):
     change(trainer := Net(a_context()))
     with pytest.raises(TrainerError, match=problem):
         trained(trainer, 2)
+
+
+@pytest.mark.parametrize("loss", ["sum", "divided by weights", "ignored class", "pairs"])
+def test_a_loss_that_is_no_mean_over_examples_is_refused(loss):
+    with pytest.raises(TrainerError, match="not the mean of its parts"):
+        trained(OwnLoss(a_context(loss=loss)), 2, batch_size=12)
 
 
 @pytest.mark.parametrize(

@@ -14,6 +14,7 @@ from torch.nn.parallel import DistributedDataParallel
 
 from fedjob_client.errors import SettingsError
 from fedjob_client.torch._loop import Means, on_device
+from fedjob_client.torch._ranks.mean_loss import CHECKED_BATCHES, check_mean_loss
 
 MEETING: Final = timedelta(minutes=2)
 """All ranks are ready before they meet, so this only passes if one dies just then."""
@@ -90,6 +91,7 @@ class Rank:
     def __init__(self, trainer: Any, precision: Callable[[], AbstractContextManager[Any]]) -> None:
         self._trainer, self._precision = trainer, precision
         self._wrapped = DistributedDataParallel(_Objective(trainer), find_unused_parameters=True)
+        self._unchecked = CHECKED_BATCHES if distributed.get_rank() == 0 else 0
         self._buckets = _buckets([item for item in trainer.model.parameters() if item.requires_grad])
 
     def add_gradient(self, part: Any, weight: float, sums: Means, *, is_last: bool) -> None:
@@ -109,6 +111,9 @@ class Rank:
             self._wrapped(weighted_loss).backward()
         for outputs, targets, loss in found:
             sums.add({"loss": loss, **trainer.metrics(outputs, targets)}, trainer.count(part))
+            if self._unchecked:
+                self._unchecked -= 1
+                check_mean_loss(trainer, part, (outputs, targets), self._precision)
 
     def share_weights(self) -> None:
         """Give all ranks the parameters of the first one, which alone has an optimizer."""

@@ -24,16 +24,21 @@ def parts_of(batch: Any, ranks: int, count: Callable[[Any], int], *, min_rows: i
     Raises:
         TrainerError: The batch cannot be divided by rows.
     """
-    lengths = set(_lengths(batch))
-    if len(lengths) != 1:
-        raise TrainerError(f"a batch cannot be split: its tensors have the lengths {sorted(lengths)}; {_REMEDY}")
-    rows = lengths.pop()
+    rows = rows_of(batch)
     number = max(min(ranks, rows // min_rows), 1)
     ends = accumulate((rows // number + (rank < rows % number) for rank in range(number)), initial=0)
     parts = [_cut(batch, slice(*bounds)) for bounds in pairwise(ends)]
     if (total := sum(map(count, parts))) != count(batch):
         raise TrainerError(f"a batch cannot be split: count gives {count(batch)}, but {total} for its parts; {_REMEDY}")
     return parts
+
+
+def rows_of(batch: Any) -> int:
+    """Return the length that all tensors of a batch have; raise `TrainerError` if there is none."""
+    lengths = set(_lengths(batch))
+    if len(lengths) != 1:
+        raise TrainerError(f"a batch cannot be split: its tensors have the lengths {sorted(lengths)}; {_REMEDY}")
+    return lengths.pop()
 
 
 def _has_rows(item: Any) -> bool:
