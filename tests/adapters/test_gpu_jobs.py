@@ -63,3 +63,25 @@ def test_the_measure_has_the_activations_and_does_not_run_an_own_loop(tmp_path):
     need = measured_needs(job, {name: 10}, machine, tmp_path, str(tmp_path))[name]
     assert 200e6 < need.peak_bytes - need.resting_bytes < 600e6
     assert not (tmp_path / "trained").exists()
+
+
+HEAVY = """
+import torch
+from fedjob_client.torch import TorchTrainer
+
+class Own(TorchTrainer):
+    def make_model(self):
+        return torch.nn.Sequential(torch.nn.Linear(64, 200_000), torch.nn.Linear(200_000, 10))  # 60 MB
+"""
+
+
+def test_the_measure_has_the_second_trainer_and_model_of_a_training_alone(tmp_path):
+    def need(**training):
+        job = a_job().clients(10, trainer="heavy:Own").having(data={"name": "digits"}, training=training).build()
+        name, machine = job.spec.client_groups[0].name, Machine(cores=2, memory_bytes=4 * 10**9)
+        return measured_needs(job, {name: 10}, machine, tmp_path, str(tmp_path))[name]
+
+    (tmp_path / "heavy.py").write_text(HEAVY)
+    usual, alone = need(batchSize=2), need(batchSize=2, localBaseline=True)
+    assert alone.resting_bytes - usual.resting_bytes > 50e6
+    assert alone.peak_bytes - usual.peak_bytes > 3 * 55e6

@@ -76,12 +76,13 @@ def _have_ample_room(
     ranks = {group.name: processes[group.name] * max(group.gpus, 1) for group in groups}
     if 0 < len(machine.gpu_bytes) < sum(ranks[group.name] for group in groups if group.device is not Device.CPU):
         return False
+    is_doubled = bool(job.spec.training.local_baseline)  # by a second trainer, or at most by the second model
     needed = sum(ranks[group.name] * AMPLE_BYTES for group in groups if group.trainer)
     if tuning := sum(ranks[group.name] for group in groups if not group.trainer):
         if not (base := _base_bytes(str(job.spec.model.parameters.get("base")), home)):
             return False
         needed += tuning * (AMPLE_FOR_BASE[0] + AMPLE_FOR_BASE[1] * base)
-    return needed <= machine.memory_bytes
+    return needed * (2 if is_doubled else 1) <= machine.memory_bytes
 
 
 def _base_bytes(base: str, home: Path) -> int:

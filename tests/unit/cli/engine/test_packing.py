@@ -221,3 +221,10 @@ def test_more_gpus_than_the_machine_has_are_refused_if_they_are_required(tmp_pat
         assert packed(a_job().clients(1, **fields).build(), None, str(tmp_path)).spec.client_groups[0].gpus
     with pytest.raises(ManifestError, match="gpus: 3, but this machine has 2 of one type"):
         packed(a_job().clients(1, gpus=3, device="GPU").build(), None, str(tmp_path))
+
+
+@pytest.mark.parametrize("trains_alone", [False, True])
+def test_clients_that_also_train_alone_need_twice_the_room_to_go_unmeasured(trains_alone, tmp_path):
+    job = a_job().clients(3, **OWN).having(training={"localBaseline": trains_alone}).build()
+    groups = job.spec.client_groups
+    assert needs._have_ample_room(job, groups, {groups[0].name: 3}, LAPTOP, tmp_path) != trains_alone

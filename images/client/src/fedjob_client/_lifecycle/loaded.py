@@ -48,7 +48,7 @@ class Loaded:
         self.meaning = meaning or MeaningTracker(hides_names=True)
         self.check_preparation: Callable[[Trainer, Preparation], None] = lambda *_: None
         """May refuse the inputs of a model, before any row is converted."""
-        self.load_twin: Callable[[tuple[str, ...] | None, Step], Loaded] | None = None
+        self.load_twin: Callable[[tuple[str, ...] | None, Step | None], Loaded] | None = None
         """Loads the job again, with a trainer and a state of its own. Set if training alone needs that."""
         self._twin: Loaded | None = None
         self._make = make

@@ -128,7 +128,7 @@ class TrainerLoader:
         self._provenance.settle()
         return loaded
 
-    def _load_twin(self, config: ClientConfig, columns: tuple[str, ...] | None, step: Step) -> Loaded:
+    def _load_twin(self, config: ClientConfig, columns: tuple[str, ...] | None, step: Step | None) -> Loaded:
         context = self._context(config)
         context = replace(context, state_folder=context.state_folder and context.state_folder / ALONE)
         return self._loaded(config, context, lambda make, _: make(), columns, step)

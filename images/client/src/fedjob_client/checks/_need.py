@@ -27,6 +27,8 @@ MODELS_IN_TRANSFER: Final = 2
 """A client also holds the download and its encoded update."""
 MODELS_IN_TRAINING: Final = 6
 """For a loop that is not run: the weights, the gradient, two moments, the result and its difference."""
+MODELS_ALONE: Final = 2
+"""With ``localBaseline``: the client's own model before and after a round."""
 MARGIN: Final = 1.1
 """For batches that are larger than the first ones, and for the allocator's gaps."""
 
@@ -46,13 +48,18 @@ def measure(question: NeedQuestion) -> Need:
         job.call(config.index, _survey)
         trainer = _own_trainer(job)
         model_bytes, has_stepped = _exercise(trainer, question.training, config.seed)
+        if twin := job.load_twin and job.load_twin(None, None):
+            twin.call(config.index, _survey)
+            _exercise(_own_trainer(twin), question.training, config.seed)
     gc.collect()
     ranks = sys.modules.get("fedjob_client.torch._ranks.processes")
     processes = [os.getpid(), *(ranks.processes().ids if ranks else ())]
     peak, resting = (sum(each) - shared for each in zip(*map(_private_bytes, processes), strict=True))
     held, unseen = MODELS_IN_TRANSFER * model_bytes, 0 if has_stepped else MODELS_IN_TRAINING * model_bytes
+    unseen *= 2 if twin else 1
+    alone = MODELS_ALONE * model_bytes if config.baseline else 0
     return Need(
-        peak_bytes=int(MARGIN * (max(peak, resting + unseen) + held)),
+        peak_bytes=int(MARGIN * (max(peak, resting + unseen) + held + alone)),
         resting_bytes=int(MARGIN * (resting + held)),
         gpu_bytes=0 if config.device is Device.CPU else _gpu_bytes(trainer, unseen),
         gpus=len(processes),
