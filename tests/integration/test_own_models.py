@@ -12,6 +12,7 @@ from fedjob._results.own_model import read_own_model, wanted_model
 from fedjob_protocol.tensors import decode
 from tests.integration.steering import invoke
 from tests.support import runs
+from tests.support.cohorts import OUTCOMES, cohort, write_table
 from tests.support.federations import CLIENT
 from tests.support.outside import hand_started
 from tests.support.tcp_ports import free_port
@@ -65,6 +66,25 @@ def test_a_model_trained_alone_gives_the_metrics_of_its_comparison(run, index):
     model, compared = run.model(client=index, alone=True), evaluation(run, index).baseline.metrics
     assert {name: each.alone for name, each in compared.items()} == model.card["metrics"] == measured(run, model)
     assert model.card["metrics"]["loss"] != evaluation(run, index).metrics["loss"]
+
+
+@pytest.mark.slow
+def test_a_pulled_fit_of_one_site_gives_the_metrics_of_its_comparison_with_newton(tmp_path):
+    files = [write_table(tmp_path / f"{name}.csv", cohort(seed, 300)) for seed, name in enumerate(("north", "south"))]
+    spec = SPEC | {"rounds": 20, "model": {"name": "logistic"}, "strategy": {"name": "Newton"}}
+    spec |= {"data": {"name": "table", "parameters": OUTCOMES["logistic"]}, "training": {"localBaseline": True}}
+    groups = [{"name": file.stem, "replicas": 1, "data": {"path": file.name}} for file in files]
+    file = runs.write_manifest(tmp_path, runs.manifest("job", clientGroups=groups, **spec))
+    done = runs.fedjob("run", file, "--dir", tmp_path / "run", cwd=tmp_path)
+    assert done.returncode == 0, done.stderr
+    done = invoke("model", "pull", tmp_path / "run", "--client", "south", "--alone", "-o", "json", cwd=tmp_path)
+    assert done.exit_code == 0, done.stderr
+    run, written = fedjob.open(tmp_path / "run"), json.loads(done.stdout)
+    compared = evaluation(run, 1).baseline.metrics
+    alone = {name: each.alone for name, each in compared.items()}
+    assert json.loads((tmp_path / written["card"]).read_bytes())["metrics"] == alone
+    assert {name: alone[name] for name in ("loss", "accuracy")} == measured(run, tmp_path / written["path"])
+    assert alone["loss"] != pytest.approx(compared["loss"].federated, rel=1e-3)
 
 
 @pytest.mark.slow
