@@ -30,6 +30,13 @@ Roc = Annotated[tuple[tuple[Share, Share], ...], Field(max_length=MAX_ROC_STEPS 
 Figure = TypeVar("Figure")
 
 
+class Goal(Message):
+    """The job's objective, as the clients name its metric."""
+
+    metric: ShortText
+    is_higher_better: bool
+
+
 class BaselineConfig(Message):
     """Settings of the training alone."""
 
@@ -37,6 +44,8 @@ class BaselineConfig(Message):
     """True if the job begins with an existing model, which a client cannot create from the seed."""
     ridge: float = Field(default=0.0, ge=0, le=1e12)
     """Of Newton."""
+    goal: Goal | None = Field(default=None, exclude_if=is_absent)
+    """With secure sums, where each site judges its comparison itself."""
 
 
 class ComparedMetric(Answer):

@@ -203,6 +203,11 @@ class ClientConfig(Message):
     """With ``training.localBaseline``. An older client refuses the field, and so the job."""
 
     @property
+    def keeps_comparison(self) -> bool:
+        """True if the client trains alone, and its job must learn nothing of that."""
+        return self.baseline is not None and self.privacy is not None
+
+    @property
     def site_algorithm(self) -> StrategySettings:
         """The algorithm as far as a client needs it. All strategies that take plain updates are the same to it."""
         return self.algorithm or (StrategySettings(name=NEWTON) if self.newton else StrategySettings())

@@ -14,10 +14,11 @@ from fedjob_operator.api._baseline_rules import PATH
 from fedjob_operator.api.rules import local_problems, unsupported_on_cluster
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
-from fedjob_operator.core._baseline import Finding, baseline_after, judged
+from fedjob_operator.core._baseline import baseline_after, judged
 from fedjob_operator.core._client_state import wants_state_claims
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol._baseline import Baseline
+from fedjob_protocol._verdict import Finding
 from fedjob_protocol.aggregator_api import ClientEvaluation
 from tests.support.builders import a_job, record
 from tests.support.runs import manifest
@@ -25,6 +26,7 @@ from tests.support.runs import manifest
 TABLE = {"name": "table", "path": "a.csv", "parameters": {"label": "ill"}}
 NEWTON = {"model": {"name": "logistic"}, "data": TABLE, "strategy": {"name": "Newton", "parameters": {"ridge": 2}}}
 SETTING = {"training": {"localBaseline": True}, "evaluation": {"modes": ["Clients"]}}
+KEPT = {"privacy": {"secureAggregation": {}}, "clientGroups": [{"name": "c", "external": {"minClients": 3}}]}
 
 
 def problems(**spec):
@@ -45,7 +47,7 @@ def problems(**spec):
     [
         ({"strategy": {"name": "Study", "parameters": {"formula": "ill ~ age"}}}, "a study with a formula"),
         ({"strategy": {"name": "own:Sums", "traits": {"trains": False}}}, "own:Sums trains none"),
-        ({"privacy": {"secureAggregation": {}}}, "each site's own figures"),
+        ({"privacy": {"secureAggregation": {}}}, "the group c has no site to show them"),
         (
             {"privacy": {"differential": {"unit": "Record", "noiseMultiplier": 1, "clipNorm": 1, "maxEpsilon": 9}}},
             "to hide",
@@ -65,6 +67,19 @@ def test_a_job_without_a_fair_comparison_is_refused(spec, words):
 @pytest.mark.parametrize("spec", [{}, NEWTON, {"strategy": {"name": "Scaffold"}}, {"clientPods": "PerRound"}])
 def test_other_jobs_may_have_it(spec):
     assert problems(**spec) == []
+
+
+def test_with_secure_sums_members_judge_by_the_objective_and_the_report_says_where():
+    assert problems(**KEPT) == []
+    job = job_with(**KEPT, objective={"metric": "clients/error", "mode": "Min"})
+    goal = client_config(job, role=PodRole.CLIENT, index=1).baseline.goal
+    assert (goal.metric, goal.is_higher_better) == ("error", False)
+    records = [record(0), record(1, 0, 1, 2, expects_evaluation=True)]
+    status, report = baseline_after(job, None, records[1]), report_of(Study.of(job, records, None))
+    assert (status.round, status.undecided, status.message) == (1, 0, report.local_baseline.summary)
+    assert "Each site has its own comparison" in as_html(report)
+    assert "Verdict" not in as_html(report)
+    assert "no site has sent" in as_csv(report)
 
 
 def job_with(**spec):

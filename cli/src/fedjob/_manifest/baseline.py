@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from fedjob._errors import ManifestError, UsageError
+from fedjob._errors import ManifestError
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob_operator.api._baseline_rules import baseline_problems
@@ -16,9 +16,6 @@ def with_baseline(document: dict[str, Any], *, is_wanted: bool | None) -> dict[s
     changed: dict[str, Any] = apply_overrides(document, [_SETTING]) if is_wanted else document
     spec = check_document(changed).spec
     if problems := list(baseline_problems(spec)):
-        if is_secure(spec) and federation_of(spec):
-            secure = "--no-secure-aggregation, or in Python secure_aggregation=False, if the sites accept that"
-            raise UsageError(f"{problems[0].path}: {problems[0].message}; draft the job with {secure}")
         raise ManifestError(problems)
     storage = changed["spec"].get("aggregator", {}).get("storage", {})
     if is_wanted and storage.get("size", "1Gi") != "1Gi" and not spec.client_state and not federation_of(spec):
@@ -28,8 +25,11 @@ def with_baseline(document: dict[str, Any], *, is_wanted: bool | None) -> dict[s
 
 def baseline_comment(document: dict[str, Any]) -> list[str]:
     """Return a line for the head of a manifest, if its job can have the setting."""
-    if check_document(document).spec.training.local_baseline:
-        return ["With localBaseline, each site also trains alone, and the report compares the two models."]
+    if (spec := check_document(document).spec).training.local_baseline:
+        who = "only that site sees how they compare" if is_secure(spec) else "the report compares the two models"
+        return [f"With localBaseline, each site also trains alone, and {who}."]
     if any(baseline_problems(check_document(apply_overrides(document, [_SETTING])).spec)):
         return []
+    if is_secure(spec):
+        return ["To let each site learn whether federating helps it, set spec.training.localBaseline to true."]
     return ["To learn whether federating helps each site, set spec.training.localBaseline to true."]

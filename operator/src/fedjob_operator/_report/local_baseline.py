@@ -10,12 +10,15 @@ from fedjob_operator._report.fine_tuning import MAX_ROUNDS
 from fedjob_operator._report.performance import rounded
 from fedjob_operator._report.study import Study
 from fedjob_operator.api._examples import spelt_classes
-from fedjob_operator.api.resolve import traits
-from fedjob_operator.core._baseline import Finding, in_words, judged
+from fedjob_operator.api.resolve import is_secure, traits
+from fedjob_operator.core._baseline import AT_THE_SITES, in_words, judged
 from fedjob_protocol._baseline import MAX_DETAILED_CLIENTS, Baseline, ComparedMetric, Confusions, coarsened
+from fedjob_protocol._verdict import LOST, Finding, caveats
 from fedjob_protocol.aggregator_api import ClientEvaluation
 
-_LOST: Final = "it lost its state during the job, so its own model has had less training"
+_NOT_SENT: Final = (
+    "The job has secure sums, so no site has sent a figure or a verdict of the model that it trained alone."
+)
 
 
 def local_baseline(
@@ -24,6 +27,8 @@ def local_baseline(
     """Return the comparison. A site gets figures only if the report ``shown`` has metrics of it."""
     if not study.job.spec.training.local_baseline:
         return None
+    if is_secure(study.job.spec):
+        return LocalBaseline(summary=AT_THE_SITES, sites=(), classes=(), caveats=(_NOT_SENT,))
     counted = Counter(item.client for record in study.records[1:] for item in record.contributors)
     lost = {client for record in study.records for client in record.lost_state or ()}
     answers = {item.client: item for item in study.final.client_evaluations}
@@ -32,7 +37,7 @@ def local_baseline(
         item, name = answers.get(client, ClientEvaluation(client=client)), name_of(client)
         baseline = item.baseline or Baseline(problem="it has sent no evaluation of the final model")
         if baseline.metrics and client in lost:
-            baseline = Baseline(problem=_LOST)
+            baseline = Baseline(problem=LOST)
         site = _site(study, name, client, baseline, is_hidden=not shown.get(name))
         rounds = {"rounds_alone": baseline.rounds, "rounds_counted": counted[client]}
         sites.append(site.model_copy(update=rounds) if baseline.rounds else site)
@@ -102,28 +107,7 @@ def _classes(study: Study, count: int) -> tuple[str, ...]:
 
 
 def _caveats(study: Study, sites: Sequence[SiteBaseline]) -> Iterator[str]:
-    unit = study.unit if study.survey.sites else "examples"
-    yield (
-        f"Each site is measured on its own held-out {unit}, which are like those that it trains on. If the sites "
-        "differ, for example in their classes, that favours the model trained alone: it is never tested on what its "
-        "site lacks. The comparison does not say how either model does elsewhere."
-    )
-    yield (
-        f"A model is called better only if the 95 % interval of the paired difference excludes 0. The intervals cover "
-        f"the choice of the held-out {unit}, not that of the seed, and are not adjusted for the number of sites. "
-        "“No clear difference” does not mean that the models are equally good."
-    )
-    if not study.has_examples:
-        yield f"The intervals take the {unit} to be independent; with several of one patient they are too narrow."
-    if not traits(study.job.spec).trains:
-        yield (
-            "Alone, a site fits the same regression to its own training rows, without the columns that are constant "
-            "or collinear there. Both models use the coding and the filled-in values of all sites."
-        )
-        return
-    yield (
-        "Alone, a site starts from the same model, and has the same epochs, batches, learning rates and seeds, once "
-        "for each round in which it trains. Other settings, or stopping earlier, might serve it better."
-    )
-    if extra := sum((site.rounds_alone or 0) > (site.rounds_counted or 0) for site in sites):
+    unit, trains = study.unit if study.survey.sites else "examples", traits(study.job.spec).trains
+    yield from caveats(unit, has_examples=study.has_examples, trains=trains)
+    if trains and (extra := sum((site.rounds_alone or 0) > (site.rounds_counted or 0) for site in sites)):
         yield f"Sites that also trained alone in rounds in which their update did not count: {extra}."

@@ -5,10 +5,10 @@ from typing import Final
 
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import (
-    client_privacy,
     clients_per_round,
     evaluation_modes,
     has_formula,
+    is_secure,
     lacks_sites,
     num_clients,
     traits,
@@ -39,9 +39,12 @@ def _without_meaning(spec: FederatedJobSpec) -> str | None:
         return f"needs a model that a site can train alone, but {name} trains none at the sites; remove it"
     if any((group.trainer or "").startswith(FLOWER_PACKAGE) for group in spec.client_groups):
         return "does not work with a Flower app, whose own strategy configures each training; remove it"
-    if client_privacy(spec):
-        found = "reports each site's own figures, which secure sums and differential privacy are to hide"
-        return f"{found}; remove it, or do without them"
+    if spec.privacy and spec.privacy.differential:
+        found = "trains and measures a model without the noise of differential privacy, which is to hide the data"
+        return f"{found}; remove it, or spec.privacy.differential"
+    if is_secure(spec) and (own := [group.name for group in spec.client_groups if group.external is None]):
+        found = f"with secure sums each site's own figures stay at that site, and the group {own[0]} has no site"
+        return f"{found} to show them; remove it, do without secure sums, or run the clients as members (external)"
     return None
 
 

@@ -3,6 +3,7 @@
 from fedjob_operator.api.resolve import (
     built_in_parameter,
     client_privacy,
+    is_secure,
     is_surveyed,
     runs_own_code,
     strategy_settings,
@@ -10,6 +11,7 @@ from fedjob_operator.api.resolve import (
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.names import SERVER_ROLE
+from fedjob_operator.core._baseline import goal_of
 from fedjob_operator.core.clients import client_group, client_indices, client_name, hosted_clients, needs_evaluator
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol._baseline import BaselineConfig
@@ -108,7 +110,8 @@ def _baseline(spec: FederatedJobSpec) -> BaselineConfig | None:
     if not spec.training.local_baseline:
         return None
     ridge = built_in_parameter(spec.strategy, "ridge", 0.0)
-    return BaselineConfig(has_origin=spec.model.init_from is not None, ridge=ridge)
+    goal = goal_of(spec) if is_secure(spec) else None
+    return BaselineConfig(has_origin=spec.model.init_from is not None, ridge=ridge, goal=goal)
 
 
 def _table_data(spec: FederatedJobSpec, data: DataSpec, override: DataOverride | None) -> DataSpec:

@@ -2,78 +2,35 @@
 
 from collections import Counter
 from collections.abc import Mapping
-from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from fedjob_operator.api._examples import job_traits
+from fedjob_operator.api.resolve import is_secure
+from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import MAX_RESTARTED, BaselineStatus
 from fedjob_operator.api.types import ObjectiveMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import site_name
-from fedjob_protocol._baseline import Baseline, ComparedMetric
+from fedjob_protocol._baseline import Baseline, Goal
+from fedjob_protocol._verdict import Finding, Judged, verdict
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.metric_names import is_loss
 from fedjob_protocol.wire import MAX_MESSAGE
 
 MAX_NAMED: Final = 3
-_MAIN: Final = ("auc", "accuracy", "concordance", "loss")
-"""The metrics that decide, in the order of preference. Sensitivity and specificity only trade against each other."""
+AT_THE_SITES: Final = "each site has its own comparison, which `fedjob-client compare` shows there"
 
 
-class Finding(StrEnum):
-    """The answer to whether federating has helped one site."""
-
-    FEDERATED = "federated better"
-    ALONE = "alone better"
-    MIXED = "metrics disagree"
-    UNCLEAR = "no clear difference"
-    UNTESTED = "no interval to judge by"
-    MISSING = "not compared"
-
-
-class Judged(NamedTuple):
-    """A finding, and the metric that it rests on."""
-
-    finding: Finding
-    metric: str | None = None
+def goal_of(spec: FederatedJobSpec) -> Goal | None:
+    """Return the objective, which decides before other metrics."""
+    if (objective := spec.objective) is None:
+        return None
+    return Goal(metric=objective.metric.removeprefix("clients/"), is_higher_better=objective.mode is ObjectiveMode.MAX)
 
 
 def judged(job: FederatedJob, baseline: Baseline | None) -> Judged:
-    """Judge by a metric that is chosen without a look at the values. Only an interval without 0 names a winner."""
-    if baseline is None or not baseline.metrics:
-        return Judged(Finding.MISSING)
-    signs = _signs(job, baseline.metrics)
-    leads = {name: _lead(baseline.metrics[name], sign) for name, sign in signs.items()}
-    tested = {name: lead for name, lead in leads.items() if lead is not None}
-    if not tested:
-        return Judged(Finding.UNTESTED, next(iter([*signs, *baseline.metrics])))
-    metric, lead = next(iter(tested.items()))
-    if lead == 0:
-        return Judged(Finding.UNCLEAR, metric)
-    if -lead in tested.values():
-        return Judged(Finding.MIXED, metric)
-    return Judged(Finding.FEDERATED if lead > 0 else Finding.ALONE, metric)
-
-
-def _signs(job: FederatedJob, metrics: Mapping[str, ComparedMetric]) -> dict[str, int]:
-    """Return the metrics that can decide, the first one first: with 1 if higher is better, otherwise -1."""
-    signs, objective = {}, job.spec.objective
-    if objective and (name := objective.metric.removeprefix("clients/")) in metrics:
-        signs[name] = 1 if objective.mode is ObjectiveMode.MAX else -1
-    known = ("loss",) if job_traits(job).generates_text else _MAIN
-    for name in (*known, *sorted(filter(is_loss, metrics))):
-        if name in metrics:
-            signs.setdefault(name, -1 if is_loss(name) else 1)
-    return signs
-
-
-def _lead(metric: ComparedMetric, sign: int) -> int | None:
-    """Return 1 if the federated model is clearly better, -1 if the other is, and 0 if neither."""
-    if metric.difference_interval is None:
-        return None
-    low, high = metric.difference_interval
-    return sign * ((low > 0) - (high < 0))
+    """Return the verdict on one client's comparison."""
+    return verdict(baseline, goal_of(job.spec), generates_text=job_traits(job).generates_text)
 
 
 def in_words(findings: Mapping[str, Finding]) -> str:
@@ -91,6 +48,8 @@ def baseline_after(job: FederatedJob, before: BaselineStatus | None, record: Rou
     """Return the summary after a committed round."""
     if not job.spec.training.local_baseline or not record.round:
         return before
+    if is_secure(job.spec):
+        return BaselineStatus(round=record.round, message=AT_THE_SITES) if record.expects_evaluation else before
     before = before or BaselineStatus(round=record.round, message="no round is evaluated yet")
     restarted = tuple(sorted({*before.restarted, *(record.lost_state or ())}))[:MAX_RESTARTED]
     if not record.expects_evaluation:

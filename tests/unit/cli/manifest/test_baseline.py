@@ -37,7 +37,8 @@ def test_a_large_model_gets_large_claims():
 
 def test_the_secure_sums_of_a_federation_are_not_dropped_for_it():
     sites = [{"name": "sites", "external": {"federation": "heart"}}]
-    with pytest.raises(FedjobError, match="--no-secure-aggregation"):
-        with_baseline(draft(privacy=SECURE, clientGroups=sites), is_wanted=True)
+    document = with_baseline(draft(privacy=SECURE, clientGroups=sites), is_wanted=True)
+    assert (document["spec"]["privacy"], document["spec"]["training"]) == (SECURE, {"localBaseline": True})
+    assert "only that site sees" in baseline_comment(document)[0]
     with pytest.raises(FedjobError, match="each site's own figures"):
         with_baseline(draft(privacy=SECURE), is_wanted=True)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_client._agent.approval.description import _sent
+from fedjob_client._agent.approval.description import _computation, _sent
 from fedjob_client.errors import RefusedError
 from fedjob_client.site import NO_SITE, SiteFile, permitted
 from tests.unit.client.approval.hospital import an_analysis
@@ -10,6 +10,7 @@ from tests.unit.client.builders import a_config
 
 POLICY = {"trainers": ["builtin:softmax"], "data": {"digits": {}}}
 JOB = a_config(baseline={})
+SECURE = {"secureAggregation": {}}
 
 
 def test_a_policy_file_has_to_allow_it():
@@ -19,9 +20,27 @@ def test_a_policy_file_has_to_allow_it():
     assert permitted(NO_SITE, JOB).baseline == JOB.baseline
 
 
-def test_no_site_tells_its_figures_in_a_private_job():
-    with pytest.raises(RefusedError, match="what the job's privacy is to hide"):
-        permitted(NO_SITE, a_config(baseline={}, privacy={"secureAggregation": {}}))
+def test_no_site_trains_alone_in_a_job_with_noise():
+    noise = {"unit": "Client", "noiseMultiplier": 1, "clipNorm": 1, "maxEpsilon": 9}
+    with pytest.raises(RefusedError, match="a job with differential privacy cannot have it"):
+        permitted(NO_SITE, a_config(baseline={}, privacy=SECURE | {"differential": noise}))
+
+
+def test_with_secure_sums_a_policy_limits_only_the_effort():
+    job = a_config(baseline={}, privacy=SECURE, epochs=3)
+    assert permitted(SiteFile(**POLICY, limits={"epochsPerRound": 6}), job).keeps_comparison
+    with pytest.raises(RefusedError, match=r"3 epochs, and as many for training\.localBaseline, are more than 5"):
+        permitted(SiteFile(**POLICY, limits={"epochsPerRound": 5}), job)
+    assert permitted(SiteFile(**POLICY, limits={"epochsPerRound": 5}, report={"localBaseline": True}), job)
+
+
+def test_with_secure_sums_the_approval_names_the_time_and_no_further_message():
+    site = SiteFile(statistics={}, data={"patients": {"name": "npz", "path": "a.npz"}})
+    kept = an_analysis(baseline={}, privacy=SECURE)
+    (added,) = set(_sent(kept, site)) - set(_sent(an_analysis(privacy=SECURE), site))
+    assert "stays here, and so do its figures" in added
+    text = " ".join(_computation(kept, site, None))
+    assert ("doubles the time" in text, "Only this site sees" in text, "report" in text) == (True, True, False)
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,7 @@ _TYPED: Final = Parameter(allow_config=False)
 
 def add_commands(app: App) -> None:
     """Add the commands to the client's command line."""
-    for command in (join, keys, confirm, predict, export, rotate, leave, service):
+    for command in (join, keys, confirm, predict, export, compare, rotate, leave, service):
         app.command(command, help_epilogue="")
 
 
@@ -157,6 +157,33 @@ def export(
     with _reporting():
         own = export_own_model(where.find(), job, file, is_alone=alone, as_folder=kind == "pretrained", force=force)
         say(f"The {own.title} is in {file}.")
+
+
+def compare(
+    job: str,
+    /,
+    *,
+    output: Annotated[Literal["text", "json", "html"], Parameter(alias="-o"), _TYPED] = "text",
+    where: FolderOptions = FolderOptions(),
+) -> None:
+    """Show whether federating has helped this site, in a job with localBaseline and secure sums. Nothing is sent.
+
+    Args:
+        job: Its name, or the start of its id.
+        output: Output format; html draws the curves.
+        where: The site's folder.
+    """
+    from fedjob_client._agent.comparison import comparison_of
+    from fedjob_client._baseline.page import as_html
+    from fedjob_client._baseline.reading import as_lines
+
+    with _reporting():
+        found = comparison_of(where.find(), job)
+        if output == "text":
+            say(*as_lines(found))
+        else:
+            text = as_html(found) if output == "html" else found.model_dump_json(by_alias=True, indent=2)
+            sys.stdout.write(f"{text}\n")
 
 
 def rotate(*, force: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()) -> None:

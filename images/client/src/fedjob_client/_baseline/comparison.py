@@ -8,6 +8,7 @@ from functools import partial
 import numpy as np
 
 from fedjob_client._baseline.figures import Evaluated, compared_metrics, confusions, rocs
+from fedjob_client._baseline.keeping import keep
 from fedjob_client._baseline.outcomes import Outcomes, inner_trainer, with_outcomes
 from fedjob_client._baseline.own_fit import own_fit
 from fedjob_client._baseline.training import lone_models
@@ -30,16 +31,26 @@ _log = logging.getLogger(__name__)
 def with_baseline(
     job: Loaded, site: Site, model: LoadedModel, task: EvaluateTask, evaluation: Callable[[], EvaluationView]
 ) -> EvaluationView:
-    """Run the evaluation of the federated model, and add the comparison. A failure of that becomes its problem."""
+    """Run the evaluation of the federated model, and add the comparison. A failure of that becomes its problem.
+
+    With secure sums the comparison is stored instead, and the result is that of a job without one.
+    """
+    stays = job.config.keeps_comparison
     view, outcomes = with_outcomes(job.trainer, model.params, evaluation)
     try:
         baseline = _compared(job, site, model, task, Evaluated(view.metrics, outcomes), view.examples)
-    except GpuFailedError:
-        raise
-    except Exception as error:  # noqa: BLE001 - a trainer may raise anything
+    except (Exception, SystemExit) as error:  # a trainer may raise anything
+        if isinstance(error, GpuFailedError | SystemExit) and not stays:
+            raise
         _log.warning("failed to evaluate the model trained alone: %s", one_line(error), exc_info=error)
         baseline = Baseline(problem="its own model could not be evaluated; its log has the cause")
-    return view.model_copy(update={"baseline": baseline})
+    if not stays:
+        return view.model_copy(update={"baseline": baseline})
+    try:
+        keep(job, model, task.base.round, baseline)
+    except Exception as error:  # noqa: BLE001 - the job must not learn of it
+        _log.warning("round %d: the comparison cannot be stored: %s", task.base.round, one_line(error), exc_info=error)
+    return view
 
 
 def _compared(
@@ -58,7 +69,9 @@ def _compared(
     metrics = compared_metrics(federated, alone, least, _patients(job.trainer, federated.outcomes))
     if not metrics:
         return Baseline(problem="the two models have no finite metric in common that the site tells")
-    is_detailed = job.context.disclosure is not None and job.config.index < MAX_DETAILED_CLIENTS
+    is_detailed = job.context.disclosure is not None and (
+        job.config.index < MAX_DETAILED_CLIENTS or job.config.keeps_comparison
+    )
     allowed = site.shown({CONFUSION: 0, ROC: 0}) if is_detailed else {}
     return Baseline(
         rounds=lone.rounds,

@@ -3,7 +3,7 @@
 import logging
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Final
 
@@ -12,7 +12,15 @@ import numpy as np
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import own_modules
 from fedjob_client._lifecycle.module_state import digests_of
-from fedjob_client.errors import Cancelled, GpuFailedError, NonFiniteError, SettingsError, TrainerError, one_line
+from fedjob_client.errors import (
+    Cancelled,
+    DataError,
+    GpuFailedError,
+    NonFiniteError,
+    SettingsError,
+    TrainerError,
+    one_line,
+)
 from fedjob_client.local._alone import LoneModel, LoneModels
 from fedjob_client.local._copies import lent
 from fedjob_client.local.model_files import LoadedModel
@@ -46,9 +54,31 @@ def train_alone(
 
     Raises:
         Cancelled: The training was cancelled.
-        ClientError: The model cannot be read or stored, or the trainer changes global variables.
+        ClientError: The trainer changes global variables, which the federated training would then use. Unless the
+            comparison stays here, also if the model cannot be read or stored, or the GPU fails.
     """
-    models, began = lone_models(job), time.perf_counter()
+    models = lone_models(job)
+    try:
+        _train_and_store(job, models, base, number, task, check_cancelled)
+    except (Cancelled, _SharedStateError):
+        raise
+    except (Exception, SystemExit) as error:
+        if not job.config.keeps_comparison:
+            raise
+        failure = _failure(number, error)
+        with suppress(DataError):  # the comparison then shows that rounds are missing
+            models.store(number, failure)
+
+
+def _train_and_store(
+    job: Loaded,
+    models: LoneModels,
+    base: LoadedModel,
+    number: int,
+    task: TrainTask,
+    check_cancelled: Callable[[], None],
+) -> None:
+    began = time.perf_counter()
     before = models.latest(before=number)
     if before and before.problem:
         return
@@ -67,10 +97,14 @@ def train_alone(
     except (Cancelled, GpuFailedError, _SharedStateError):
         raise
     except Exception as error:  # noqa: BLE001 - a trainer may raise anything
-        _log.warning("round %d: the training alone failed, and ends here: %s", number, one_line(error), exc_info=error)
-        how = "diverged" if isinstance(error, NonFiniteError) else "failed"
-        after = LoneModel(problem=f"its training alone {how} in round {number}; its log has the cause")
+        after = _failure(number, error)
     models.store(number, after)
+
+
+def _failure(number: int, error: BaseException) -> LoneModel:
+    _log.warning("round %d: the training alone failed, and ends here: %s", number, one_line(error), exc_info=error)
+    how = "diverged" if isinstance(error, NonFiniteError) else "failed"
+    return LoneModel(problem=f"its training alone {how} in round {number}; its log has the cause")
 
 
 def _first(job: Loaded, base: LoadedModel, task: TrainTask) -> LoneModel:

@@ -99,6 +99,11 @@ class StateKeeper:
         return self._settings
 
     @property
+    def since(self) -> int | None:
+        """The round in which the state began, as far as it is known before the current step ends."""
+        return self._current.since
+
+    @property
     def has_no_state(self) -> bool:
         """True if the trainer is as its constructor has left it."""
         return self._state is not None and not (self.problem or self._current.has_values or self._current.generators)

@@ -67,7 +67,7 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     if wanted.trainer is None and wanted.model.name in MODELS and not tuned_data_set(wanted):
         _check_width(wanted.model)
     if wanted.epochs is not None:
-        check_epochs(site, wanted.epochs)
+        check_epochs(site, wanted.epochs, wanted)
     model, limit = wanted.model, min(wanted.max_model_bytes, site.limits.max_model_bytes)
     if tuned_data_set(wanted):
         model = permitted_model(site, model)
@@ -79,8 +79,8 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     return with_record_demand(site, wanted, allowed)
 
 
-def check_epochs(site: Site, epochs: int) -> None:
-    """Check a training against the policy.
+def check_epochs(site: Site, epochs: int, job: ClientConfig | None = None) -> None:
+    """Check a training against the policy. Those of a training alone count too, unless the policy asks for that.
 
     Raises:
         RefusedError: It has too many epochs.
@@ -88,14 +88,18 @@ def check_epochs(site: Site, epochs: int) -> None:
     most = site.limits.epochs_per_round
     if most is not None and epochs > most:
         raise RefusedError(f"limits.epochsPerRound: {epochs} epochs are more than {most}")
+    is_doubled = job is not None and job.keeps_comparison and job.traits.trains and not site.report.local_baseline
+    if most is not None and is_doubled and 2 * epochs > most:
+        found = f"{epochs} epochs, and as many for training.localBaseline, are more than {most}"
+        raise RefusedError(f"limits.epochsPerRound: {found}; lower them, or set report.localBaseline in the policy")
 
 
 def _check_baseline(site: Site, wanted: ClientConfig) -> None:
     if wanted.baseline is None:
         return
-    if wanted.privacy:
-        raise RefusedError("report.localBaseline: it would tell what the job's privacy is to hide; remove one of them")
-    if site.is_complete and not site.report.local_baseline:
+    if wanted.privacy and wanted.privacy.differential:
+        raise RefusedError("report.localBaseline: a job with differential privacy cannot have it; remove one of them")
+    if site.is_complete and not (site.report.local_baseline or wanted.keeps_comparison):
         hint = "write `report: {localBaseline: true}` in the site's policy, or remove spec.training.localBaseline"
         raise RefusedError(f"report.localBaseline: this site does not report on a model of its own; {hint}")
 

@@ -100,7 +100,7 @@ class Reported(Message):
     """Names of the metrics; ``None``: all."""
     errors: Literal["type", "message"] = "type"
     local_baseline: StrictBool = Field(default=False, exclude_if=is_absent)
-    """Also train alone for a job, and report how that model compares. A client without a policy file does."""
+    """Report how a model trained alone compares. A client without a policy file does; under secure sums, none does."""
 
 
 class Allowance(StrEnum):

@@ -69,7 +69,7 @@ class RoundWork(Work):
     def _train(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
         assert task.config is not None
         assert model is not None
-        check_epochs(self._site, task.config.epochs)
+        check_epochs(self._site, task.config.epochs, job.config)
         config = task.config.model_copy(update={"seed": task.seeds[job.config.index]})
         own = TrainTask(**task.about_model(), config=config, destination=task.destination)
         update = train_for(job, job.trainer, model, task.round, own, self.progress)

@@ -100,7 +100,9 @@ def _computation(analysis: Analysis, policy: Site, terms: Mandate | None) -> Ite
         yield f"It adds up figures over the rows, with the algorithm {config.site_algorithm.name}."
     if config.baseline:
         effort = "which doubles the time of training" if config.traits.trains else "from its own rows"
-        yield f"This site also makes such a model alone, {effort}. The report compares the two."
+        yield f"This site also makes such a model alone, {effort}."
+        where = "Only this site sees how the two compare" if config.keeps_comparison else "The report compares the two"
+        yield f"{where}. Each evaluation takes twice as long."
     yield f"Data: {config.data.name}" + (f", from {entry.path}" if entry and entry.path else "")
     if terms is not None and not tuned_data_set(config):
         yield f"Columns: {_columns(terms, given)}"
@@ -207,7 +209,9 @@ def _sent(analysis: Analysis, policy: Site) -> Iterator[str]:
     if analysis.evaluates or (config.traits.trains and not privacy.hides_clients):
         names = "all" if policy.report.metrics is None else ", ".join(policy.report.metrics) or "none"
         yield f"- how well the model fits this site's rows (metrics: {names})"
-    if config.baseline:
+    if config.keeps_comparison:
+        yield "The model that this site trains alone stays here, and so do its figures and the verdict."
+    elif config.baseline:
         yield from (f"- {line}" for line in _of_baseline(policy))
     if limits.allow_small_groups:
         yield f"The policy allows groups of fewer than {limits.min_cell} rows, whose figures can show single patients."

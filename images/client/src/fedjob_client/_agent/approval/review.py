@@ -12,9 +12,10 @@ from fedjob_client._agent.approval.description import changes, described, sectio
 from fedjob_client._agent.approval.records import Approval, JobRecord, JobStore, Reading
 from fedjob_client._agent.approval.rosters import other_rosters
 from fedjob_client._agent.approval.trial import findings
+from fedjob_client._agent.comparison import kept_comparison
 from fedjob_client._agent.folder import AgentFolder
 from fedjob_client._agent.results import has_results
-from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_client.errors import DataError, RefusedError, SettingsError
 from fedjob_client.site import Site
 from fedjob_client.site._mandate import Mandate
 from fedjob_protocol._federation.jobs import Verdict
@@ -32,7 +33,7 @@ class Review:
     def jobs(self) -> tuple[list[dict[str, Any]], list[str]]:
         """Return an entry for each job, oldest first, and the errors of those that cannot be read."""
         (records, problems), policy = self._store.all(), self._folder.policy()
-        return [self._entry(record, policy) for record in records], problems
+        return [self._entry(record, policy) | self._comparison(record) for record in records], problems
 
     def show(self, job: str) -> list[str]:
         """Describe a job, and remember which analysis the person has seen."""
@@ -131,6 +132,14 @@ class Review:
             "results": str(results) if not record.clash and has_results(notice, results) else None,
         }
 
+    def _comparison(self, record: JobRecord) -> dict[str, str]:
+        try:
+            found = kept_comparison(self._folder, record)
+        except DataError as error:  # one damaged file must not hide the jobs
+            return {"comparison": str(error)}
+        command = self._folder.command(f"compare {record.notice.uid[:8]}")
+        return {"comparison": f"{found.summary}; see `{command}`"} if found else {}
+
     def _heading(self, record: JobRecord, policy: Site) -> Iterator[str]:
         entry, approval = self._entry(record, policy), record.approval
         yield _title(record)
@@ -143,6 +152,7 @@ class Review:
             yield f"  Approved by {approver}: {approval.at:%Y-%m-%d %H:%M} UTC"
         if entry["results"]:
             yield f"  Results: {entry['results']}"
+        yield from (f"  Against training alone: {line}" for line in self._comparison(record).values())
         yield f"  Digest of the analysis: {entry['analysis']}"
 
     def _description(self, record: JobRecord, policy: Site, terms: Mandate | None) -> Iterator[str]:

@@ -58,7 +58,7 @@ statistics:
   allowEventTimes: false
 
 report:
-  # Jobs may also train a model on this site's data alone. It stays here; its metrics and confusion matrix are sent.
+  # Jobs without secure sums may get the metrics and confusion matrix of a model trained on this site's data alone.
   localBaseline: false
 
 # Ask: a person approves each job. Policy: all jobs that this file allows run at once.

@@ -1,0 +1,60 @@
+"""A site's own comparison as one HTML file, without scripts or links to other files. Pure."""
+
+from collections.abc import Iterator, Sequence
+from html import escape
+from typing import Final
+
+from fedjob_client._baseline.reading import MODELS, Comparison, figure_tables
+
+_HEAD: Final = (
+    '<!doctype html><html lang="en"><meta charset="utf-8"><title>Did federating help?</title>'
+    "<style>body{font:15px/1.5 Helvetica,Arial,sans-serif;max-width:52em;margin:2em auto;padding:0 1em}"
+    "table{border-collapse:collapse;margin:1.5em 0}caption{text-align:left;font-weight:bold;white-space:nowrap}"
+    "th,td{padding:.2em 1em .2em 0;text-align:left;border-bottom:1px solid #ccd}</style>"
+)
+_STROKES: Final = ('stroke="#17497a"', 'stroke="#b4500f" stroke-dasharray="7 3"')
+_SIDE: Final = 250
+
+
+def as_html(found: Comparison) -> str:
+    """Return the page. It has only ASCII, so that no shell's redirection garbles it."""
+    return "\n".join(_parts(found)).encode("ascii", "xmlcharrefreplace").decode()
+
+
+def _parts(found: Comparison) -> Iterator[str]:
+    yield f"{_HEAD}<h1>Did federating help?</h1>"
+    yield f"<p>Job {escape(found.job)}, at {escape(found.site)}: <b>{escape(found.summary)}</b></p>"
+    yield from [f"<p><b>{escape(found.warning)}</b></p>"] if found.warning else ()
+    for title, (head, *rows) in figure_tables(found):
+        lines = "".join([_row("th", head), *(_row("td", row) for row in rows)])
+        yield f"<table><caption>{escape(title)}</caption>{lines}</table>"
+    if len(found.history) > 1:
+        curves = [[(each.round, getattr(each, model)) for each in found.history] for model in MODELS]
+        yield "".join(_plot(curves, "Round", found.metric or ""))
+    if found.roc:
+        yield "".join(_plot([found.roc.federated, found.roc.alone], "1 - specificity", "Sensitivity"))
+    yield from (f"<p>{escape(line)}</p>" for line in found.caveats if found.metrics)
+    yield f"<p>Federated model: {escape(found.digest)}</p></html>"
+
+
+def _row(tag: str, cells: Sequence[str]) -> str:
+    return "<tr>" + "".join(f"<{tag}>{escape(cell)}</{tag}>" for cell in cells) + "</tr>"
+
+
+def _plot(curves: Sequence[Sequence[tuple[float, float]]], across: str, upwards: str) -> Iterator[str]:
+    """Draw a line for each model, between axes that span their points."""
+    xs, ys = zip(*(point for curve in curves for point in curve), strict=True)
+    left, right, low, high = min(xs), max(xs), min(ys), max(ys)
+    yield f'<svg width="360" height="330" viewBox="-80 -40 360 330" role="img" aria-label="{escape(upwards)}" '
+    yield f'font-size="12" text-anchor="middle"><path d="M0 0V{_SIDE}H{_SIDE}" fill="none" stroke="#16191d"/>'
+    for at, x, y in ((0, left, low), (_SIDE, right, high)):
+        yield f'<text x="{at}" y="{_SIDE + 16}">{x:g}</text>'
+        yield f'<text x="-6" y="{_SIDE + 4 - at}" text-anchor="end">{y:.4g}</text>'
+    yield f'<text x="{_SIDE / 2}" y="{_SIDE + 30}">{escape(across)}</text>'
+    yield f'<text transform="rotate(-90)" x="{-_SIDE / 2}" y="-30">{escape(upwards)}</text>'
+    for at, (model, stroke, curve) in enumerate(zip(MODELS, _STROKES, curves, strict=True)):
+        shares = (((x - left) / (right - left), (high - y) / (high - low or 1)) for x, y in curve)
+        points = " ".join(f"{_SIDE * x:.1f},{_SIDE * y:.1f}" for x, y in shares)
+        yield f'<g fill="none" stroke-width="1.6" {stroke}><polyline points="{points}"/>'
+        yield f'<path d="M{120 * at} -20h26"/></g><text x="{120 * at + 32}" y="-16" text-anchor="start">{model}</text>'
+    yield "</svg>"

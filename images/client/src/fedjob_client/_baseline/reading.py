@@ -1,0 +1,133 @@
+"""Judge the rounds that a site has kept, and arrange the result for its people. Pure."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple, Self
+
+from fedjob_client._baseline.kept import KeptRound
+from fedjob_protocol._baseline import Baseline, ComparedMetric, Confusions, Interval, Rocs
+from fedjob_protocol._verdict import LOST, Finding, caveats, verdict
+from fedjob_protocol.wire import Answer
+
+MAX_SHOWN_ROUNDS: Final = 20
+MODELS: Final = ("federated", "alone")
+
+
+class Point(Answer):
+    """The deciding metric of both models after one round."""
+
+    round: int
+    federated: float
+    alone: float
+
+
+class Comparison(Answer):
+    """Whether federating has helped this site, as of its last evaluation."""
+
+    job: str
+    job_uid: str
+    site: str
+    round: int
+    digest: str
+    verdict: Finding
+    metric: str | None
+    problem: str | None
+    rounds_alone: int | None
+    warning: str | None
+    metrics: dict[str, ComparedMetric]
+    classes: tuple[str, ...]
+    confusion: Confusions | None
+    roc: Rocs | None
+    history: tuple[Point, ...]
+    caveats: tuple[str, ...]
+
+    @classmethod
+    def of(cls, rounds: Sequence[KeptRound]) -> Self:
+        """Judge the last of some rounds."""
+        last, has_restarted = rounds[-1], len({each.since for each in rounds} - {None}) > 1
+        baseline = Baseline(problem=LOST) if has_restarted and last.baseline.metrics else last.baseline
+        finding, metric = verdict(baseline, last.goal, generates_text=last.generates_text)
+        count, warning = len(baseline.confusion.alone) if baseline.confusion else 0, None
+        if 0 < baseline.rounds < last.round:
+            warning = (
+                f"The site's own model has only {baseline.rounds} of {last.round} rounds. If the site trained for the "
+                "job in others, it has lost its state, and the comparison favours the federated model."
+            )
+        return cls(
+            **{name: getattr(last, name) for name in ("job", "job_uid", "site", "round", "digest")},
+            **{name: getattr(baseline, name) for name in ("problem", "metrics", "confusion", "roc")},
+            verdict=finding,
+            metric=metric,
+            rounds_alone=baseline.rounds or None,
+            warning=warning,
+            classes=last.classes if len(last.classes) == count else tuple(map(str, range(count))),
+            history=tuple(
+                Point(round=each.round, federated=values.federated, alone=values.alone)
+                for each in rounds
+                if metric and last.trains and (values := each.baseline.metrics.get(metric))
+            ),
+            caveats=tuple(caveats("examples", has_examples=last.has_examples, trains=last.trains)),
+        )
+
+    @property
+    def summary(self) -> str:
+        """The verdict in one line."""
+        fewer = f", with only {self.rounds_alone} of them alone" if self.warning else ""
+        return f"{self.verdict} ({self.metric or self.problem}) after round {self.round}{fewer}"
+
+
+class Table(NamedTuple):
+    """Figures as text."""
+
+    title: str
+    rows: list[list[str]]
+    """The first one is the head."""
+
+
+def figure_tables(found: Comparison) -> Iterator[Table]:
+    """Yield the metrics and the confusion matrices."""
+    if found.metrics:
+        rows = [
+            [
+                name,
+                _ranged(item.federated, item.federated_interval),
+                _ranged(item.alone, item.alone_interval),
+                _ranged(item.federated - item.alone, item.difference_interval),
+            ]
+            for name, item in found.metrics.items()
+        ]
+        yield Table("Metrics, with 95 % intervals", [["metric", *MODELS, "federated - alone"], *rows])
+    if both := found.confusion:
+        note = f" (- is below {both.min_cell}; the others are rounded to its multiples)" if both.min_cell > 1 else ""
+        for model in MODELS:
+            rows = [
+                [name, *("-" if count is None else str(count) for count in row)]
+                for name, row in zip(found.classes, getattr(both, model), strict=True)
+            ]
+            yield Table(f"Confusion matrix, {model}{note}", [["true \\ predicted", *found.classes], *rows])
+
+
+def curve_tables(found: Comparison) -> Iterator[Table]:
+    """Yield the curves, for a place that cannot draw them."""
+    if len(found.history) > 1:
+        points = found.history[:: len(found.history) // -MAX_SHOWN_ROUNDS][::-1]
+        rows = [[str(each.round), f"{each.federated:.4g}", f"{each.alone:.4g}"] for each in points]
+        yield Table(f"Learning curves: {found.metric}", [["round", *MODELS], *rows])
+    for model in MODELS if found.roc else ():
+        rows = [[f"{false:.3f}", f"{true:.3f}"] for false, true in getattr(found.roc, model)]
+        yield Table(f"ROC curve, {model}", [["1 - specificity", "sensitivity"], *rows])
+
+
+def as_lines(found: Comparison) -> Iterator[str]:
+    """Yield everything for a terminal."""
+    yield f"Job {found.job}, at {found.site}: {found.summary}"
+    yield from filter(None, [found.warning, f"Federated model: {found.digest}"])
+    for title, rows in (*figure_tables(found), *curve_tables(found)):
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        yield from ("", title)
+        yield from ("  " + "  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+    for line in found.caveats if found.metrics else ():
+        yield from ("", line)
+
+
+def _ranged(value: float, interval: Interval | None) -> str:
+    return f"{value:.3g}" + (f" ({interval[0]:.3g} to {interval[1]:.3g})" if interval else "")
