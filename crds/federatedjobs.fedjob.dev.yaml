@@ -2745,8 +2745,8 @@ spec:
                       description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
                         StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit, DataChanged, CodeChanged,
                         CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored, UnweightedEvaluation,
-                        UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, ClassesDiffer,
-                        UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or Study.
+                        UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned,
+                        ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or Study.
                       type: string
                       maxLength: 1024
                     round:
@@ -3101,6 +3101,11 @@ spec:
                     description: '`images` or `texts`; unset for tables.'
                     type: string
                     maxLength: 1024
+                  classes:
+                    description: 'For pictures and texts with a label: the number of classes.'
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
                   classNames:
                     description: 'For pictures and texts: the sites'' spelling of each class that differs from its key, for
                       the model servers.'

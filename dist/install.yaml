@@ -3679,6 +3679,12 @@ spec:
                     description: 'For pictures and texts: the sites'' spelling of
                       each class that differs from its key, for the model servers.'
                     type: object
+                  classes:
+                    description: 'For pictures and texts with a label: the number
+                      of classes.'
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
                   clients:
                     description: Indices of the clients that are asked, ascending.
                     items:
@@ -3818,7 +3824,7 @@ spec:
                         DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
                         ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
                         NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller,
-                        ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered,
+                        NothingLearned, ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered,
                         SiteMissing or Study.
                       maxLength: 1024
                       type: string

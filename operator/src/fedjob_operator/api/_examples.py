@@ -52,4 +52,5 @@ def survey_facts(sites: Sequence[SurveyedSite]) -> dict[str, Any]:
         return {}
     names = {key: name for key, name in sorted(class_names(sites).items()) if name != key}
     fits = len(json.dumps(names)) <= MAX_NAMES_BYTES
-    return {"data_set": data_set, "class_names": names if names and fits else None}
+    classes = len(class_names(sites)) or None
+    return {"data_set": data_set, "classes": classes, "class_names": names if names and fits else None}

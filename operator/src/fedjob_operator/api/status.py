@@ -159,7 +159,7 @@ class JobWarning(Answer):
     StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
     DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
-    TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, ClassesDiffer,
+    TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned, ClassesDiffer,
     UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or Study."""
     round: RoundNumber
     """The first round with it."""
@@ -373,6 +373,8 @@ class SurveyStatus(Answer):
     """Differences between the sites that may be mistakes."""
     data_set: Text | None = None
     """`images` or `texts`; unset for tables."""
+    classes: Counter | None = None
+    """For pictures and texts with a label: the number of classes."""
     class_names: dict[str, Text] | None = None
     """For pictures and texts: the sites' spelling of each class that differs from its key, for the model servers."""
 

@@ -1,4 +1,4 @@
-"""Warn of texts that a pretrained model cuts, and of a volume that its checkpoints outgrow."""
+"""Warn of texts that a pretrained model cuts, of a volume that it outgrows, and of a classifier that only guesses."""
 
 import math
 from collections.abc import Iterator
@@ -11,6 +11,10 @@ from fedjob_protocol.aggregator_api import RoundRecord
 
 STORED_MODELS: Final = 4
 """The newest, the previous and the best one, and one that is being written."""
+GUESSING_LOSS: Final = 0.97
+"""Of the loss of equal chances for all classes. An overconfident model has that too, so its accuracy has to be low."""
+GUESSING_ACCURACY: Final = 0.15
+"""Above the accuracy of equal chances."""
 
 
 def fine_tuning_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
@@ -30,3 +34,18 @@ def fine_tuning_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tup
             f"{math.ceil((needed + record.model_bytes) / 2**30)}Gi or with spec.model.parameters.lora"
         )
         yield "VolumeTooSmall", message
+    if guessing := _guessing(job, record):
+        yield "NothingLearned", guessing
+
+
+def _guessing(job: FederatedJob, record: RoundRecord) -> str | None:
+    """Judge only the last round, since a warning stays and a classifier may begin slowly."""
+    classes, metrics = job.status.survey.classes if job.status.survey else None, record.metrics or {}
+    if not classes or not {"loss", "accuracy"} <= metrics.keys() or record.round != job.spec.rounds:
+        return None
+    if metrics["loss"] < GUESSING_LOSS * math.log(classes) or metrics["accuracy"] > 1 / classes + GUESSING_ACCURACY:
+        return None
+    return (
+        f"the final model is hardly better than guessing among {classes} classes; if its loss has jumped between "
+        "rounds, divide spec.training.learningRate by 10, and if it has fallen slowly, raise that or spec.rounds"
+    )

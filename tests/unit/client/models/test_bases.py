@@ -102,6 +102,13 @@ def test_a_draft_is_a_valid_spec(base, model, lora):
     assert ("lora" in found.model.parameters) == lora
 
 
+@pytest.mark.parametrize(("kind", "width", "rate"), [("dinov2", 384, 2e-5), ("vit", 192, 5e-5), ("vit", 1024, 3e-5)])
+def test_a_narrow_vision_transformer_gets_no_larger_steps(base, kind, width, rate):
+    (base / "config.json").write_text(f'{{"model_type": "{kind}", "hidden_size": {width}}}')
+    (base / "preprocessor_config.json").write_text("{}")
+    assert drafted("image-classifier", pin(str(base)), lora=False)["training"]["learningRate"] == rate
+
+
 @pytest.mark.parametrize(
     ("fields", "message"),
     [

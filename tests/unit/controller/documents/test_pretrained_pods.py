@@ -6,7 +6,7 @@ import pytest
 
 from fedjob_operator.api._quantities import bytes_of
 from fedjob_operator.api.settings import JobSettings
-from fedjob_operator.api.status import FederatedJobStatus, Images
+from fedjob_operator.api.status import FederatedJobStatus, Images, SurveyStatus
 from fedjob_operator.build.pods import build_pod, server_deployment
 from fedjob_operator.core._fine_tuning import fine_tuning_warnings
 from fedjob_operator.core.acceptance import as_accepted
@@ -78,6 +78,18 @@ def test_a_volume_that_four_models_outgrow_is_named_with_a_size():
 def test_cut_texts_are_told_only_for_the_built_in_model():
     assert "up to 12.5% of a client's texts" in warnings(accepted(), truncated=0.125)["TextsTruncated"]
     assert warnings(accepted(OWN), 10**10, truncated=0.125) == {}
+
+
+@pytest.mark.parametrize(
+    ("number", "loss", "accuracy", "warns"),
+    [(8, 1.45, 0.39, True), (7, 1.45, 0.39, False), (8, 1.2, 0.39, False), (8, 2.0, 0.7, False)],
+    ids=["guesses", "may still learn", "has a low loss", "is overconfident"],
+)
+def test_a_classifier_that_ends_up_guessing_is_named(number, loss, accuracy, warns):
+    job = accepted(rounds=8)
+    job = job.model_copy(update={"status": job.status.model_copy(update={"survey": SurveyStatus(classes=4)})})
+    record = SimpleNamespace(round=number, model_bytes=1, metrics={"loss": loss, "accuracy": accuracy}, contributors=[])
+    assert ("NothingLearned" in dict(fine_tuning_warnings(job, record))) == warns
 
 
 def test_quantities():

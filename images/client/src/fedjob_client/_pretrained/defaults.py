@@ -29,7 +29,7 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
         "training": {
             "epochs": 1,
             "batchSize": 4 if traits.generates_text else 16 if traits.data_set == "texts" else 32,
-            "learningRate": _learning_rate(pinned, lora=lora),
+            "learningRate": _learning_rate(pinned, lora=lora, has_pictures=traits.data_set == "images"),
             "learningRateSchedule": {"name": "Cosine"},
             "optimizer": {"name": "Adam"},
         },
@@ -40,17 +40,21 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
     }
 
 
+def _architecture(pinned: PinnedBase) -> str:
+    return str(pinned.config.get("architecture" if pinned.is_timm else "model_type"))
+
+
 def _is_convolutional(pinned: PinnedBase) -> bool:
-    architecture = str(pinned.config.get("architecture" if pinned.is_timm else "model_type"))
-    return any(name in architecture for name in CONVOLUTIONAL)
+    return any(name in _architecture(pinned) for name in CONVOLUTIONAL)
 
 
-def _learning_rate(pinned: PinnedBase, *, lora: bool) -> float:
+def _learning_rate(pinned: PinnedBase, *, lora: bool, has_pictures: bool) -> float:
     if _is_convolutional(pinned):
         return 0.002 if lora else 0.003
     if lora:
         return 0.0005
-    # BERT's usual rate at its width of 768. Narrow models need larger steps, and wide ones do not survive them.
+    # BERT's usual rate at its width of 768. Wide models do not survive it, and narrow encoders of text need more.
     width = pinned.config.get("hidden_size")
     rate = 0.00005 * (768 / width) ** 2 if isinstance(width, int) and width > 0 else 0.00005
-    return float(f"{min(max(rate, 0.00001), 0.0002):.1g}")
+    most = 0.00002 if "dino" in _architecture(pinned) else 0.00005 if has_pictures else 0.0002
+    return float(f"{min(max(rate, 0.00001), most):.1g}")
