@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from fedjob_client._baseline.kept import find
 from tests.contract.cells import CELLS, run
 from tests.contract.subjects import SUBJECTS
 
@@ -52,7 +53,8 @@ def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp
 
     is_compared = "localBaseline" in subject.training
     assert any(each.metrics for each in expected["baselines"][-1]) == is_compared
-    if cell.sums == "masked" and (subject.traits.reads_each_site or is_compared):
+    is_kept = is_compared and cell[:2] == ("member", "masked")
+    if cell.sums == "masked" and (subject.traits.reads_each_site or (is_compared and not is_kept)):
         assert outcome.exit != 0
         assert re.search(r"spec\.(strategy|training\.localBaseline).* secure", outcome.output)
         assert outcome.folder.committed() == -1
@@ -60,6 +62,11 @@ def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp
         if cell.sums == "masked":  # Newton's check needs the sites' own means, as docs/prediction.md says
             expected = expected | {"warnings": expected["warnings"] - {("SiteConfounds", 1)}}
             expected["warnings"] |= {("UpdatesNotSmaller", 1)} if "updateType" in subject.training else set()
+        if is_kept:
+            sites = [find(folder, "contract").read() for folder in sorted(tmp_path.glob("member-*/"))]
+            kept = [[at.baseline for at in each] for each in zip(*sites, strict=True)]
+            assert kept == [each for each in expected["baselines"] if each]
+            expected["baselines"] = [[] for _ in expected["baselines"]]
         assert promised(outcome) == expected | {"loss": pytest.approx(expected["loss"], abs=1e-9)}
         assert outcome.kills == (2 if cell.fate == "killed" else 0)
         if "updateType" in subject.training and cell.sums == "plain":
