@@ -183,3 +183,10 @@ def test_the_report_applies_its_own_limit_to_a_site_with_a_lower_one():
     own |= {"confusion": {"federated": exact, "alone": exact, "min_cell": 1}, "roc": own["roc"] | {"min_cell": 1}}
     site = report_of(Study.of(job_with(), [record(0), evaluated(1, [own])], None)).local_baseline.sites[0]
     assert (site.confusion.alone, site.roc) == (((40, None), (None, 10)), None)
+
+
+def test_matrices_without_a_count_give_way_to_a_sentence():
+    hidden = [[None, None], [None, None]]
+    own = baseline(accuracy=HIGHER).model_dump() | {"confusion": {"federated": hidden, "alone": hidden, "min_cell": 5}}
+    page = as_html(report_of(Study.of(job_with(), [record(0), evaluated(1, [own])], None)))
+    assert ("Confusion matrix" in page, "too few held-out examples for confusion" in page) == (False, True)

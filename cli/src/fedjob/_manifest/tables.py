@@ -23,7 +23,7 @@ from fedjob._manifest.rehearsal import Rehearsal, rehearse, with_parties
 from fedjob._observer import option
 from fedjob_operator.api.privacy_rules import privacy_problems
 from fedjob_operator.api.resolve import client_privacy, study_parameters
-from fedjob_operator.api.rules import builtin_problems
+from fedjob_operator.api.rules import builtin_problems, local_problems
 from fedjob_operator.api.table_rules import table_problems
 from fedjob_operator.api.types import as_object
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
@@ -95,7 +95,12 @@ def draft(request: Request) -> Draft:
     request = _with_group_names(request)
     _check(request)
     check_objects(table for table in request.tables if isinstance(table, str))
-    return _for_formula(request) if request.study else _for_label(request)
+    found = _for_formula(request) if request.study else _for_label(request)
+    # Only now are model and strategy known, with which an overridden setting of the training has to agree.
+    problems = local_problems(check_document(found.document))
+    if wrong := [problem for problem in problems if problem.path.startswith("spec.training.")]:
+        raise ManifestError(wrong)
+    return found
 
 
 def formula_document(request: Request, sites: int) -> tuple[dict[str, Any], list[str], StudyParameters]:

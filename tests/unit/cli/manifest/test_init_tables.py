@@ -112,3 +112,12 @@ def test_init_explains_the_outcome(tmp_path, outcome, expected):
     assert expected in done.stdout + done.stderr
     if outcome != "ache":
         assert "site koln: 60 analysed rows" in (tmp_path / "job.yaml").read_text()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("setting", ["updateType=Int8", "mixedPrecision=BFloat16"])
+def test_a_setting_that_the_chosen_model_refuses_is_not_drafted(tmp_path, setting):
+    (tmp_path / "a.csv").write_text("ill,dose\n" + "".join(f"{at % 2},{at % 11}\n" for at in range(200)))
+    done = invoke("init", "--table", "a.csv", "--label", "ill", "--set", f"spec.training.{setting}", cwd=tmp_path)
+    assert (done.exit_code, f"spec.training.{setting.partition('=')[0]}: " in done.stderr) == (2, True), done.stderr
+    assert not (tmp_path / "job.yaml").exists()

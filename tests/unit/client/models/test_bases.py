@@ -36,6 +36,12 @@ def test_only_the_files_that_are_loaded_count(base, tmp_path):
         assert sorted(file.name for file in folder.iterdir()) == ["config.json", "model.safetensors", "vocab.txt"]
 
 
+def test_a_stored_attention_mask_is_no_weight(base):
+    tensors = {"h.0.attn.bias": np.ones((1, 1, 8, 8), np.float32), "h.0.attn.c_attn.bias": np.ones(3, np.float32)}
+    save_file(tensors, base / "model.safetensors", metadata={"format": "pt"})
+    assert pin(str(base)).num_weights == 3
+
+
 @pytest.mark.parametrize("name", ["config.json", "vocab.txt", "chat_template.jinja", "model.safetensors"])
 def test_a_changed_file_is_refused_by_the_digest(base, name):
     settings = PretrainedParameters(base=str(base), revision="a" * 40, digest=pin(str(base)).digest)

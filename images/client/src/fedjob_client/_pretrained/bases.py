@@ -39,6 +39,8 @@ FILES: Final = (
 """The only files that are downloaded, digested and loaded. A change of this list changes digests in manifests."""
 MAX_JSON_BYTES: Final = 100_000_000
 """As the limit of safetensors for its header."""
+NO_WEIGHTS: Final = ("__metadata__", ".attn.bias", ".masked_bias", ".position_ids")
+"""Older files of GPT-2 and BERT hold their constant masks and positions."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -216,7 +218,8 @@ def _count_weights(base: str, file: Path) -> int:
             header = json.loads(stream.read(length if length <= MAX_JSON_BYTES else 0))
             tensors = [entry for name, entry in header.items() if name != "__metadata__"]
             if 8 + length + max(entry["data_offsets"][1] for entry in tensors) == file.stat().st_size:
-                return sum(math.prod(map(int, entry["shape"])) for entry in tensors)
+                shapes = (entry["shape"] for name, entry in header.items() if not name.endswith(NO_WEIGHTS))
+                return sum(math.prod(map(int, shape)) for shape in shapes)
         except (ValueError, TypeError, LookupError, AttributeError, RecursionError, OverflowError):
             pass
     raise SettingsError(
