@@ -71,5 +71,7 @@ def baseline_after(job: FederatedJob, before: BaselineStatus | None, record: Rou
 
 def baseline_line(job: FederatedJob) -> str:
     """Return the summary for a terminal; empty if there is none."""
-    found = job.status.local_baseline
-    return f"{found.message} (round {found.round}, on each site's own held-out data)" if found else ""
+    if (found := job.status.local_baseline) is None:
+        return ""
+    reason = "; `fedjob report` says why a site is not compared" if Finding.MISSING in found.message else ""
+    return f"{found.message} (round {found.round}, on each site's own held-out data){reason}"

@@ -52,6 +52,11 @@ def warnings(sites: Sequence[SurveyedSite], *, are_apart: bool) -> Iterator[str]
             yield f"{site.name}: {_unusable(count, design)} left out; the site's log names which"
         if are_apart and (keys := in_order(lacking(site.summary, names))):
             yield absent(site.name, design, [names[key] for key in keys])
+    whole = [site for site in sites if not site.summary.is_partition]  # an evaluator has all parts of a partition
+    if few := [site.name for site in whole if 0 < site.summary.held_out < site.summary.min_cell]:
+        found = f"too few {noun(design)} are held out for the site to send metrics"
+        failure = ", so an evaluation by the clients fails the job" if len(few) == len(sites) else ""
+        yield f"{shortened(few, 5)}: {found}{failure}; raise data.parameters.heldOut"
     if unseen := [key for key in design.classes or () if key not in names]:
         yield f"few or no {noun(design)} have the class {shortened(unseen, 5)}, so the model will hardly learn it"
 

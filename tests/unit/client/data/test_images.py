@@ -297,3 +297,10 @@ def test_a_partition_without_a_readable_picture_is_refused(tmp_path):
         file.write_bytes(b"DICM")
     with pytest.raises(DataError, match="no picture that can be read"):
         divided_sites(tmp_path)
+
+
+@pytest.mark.parametrize(("share", "warns"), [(0.07, True), (0.2, False)])
+def test_a_site_that_holds_out_too_few_for_metrics_is_named_before_round_1(tmp_path, share, warns):
+    survey, (data,) = surveyed("images", [folders(tmp_path / "north")], heldOut=share)
+    assert (0 < len(data.test) < 5) == warns
+    assert any("north: too few pictures are held out" in line for line in survey.warnings) == warns

@@ -72,9 +72,9 @@ def test_every_format_gives_the_same_examples_in_any_order(tmp_path, suffix):
     ],
 )
 def test_the_content_is_found_by_its_usual_names(tmp_path, suffix, row, expected):
-    survey, (data,) = surveyed("texts", [written(tmp_path / f"a{suffix}", [row] * 10)])
+    survey, (data,) = surveyed("texts", [written(tmp_path / f"a{suffix}", [row] * 25)])
     assert (survey.errors, survey.warnings, data.num_classes) == ((), (), None)
-    assert (list(data.train.x), data.train.y.tolist(), data.train.y.dtype) == ([expected] * 8, [0] * 8, "int64")
+    assert (list(data.train.x), data.train.y.tolist(), data.train.y.dtype) == ([expected] * 20, [0] * 20, "int64")
 
 
 def test_a_txt_file_has_a_text_in_each_line(tmp_path):

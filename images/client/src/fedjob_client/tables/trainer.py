@@ -360,7 +360,8 @@ class TableTrainer:
         tells_all = self._is_own and not self.traits.trains
         if self.config.role is Role.TRAINER and not tells_all and len(self.dataset.test) < self.limits.min_cell:
             few = f"fewer than {self.limits.min_cell} {noun(self.site.design)}"
-            raise ColumnError(f"{few} to evaluate, so their metrics stay here")
+            remedy = "raise data.parameters.heldOut, or set data.parameters.testPath"
+            raise ColumnError(f"{few} to evaluate, so their metrics stay here; {remedy}")
         return self.prepared.evaluate(params, config)
 
     def predict(self, params: Params, inputs: Array) -> Array:
