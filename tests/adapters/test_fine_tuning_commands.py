@@ -94,7 +94,8 @@ def test_pictures_become_a_folder_that_predicts_as_the_job_does(folder):
 def test_texts_are_classified_with_the_names_of_the_sites(folder):
     sizes = {"hidden_size": 16, "intermediate_size": 32, "num_hidden_layers": 1, "num_attention_heads": 2}
     transformers.BertModel(transformers.BertConfig(vocab_size=save_tokenizer(folder), **sizes)).save_pretrained("base")
-    *_, predicted = follow(NOTES, folder, f"{BRIEFLY} --set spec.training.epochs=12")
+    # The draft freezes the embeddings, which are random here, so the one small layer has to learn every word.
+    *_, predicted = follow(NOTES, folder, f"{BRIEFLY} --set spec.rounds=5 --set spec.training.epochs=12")
     assert re.search(r"trouble breathing.: yes  \(probability .*\n.*dry skin.: no  \(probability", predicted)
     text = page_text(folder / "notes-report.html")
     assert "Classes of the training texts" in text
