@@ -495,8 +495,8 @@ class UploadReceiver:
         async with self._turn(client, incoming):
             started = time.monotonic()
             check = self._check(attempt.spec, examples)
-            kind = attempt.spec.update_type
-            verifier = Verifier(check, length, [DTYPES[kind]] if kind and attempt.round else [])
+            kind = attempt.spec.update_type if attempt.round else None
+            verifier = Verifier(check, length, [DTYPES[kind]] if kind else [])
             header, staged = await self._verified(headers.digest, verifier, length, body, incoming)
         participant = attempt.participants[client]
         update = Contribution(
