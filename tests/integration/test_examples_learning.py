@@ -88,12 +88,6 @@ def test_ten_of_twenty_clients_take_part_and_the_model_predicts(tmp_path):
     [
         (1, "cnn", {"name": "synthetic-logistic"}, "expected images (height, width, channels)"),
         (
-            12,
-            "softmax",
-            {"name": "digits", "partition": {"scheme": "Dirichlet", "alpha": 1e-9}},
-            "Dirichlet with alpha 1e-09 left clients without an example",
-        ),
-        (
             3,
             "softmax",
             {"name": "digits", "partition": {"scheme": "IID"}, "maxTrainSamples": 2},

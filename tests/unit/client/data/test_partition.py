@@ -3,7 +3,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedjob_client.data.partition import owners, partition
+from fedjob_client.data._whole_groups import group_owners
+from fedjob_client.data.partition import held_out_owners, owners, partition
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import PartitionConfig, PartitionScheme
 
@@ -26,19 +27,12 @@ def some_labels(examples: int = 600, classes: int = 10) -> np.ndarray:
     alpha=st.sampled_from([0.01, 0.5, 10.0, 1e6]),
     seed=st.integers(0, 2**63 - 1),
 )
-def test_parts_are_disjoint_non_empty_and_complete_or_the_data_are_rejected(scheme, labels, count, alpha, seed):
+def test_parts_are_disjoint_non_empty_and_complete(scheme, labels, count, alpha, seed):
     y = np.array(labels)
     configs = [
         PartitionConfig(scheme=scheme, index=index, count=count, alpha=alpha, seed=seed) for index in range(count)
     ]
-    try:
-        parts = [partition(y, config) for config in configs]
-    except DataError:
-        assert scheme not in (PartitionScheme.IID, PartitionScheme.SHARDS)
-        for config in configs:
-            with pytest.raises(DataError, match="without an example"):
-                partition(y, config)
-        return
+    parts = [partition(y, config) for config in configs]
     assert all(len(part) > 0 for part in parts)
     assert np.array_equal(np.sort(np.concatenate(parts)), np.arange(len(y)))
 
@@ -79,13 +73,34 @@ def test_a_small_alpha_is_skewed_and_a_large_one_is_not():
 
 
 @pytest.mark.parametrize("scheme", [PartitionScheme.DIRICHLET, PartitionScheme.QUANTITY_SKEW])
-def test_a_scheme_that_always_leaves_a_client_empty_is_refused_and_names_it(scheme):
-    labels = np.zeros(30, dtype=np.int64)
-    with pytest.raises(
-        DataError,
-        match=rf"{scheme} with alpha 1e-06 left clients without an example in each of 100 draws, .* and 4 more of 10",
-    ):
-        owners(labels, a_config(scheme, count=10, alpha=1e-6))
+def test_clients_that_every_draw_leaves_empty_get_one_example_each(scheme, caplog):
+    caplog.set_level("INFO")
+    owner = owners(np.zeros(30, dtype=np.int64), a_config(scheme, count=10, alpha=1e-6))
+    assert sorted(np.bincount(owner)) == [1] * 9 + [21]
+    assert f"{scheme} left 9 of 10 clients without an example" in caplog.text
+
+
+@pytest.mark.parametrize(("count", "alpha"), [(100, 0.01), (1000, 0.1), (10_000, 0.1), (50_000, 0.1)])
+def test_many_skewed_clients_all_have_examples_and_stay_skewed(count, alpha):
+    labels, config = np.arange(50_000) % 10, a_config(PartitionScheme.DIRICHLET, count=count, alpha=alpha)
+    table = np.zeros((count, 10))
+    np.add.at(table, (owners(labels, config), labels), 1)
+    assert table.sum(axis=1).min() >= 1
+    assert table.max(axis=1).sum() > 0.6 * len(labels)
+    assert np.bincount(held_out_owners(labels, labels, config), minlength=count).min() >= 1
+
+
+def test_patients_stay_whole_when_empty_clients_are_filled():
+    groups, config = np.arange(600) // 3, a_config(PartitionScheme.DIRICHLET, count=50, alpha=1e-3)
+    for owner in group_owners((groups, groups % 2), (groups + 200, groups % 2), config):
+        assert len(np.unique(owner)) == 50
+        assert (owner.reshape(-1, 3) == owner[::3, None]).all()
+
+
+def test_by_label_gives_another_class_to_clients_for_which_theirs_is_too_small():
+    labels = np.array([0] * 20 + [1])
+    parts = [labels[partition(labels, a_config(PartitionScheme.BY_LABEL, count=6, index=i))] for i in range(6)]
+    assert [set(part) for part in parts] == [{0}, {1}, {0}, {0}, {0}, {0}]
 
 
 def test_shards_give_a_client_few_classes():
@@ -123,11 +138,6 @@ NOTHING = np.zeros(100, dtype=np.int64)
         (NOTHING, a_config(PartitionScheme.IID, index=5), "part 5 of 5 does not exist"),
         (NOTHING[:9], a_config(PartitionScheme.SHARDS), "10 shards"),
         (NOTHING[:10], a_config(PartitionScheme.BY_LABEL, count=11), "10 examples cannot be divided among 11 clients"),
-        (
-            np.repeat([0, 1], [20, 2]),
-            a_config(PartitionScheme.BY_LABEL, count=6),
-            "class 1 has 2 examples for 3 of the 6",
-        ),
         (np.linspace(0, 1, 100), a_config(PartitionScheme.DIRICHLET), "needs class labels"),
     ],
 )

@@ -1,9 +1,11 @@
 """Divide one data set among clients. Each client computes its own part from labels and settings alone.
 
 The parts are disjoint, together they are the whole data set, and none is empty: a random scheme that leaves a client
-without examples is drawn again, up to `MAX_DRAWS` times.
+without examples is drawn again, up to `MAX_DRAWS` times. A part that is still empty gets one example of the largest.
 """
 
+import heapq
+import logging
 from typing import Final, assert_never
 
 import numpy as np
@@ -11,11 +13,15 @@ import numpy as np
 from fedjob_client.data.dataset import Array, random_generator
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import PartitionConfig, PartitionScheme
-from fedjob_protocol.errors import shortened
 
 STREAM: Final = 0x706172
 """Separates the random numbers of partitions from others with the same seed."""
 MAX_DRAWS: Final = 100
+HOPELESS: Final = 100
+"""With an alpha up to 1, the number of empty parts varies about as a Poisson count does, or less. So after a draw with
+this many, no other is tried: the chance to see both this many and none is below 1e-25."""
+
+_log = logging.getLogger(__name__)
 
 
 class FewHeldOutError(DataError):
@@ -48,7 +54,7 @@ def partition(labels: Array, config: PartitionConfig) -> Array:
         config: The scheme, the index of the part and the number of parts.
 
     Raises:
-        DataError: There are too few examples, the scheme needs classes and there are none, or a part stays empty.
+        DataError: There are too few examples, or the scheme needs classes and there are none.
     """
     _check_index(config)
     return np.flatnonzero(owners(labels, config) == config.index)
@@ -106,7 +112,7 @@ def owners(labels: Array, config: PartitionConfig) -> Array:
         case PartitionScheme.SHARDS:
             return _shards(labels, config, generator)
         case PartitionScheme.BY_LABEL:
-            return _by_label(_classes(labels, config), labels, config, generator)
+            return _by_label(_classes(labels, config), config, generator)
         case PartitionScheme.QUANTITY_SKEW:
             return _dirichlet([np.arange(len(labels))], config, generator)
         case _:
@@ -132,23 +138,31 @@ def _dirichlet(classes: list[Array], config: PartitionConfig, generator: np.rand
         for rows in classes:
             proportions = generator.dirichlet(np.full(config.count, config.alpha))
             owner[generator.permutation(rows)] = _deal(len(rows), proportions)
-        empty = np.flatnonzero(np.bincount(owner, minlength=config.count) == 0)
-        if len(empty) == 0:
-            return owner
-    raise DataError(
-        f"partition: {config.scheme} with alpha {config.alpha:g} left clients without an example in each of "
-        f"{MAX_DRAWS} draws, in the last one clients {shortened(empty.tolist(), 5)} of {config.count}; "
-        "use a larger alpha, or fewer clients"
-    )
+        empty = np.count_nonzero(np.bincount(owner, minlength=config.count) == 0)
+        if not empty or (empty >= HOPELESS and config.alpha <= 1):
+            break
+    return _repaired(owner, config)
+
+
+def _repaired(owner: Array, config: PartitionConfig) -> Array:
+    """Return `_filled`, and say how far that departs from the scheme."""
+    filled = _filled(owner, config.count)
+    if moved := np.count_nonzero(filled != owner):
+        message = "partition: %s left %d of %d clients without an example; each gets one from the largest part"
+        _log.info(message, config.scheme, moved, config.count)
+    return filled
 
 
 def _filled(owner: Array, count: int) -> Array:
     """Fill each empty part, lowest first, with the last example of the largest part (lowest at ties)."""
-    filled, sizes = owner.copy(), np.bincount(owner, minlength=count)
-    rows, ends = np.argsort(owner, kind="stable"), np.cumsum(sizes)
+    sizes = np.bincount(owner, minlength=count)
+    if sizes.all():
+        return owner
+    filled, rows, ends = owner.copy(), np.argsort(owner, kind="stable"), np.cumsum(sizes)
+    donors = sorted((-size, part) for part, size in enumerate(sizes.tolist()) if size)
     for part in np.flatnonzero(sizes == 0):
-        largest = sizes.argmax()
-        sizes[largest] -= 1
+        negated_size, largest = donors[0]
+        heapq.heapreplace(donors, (negated_size + 1, largest))
         ends[largest] -= 1
         filled[rows[ends[largest]]] = part
     return filled
@@ -180,19 +194,14 @@ def _shards(labels: Array, config: PartitionConfig, generator: np.random.Generat
     return owner
 
 
-def _by_label(classes: list[Array], labels: Array, config: PartitionConfig, generator: np.random.Generator) -> Array:
+def _by_label(classes: list[Array], config: PartitionConfig, generator: np.random.Generator) -> Array:
     """Give each client whole classes in turn. Clients beyond the number of classes share one at random."""
     count = config.count
     owner = np.empty(sum(map(len, classes)), dtype=np.int64)
     for position, rows in enumerate(classes):
         sharers = np.arange(position % count, count, len(classes))
-        if len(rows) < len(sharers):
-            raise DataError(
-                f"partition: {config.scheme} would leave clients without an example: class {labels[rows[0]]} has "
-                f"{len(rows)} examples for {len(sharers)} of the {count} clients; use fewer clients"
-            )
         owner[generator.permutation(rows)] = sharers[np.arange(len(rows)) * len(sharers) // len(rows)]
-    return owner
+    return _repaired(owner, config)
 
 
 def _classes(labels: Array, config: PartitionConfig) -> list[Array]:
