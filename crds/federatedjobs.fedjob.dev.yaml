@@ -237,7 +237,8 @@ spec:
                     properties:
                       scheme:
                         description: IID, Dirichlet (label proportions differ), Shards (sorted by label, cut and dealt), ByLabel
-                          (each client has one label) or QuantitySkew (sizes differ).
+                          (each client has one label), QuantitySkew (sizes differ) or ByUser (each client has whole users,
+                          named by `parameters.user`).
                         type: string
                         enum:
                         - IID
@@ -245,6 +246,7 @@ spec:
                         - Shards
                         - ByLabel
                         - QuantitySkew
+                        - ByUser
                       alpha:
                         description: 'Concentration, more than 0: smaller values make clients differ more. Required for Dirichlet
                           and QuantitySkew.'
@@ -984,7 +986,8 @@ spec:
                           properties:
                             scheme:
                               description: IID, Dirichlet (label proportions differ), Shards (sorted by label, cut and dealt),
-                                ByLabel (each client has one label) or QuantitySkew (sizes differ).
+                                ByLabel (each client has one label), QuantitySkew (sizes differ) or ByUser (each client has
+                                whole users, named by `parameters.user`).
                               type: string
                               enum:
                               - IID
@@ -992,6 +995,7 @@ spec:
                               - Shards
                               - ByLabel
                               - QuantitySkew
+                              - ByUser
                             alpha:
                               description: 'Concentration, more than 0: smaller values make clients differ more. Required
                                 for Dirichlet and QuantitySkew.'
@@ -1721,7 +1725,8 @@ spec:
                         properties:
                           scheme:
                             description: IID, Dirichlet (label proportions differ), Shards (sorted by label, cut and dealt),
-                              ByLabel (each client has one label) or QuantitySkew (sizes differ).
+                              ByLabel (each client has one label), QuantitySkew (sizes differ) or ByUser (each client has
+                              whole users, named by `parameters.user`).
                             type: string
                             enum:
                             - IID
@@ -1729,6 +1734,7 @@ spec:
                             - Shards
                             - ByLabel
                             - QuantitySkew
+                            - ByUser
                           alpha:
                             description: 'Concentration, more than 0: smaller values make clients differ more. Required for
                               Dirichlet and QuantitySkew.'

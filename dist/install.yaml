@@ -373,13 +373,15 @@ spec:
                             scheme:
                               description: IID, Dirichlet (label proportions differ),
                                 Shards (sorted by label, cut and dealt), ByLabel (each
-                                client has one label) or QuantitySkew (sizes differ).
+                                client has one label), QuantitySkew (sizes differ)
+                                or ByUser (each client has whole users, named by `parameters.user`).
                               enum:
                               - IID
                               - Dirichlet
                               - Shards
                               - ByLabel
                               - QuantitySkew
+                              - ByUser
                               type: string
                             shardsPerClient:
                               description: Shards of each client, for Shards. Default
@@ -843,13 +845,15 @@ spec:
                       scheme:
                         description: IID, Dirichlet (label proportions differ), Shards
                           (sorted by label, cut and dealt), ByLabel (each client has
-                          one label) or QuantitySkew (sizes differ).
+                          one label), QuantitySkew (sizes differ) or ByUser (each
+                          client has whole users, named by `parameters.user`).
                         enum:
                         - IID
                         - Dirichlet
                         - Shards
                         - ByLabel
                         - QuantitySkew
+                        - ByUser
                         type: string
                       shardsPerClient:
                         description: Shards of each client, for Shards. Default 2.
@@ -978,13 +982,15 @@ spec:
                           scheme:
                             description: IID, Dirichlet (label proportions differ),
                               Shards (sorted by label, cut and dealt), ByLabel (each
-                              client has one label) or QuantitySkew (sizes differ).
+                              client has one label), QuantitySkew (sizes differ) or
+                              ByUser (each client has whole users, named by `parameters.user`).
                             enum:
                             - IID
                             - Dirichlet
                             - Shards
                             - ByLabel
                             - QuantitySkew
+                            - ByUser
                             type: string
                           shardsPerClient:
                             description: Shards of each client, for Shards. Default

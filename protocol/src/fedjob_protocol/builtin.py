@@ -196,6 +196,8 @@ class CsvParameters(Message):
         | None
     ) = None
     """Names of the columns to learn from, in order; absent: all others."""
+    user: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
+    """Name of the column with each row's user, for the partition ByUser. It is no feature."""
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
@@ -284,10 +286,12 @@ class ExampleParameters(FileFormat):
     """Name of the column with the class."""
     group: ColumnName = None
     """Name of the column with the patient, whose examples are all trained on or all held out."""
+    user: ColumnName = None
+    """Name of the column with each example's user, for the partition ByUser."""
     classes: TableClasses = None
     """All labels in order, or their number if they count from 0; absent: those that the sites have."""
     ignore: Cells = ()
-    """Columns that only `group` may name."""
+    """Columns that only `group` and `user` may name."""
     held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
     """Share of the examples that are held out. With 0, metrics are those of the training examples."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
@@ -309,6 +313,8 @@ class NpzParameters(Message):
     """``data.parameters`` of ``npz``."""
 
     classes: int | None = Field(default=None, ge=2, le=MAX_CLASSES)
+    user: str | None = Field(default=None, min_length=1, max_length=200)
+    """For the partition ByUser: NAME, if the arrays NAME_train and NAME_test have the ids of the users."""
 
 
 Samples: TypeAlias = Annotated[int, Field(ge=1, le=100_000_000)]
@@ -371,6 +377,8 @@ class TableParameters(FileFormat):
     """For survival: the column with the time until the event, or until the end of the observation."""
     event: Cell | None = None
     """For survival: the column that says whether the event was observed."""
+    user: Cell | None = None
+    """Name of the column with each row's user, for the partition ByUser. It is no input."""
     ignore: Cells = ()
     categorical: Cells = ()
     """Columns with categories, although they look like numbers, identifiers or text."""

@@ -83,6 +83,7 @@ class PartitionScheme(StrEnum):
     SHARDS = "Shards"
     BY_LABEL = "ByLabel"
     QUANTITY_SKEW = "QuantitySkew"
+    BY_USER = "ByUser"
 
 
 class Partition(Message):
@@ -90,7 +91,7 @@ class Partition(Message):
 
     scheme: PartitionScheme
     """IID, Dirichlet (label proportions differ), Shards (sorted by label, cut and dealt), ByLabel (each client has one
-    label) or QuantitySkew (sizes differ)."""
+    label), QuantitySkew (sizes differ) or ByUser (each client has whole users, named by `parameters.user`)."""
     alpha: Annotated[Number, Field(gt=0, le=1_000_000)] | None = None
     """Concentration, more than 0: smaller values make clients differ more. Required for Dirichlet and QuantitySkew."""
     shards_per_client: Annotated[int, Whole(1, 10_000)] | None = None

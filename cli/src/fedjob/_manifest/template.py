@@ -24,7 +24,7 @@ spec:
     name: digits                # built in: {", ".join(DATA_SETS)}
     # path: /data/mnist         # for data sets that are read from files
     partition:                  # how to divide the data among the clients; by default each uses all the data it finds
-      scheme: Dirichlet         # IID, Dirichlet, Shards, ByLabel, QuantitySkew
+      scheme: Dirichlet         # IID, Dirichlet, Shards, ByLabel, QuantitySkew, ByUser
       alpha: 0.5                # smaller values make the clients more different
     # maxTrainSamples: 1000
 

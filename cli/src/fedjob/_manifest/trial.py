@@ -26,7 +26,7 @@ from fedjob_operator.core.rounds import training_config
 from fedjob_protocol._environment import FIXED_HASH_SEED
 from fedjob_protocol._gpus import gpus_variable
 from fedjob_protocol.builtin import DATA_SETS
-from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
+from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig, PartitionScheme
 from fedjob_protocol.group_data import effective_data
 from fedjob_protocol.system import UTF8_STREAMS
 from fedjob_protocol.tables.summary import IMAGES, TABLE, TEXTS
@@ -123,7 +123,8 @@ def _config(job: FederatedJob, index: int, import_path: str) -> ClientConfig:
     data, clients = config.data, len(client_indices(job.status.layout))
     if data.name == TABLE:  # its columns and classes follow from all rows
         return config
-    if data.partition and clients > MAX_LIMITED_CLIENTS:
+    # A few examples would not have a user for each client.
+    if data.partition and (clients > MAX_LIMITED_CLIENTS or data.partition.scheme is PartitionScheme.BY_USER):
         return config
     few = max(_training(job, index).batch_size, data.partition.shards_per_client if data.partition else 1) * clients
     limits = {name: min(getattr(data, name) or few, few) for name in ("max_train_samples", "max_test_samples")}

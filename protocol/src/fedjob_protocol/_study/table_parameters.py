@@ -23,3 +23,5 @@ def contradictions(given: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         if given.get(name) not in (None, _HARMLESS.get(name)):
             remedy = "move it to strategy.parameters" if name == "positive" else "remove it"
             yield name, f"a formula names the outcome and uses all complete rows; {remedy}"
+    if given.get("user") is not None:
+        yield "user", "does not work with a formula; remove it, and give each site a file of its own"

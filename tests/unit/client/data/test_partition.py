@@ -8,7 +8,7 @@ from fedjob_client.data.partition import held_out_owners, owners, partition
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import PartitionConfig, PartitionScheme
 
-SCHEMES = list(PartitionScheme)
+SCHEMES = [scheme for scheme in PartitionScheme if scheme is not PartitionScheme.BY_USER]  # see test_users.py
 
 
 def a_config(scheme: PartitionScheme, *, index: int = 0, count: int = 5, **values: float) -> PartitionConfig:

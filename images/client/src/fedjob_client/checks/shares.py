@@ -9,8 +9,7 @@ import sys
 import numpy as np
 
 from fedjob_client.data.dataset import Array
-from fedjob_client.data.partition import owners
-from fedjob_client.data.registry import load_labels
+from fedjob_client.data.registry import load_labels, load_owners
 from fedjob_client.data.shared import SharedData
 from fedjob_client.errors import ClientError
 from fedjob_client.tables._example_table import ExampleTable
@@ -36,8 +35,7 @@ def survey(request: SurveyRequest) -> Survey:
         else:
             key = data.model_dump_json(exclude={"partition": {"index"}})
             if key not in divided:
-                labels, classes = load_labels(data, seed=request.seed, index=client.index)
-                divided[key] = labels, classes, owners(labels, data.partition)
+                divided[key] = load_owners(data, seed=request.seed, index=client.index)
             labels, classes, owner = divided[key]
             labels = labels[owner == data.partition.index]
         counts = None if classes is None else tuple(int(count) for count in np.bincount(labels, minlength=classes))
@@ -47,9 +45,11 @@ def survey(request: SurveyRequest) -> Survey:
 
 def _table_labels(request: SurveyRequest) -> dict[int, tuple[Array, int | None]]:
     """Return the training labels of the clients with tables, as classes of all of them together."""
-    shared = SharedData()  # pictures are checked once for all parts
+    shared = SharedData()  # files are read once for all parts
     sites = {
-        item.index: SiteTable(item.data, request.model) if item.data.name == TABLE else ExampleTable(item.data, shared)
+        item.index: SiteTable(item.data, request.model, None, shared)
+        if item.data.name == TABLE
+        else ExampleTable(item.data, shared)
         for item in request.clients
         if item.data.name in SURVEYED
     }

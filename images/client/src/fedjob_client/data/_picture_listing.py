@@ -4,7 +4,7 @@ import logging
 import re
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -66,10 +66,11 @@ def list_pictures(
     if path.is_dir() and not any(path.glob("*.parquet") if settings.file is not None else ()):
         return _of_folder(path, settings, only_held_out=only_held_out)
     usual = [*FILE_NAMES, *LABEL_NAMES]
-    records = Records(path, settings, offer, [settings.file, settings.label, settings.group, *usual])
+    records = Records(path, settings, offer, [settings.file, settings.label, settings.group, settings.user, *usual])
     file, label, group = columns_of(records, settings)
     notes = [] if settings.label is not None else [f"the label is column {label!r} (data.parameters.label)"]
     table, column = records.labelled(label, notes)
+    table = replace(table, users=records.users(settings.user, [file, label, group]))
     names = [name.strip() for name in records.texts(file)]
     groups = _patients(path, names, settings) if group is None else records.groups(group)
     copy_folder_of(path)
@@ -90,6 +91,9 @@ def list_pictures(
 def _of_folder(path: Path, settings: ImagesParameters, *, only_held_out: bool) -> Listing:
     if settings.group is not None and settings.group_pattern is None:
         problem = "a folder has no column for data.parameters.group; find the patient in the paths with groupPattern"
+        raise ColumnError(f"{path}: {problem}", problem)
+    if settings.user is not None:
+        problem = "a folder has no column for data.parameters.user; list the pictures in a table, or use groupPattern"
         raise ColumnError(f"{path}: {problem}", problem)
     named = range(settings.classes) if isinstance(settings.classes, int) else settings.classes or ()
     folder = list_folder(path, only_held_out=only_held_out, classes=frozenset(map(value_key, named)))

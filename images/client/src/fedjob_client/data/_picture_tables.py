@@ -37,7 +37,8 @@ def columns_of(records: Records, settings: ImagesParameters) -> tuple[str, str, 
         file = found[0]
     else:
         raise records.lacks("that alone has the paths of pictures", "name it in data.parameters.file")
-    others = [key for key in records.keys if key not in (file, group)]
+    user = None if settings.user is None else records.key(settings.user, "user")
+    others = [key for key in records.keys if key not in (file, group, user)]
     if settings.label is not None:
         label = records.key(settings.label, "label")
     elif len(found := [key for key in others if key in LABEL_NAMES] or others) == 1 and records.has_names:

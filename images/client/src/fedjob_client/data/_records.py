@@ -2,7 +2,7 @@
 
 import logging
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import islice
@@ -19,6 +19,7 @@ from fedjob_client.data._listing import keys_of
 from fedjob_client.data._offer import Offer
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading._recoding import recoded
+from fedjob_client.data.reading._user_ids import user_keys
 from fedjob_client.data.reading.formats import read_grid
 from fedjob_client.data.reading.grid import Arrow, Grid, distinct, is_text
 from fedjob_client.data.reading.keys import GAPS, name_key, value_key
@@ -27,7 +28,7 @@ from fedjob_client.data.reading.objects import text_of
 from fedjob_client.data.reading.options import Cell, Wanted
 from fedjob_client.data.reading.reader import interpreted
 from fedjob_client.data.reading.table import Column, Table
-from fedjob_client.errors import ColumnError, DataError, RefusedError
+from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables._keys import near_names
 from fedjob_protocol.tables.summary import Kind
@@ -121,7 +122,9 @@ class Records:
     def key(self, name: Cell, role: str) -> str:
         """Return the key of a column; raise `ColumnError` if the file lacks it, or withholds it."""
         # A site may withhold its patients from jobs, and still keep their examples together.
-        known = self._all if role == "group" and not (self._offer and role in self._offer.chosen) else self.keys
+        known = (
+            self._all if role in ("group", "user") and not (self._offer and role in self._offer.chosen) else self.keys
+        )
         if (key := name_key(name)) not in known:
             near = near_names(key, self.keys) if self.has_names else []
             remedy = f"if you mean {near[0]!r}, correct" if near else "correct"
@@ -184,6 +187,17 @@ class Records:
             problem = f"no patient in column {key!r}, so it cannot be kept with the others; fill it in"
             raise ColumnError(f"{self.name}: line {self.line_of(row)} has {problem}", f"an example has {problem}")
         return keys_of(patients)
+
+    def users(self, name: Cell | None, others: Iterable[str | None]) -> Array | None:
+        """Return a hash of each row's user, from a column that is none of the ``others``; raise `ClientError`."""
+        if name is None:
+            return None
+        if (key := self.key(name, "user")) in others:
+            raise SettingsError(f"data.parameters.user: column {key!r} has another role too; name another")
+        grid = self._filled(key)
+        with self._discreetly():
+            grid = recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), [])
+            return user_keys(grid, self._all.index(key), self._settings)
 
     def _filled(self, key: str | None) -> Grid:
         """Return the grid with the cells of a column, which has single values."""

@@ -12,6 +12,7 @@ from fedjob_client.data._csv_guard import CsvGuard
 from fedjob_client.data.csv_table import CsvParameters
 from fedjob_client.data.dataset import Array, Heading, Split, class_labels
 from fedjob_client.data.reading._identifying import refuse_identifying
+from fedjob_client.data.reading._user_ids import user_keys
 from fedjob_client.data.reading.columns import Columns
 from fedjob_client.data.reading.formats import read_grid
 from fedjob_client.data.reading.grid import Grid, distinct
@@ -32,6 +33,7 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     """Read a whole file; raise `DataError`, without the file's name, unless it is a table of numbers."""
     form = FileFormat(**settings.model_dump(include=set(FileFormat.model_fields)))
     named = [*(settings.features or ()), *([settings.label] if isinstance(settings.label, str) else [])]
+    named += [] if settings.user is None else [settings.user]
     has_unused = settings.features is not None and settings.label is not None
     wanted = Wanted(expected=frozenset(map(name_key, named)), allows_short_rows=has_unused)
     wanted = guard.offer.limited(wanted) if guard else wanted
@@ -40,7 +42,12 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     if len(names) < 2:
         raise DataError("has 1 column, expected features and a label; set data.parameters.delimiter")
     label = _label(settings.label, names)
-    features = [place for place in range(len(names)) if place != label]
+    user = None if settings.user is None else _places([settings.user], names, " for the user")[0]
+    if user == label or (user is not None and name_key(names[user]) in map(name_key, settings.features or ())):
+        raise DataError("the column of data.parameters.user is also the label or a feature; name others for them")
+    features = [place for place in range(len(names)) if place not in (label, user)]
+    if not features:
+        raise DataError("has only a label and a user, expected features too")
     if settings.features is not None:
         found = _places(settings.features, [names[place] for place in features], " to learn from")
         features = [features[position] for position in found]
@@ -59,7 +66,12 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     has_names = grid.names is not None
     heading = Heading(label=names[label] if has_names else None, notes=tuple(dict.fromkeys(notes)))
     return Split(
-        x=x, y=y, image=image, names=tuple(names[at] for at in features) if has_names else None, heading=heading
+        x=x,
+        y=y,
+        image=image,
+        names=tuple(names[at] for at in features) if has_names else None,
+        heading=heading,
+        users=None if user is None else user_keys(grid, user, form),
     )
 
 

@@ -13,6 +13,7 @@ import numpy as np
 from pydantic import Field
 
 from fedjob_client.data._offer import offer_of
+from fedjob_client.data._users import check_not_member, held_out_of_each
 from fedjob_client.data.csv_order import arranged, keys_of
 from fedjob_client.data.dataset import MAX_CLASSES, Array, Source, Split, path_of, random_generator
 from fedjob_client.data.reading.reader import naming
@@ -52,6 +53,8 @@ class CsvParameters(Message):
         | None
     ) = None
     """Names of the columns to learn from, in order; absent: all others."""
+    user: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
+    """Name of the column with each row's user, for the partition ByUser. It is no feature."""
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
@@ -80,6 +83,7 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
         from fedjob_client.data._csv_guard import CsvGuard  # noqa: PLC0415 - pyarrow, only after a fork
 
         offer = offer_of(config)
+        check_not_member(settings.user, offer)
         guard = None if offer is None else CsvGuard(offer, _rows if len(paths) == 1 else np.arange)
         tables = {path: read_table(path, settings, guard) for path in dict.fromkeys(paths)}
         return _matched(tables[paths[0]], tables[paths[1]]) if len(paths) == 2 else [tables[paths[0]]]
@@ -88,8 +92,11 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
         table = read()[-1 if is_held_out else 0]
         if len(paths) == 2:
             return table
-        rows = _rows(len(table), is_held_out=is_held_out)
-        return replace(table, x=table.x[rows], y=table.y[rows])
+        if table.users is None:
+            rows = _rows(len(table), is_held_out=is_held_out)
+        else:
+            rows = np.flatnonzero(held_out_of_each(table.users, 1 / HELD_OUT_PART) == is_held_out)
+        return replace(table, x=table.x[rows], y=table.y[rows], users=table.users_of(rows))
 
     return Source(
         train=lambda: part(is_held_out=False),

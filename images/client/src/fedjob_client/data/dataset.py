@@ -50,6 +50,8 @@ class Split:
     names: tuple[str, ...] | None = None
     """Names of the columns of `x`, if they have any."""
     heading: Heading | None = None
+    users: Array | None = None
+    """A hash of each example's user, until the data set is divided."""
 
     def __post_init__(self) -> None:
         if self.x.shape[:1] != self.y.shape:
@@ -59,6 +61,10 @@ class Split:
 
     def __len__(self) -> int:
         return len(self.y)
+
+    def users_of(self, rows: Array | slice) -> Array | None:
+        """Return the users of some examples, if they are known."""
+        return None if self.users is None else self.users[rows]
 
 
 class Dataset:
@@ -141,7 +147,7 @@ class Source:
         x = split.x[rows]
         kind = np.float32 if split.y.dtype.kind == "i" else np.float64
         x = x.astype(kind, copy=False) if self.scale == 1 else np.divide(x, self.scale, dtype=kind)
-        return replace(split, x=x, y=split.y[rows])
+        return replace(split, x=x, y=split.y[rows], users=None)
 
 
 def class_labels(y: Array, classes: int | None, what: str) -> Array:

@@ -3,7 +3,8 @@
 Arrays: ``x_train`` and ``y_train`` (training examples, examples first), ``x_test`` and ``y_test`` (held-out ones).
 Integers in ``y`` are class labels from 0, anything else are values to predict. Features are not scaled.
 
-Parameters: ``classes`` (default: the largest label + 1; set it if clients have files of their own).
+Parameters: ``classes`` (default: the largest label + 1; set it if clients have files of their own), and ``user``
+(NAME, if the arrays ``NAME_train`` and ``NAME_test`` have the id of each example's user).
 """
 
 import zipfile
@@ -14,9 +15,10 @@ from typing import Final
 import numpy as np
 from pydantic import Field
 
+from fedjob_client.data._listing import keys_of
 from fedjob_client.data.dataset import MAX_CLASSES, Array, Image, Source, Split, class_labels, path_of
 from fedjob_client.errors import DataError
-from fedjob_protocol.config import DataConfig
+from fedjob_protocol.config import DataConfig, PartitionScheme
 from fedjob_protocol.declaration import built_in
 from fedjob_protocol.wire import Message
 
@@ -27,6 +29,8 @@ class NpzParameters(Message):
     """``data.parameters`` of ``npz``."""
 
     classes: int | None = Field(default=None, ge=2, le=MAX_CLASSES)
+    user: str | None = Field(default=None, min_length=1, max_length=200)
+    """For the partition ByUser: NAME, if the arrays NAME_train and NAME_test have the ids of the users."""
 
 
 @built_in("npz", NpzParameters, needs_path=True)
@@ -40,7 +44,9 @@ def npz(config: DataConfig, settings: NpzParameters, *_: int) -> Source:
     def read(part: str) -> Split:
         y = labels(part)
         x = _features(read_array(path, f"x_{part}"), f"{path}: array x_{part}", is_class=y.dtype == np.int64)
-        return Split(x=x, y=y, image=_image(x))
+        is_by_user = config.partition is not None and config.partition.scheme is PartitionScheme.BY_USER
+        users = _users(path, f"{settings.user}_{part}", len(y)) if settings.user and is_by_user else None
+        return Split(x=x, y=y, image=_image(x), users=users)
 
     def count_classes() -> int | None:
         if settings.classes is not None:
@@ -53,7 +59,7 @@ def npz(config: DataConfig, settings: NpzParameters, *_: int) -> Source:
     return Source(train=lambda: read("train"), test=lambda: read("test"), count_classes=count_classes)
 
 
-def read_array(path: Path, name: str) -> Array:
+def read_array(path: Path, name: str, *, allows_text: bool = False) -> Array:
     """Read one array; raise `DataError` if it is missing, damaged, pickled or too large."""
     try:
         array = _load(path, name)
@@ -61,7 +67,7 @@ def read_array(path: Path, name: str) -> Array:
         raise DataError(f"{path}: has no array {name}; write it with numpy.savez(path, {name}=…, …)") from None
     except Exception as error:  # damaged files raise exceptions of many types
         raise DataError(f"{path}: array {name} cannot be read: {error}") from error
-    if array.dtype.kind not in "biuf":
+    if array.dtype.kind not in ("biufSU" if allows_text else "biuf"):
         raise DataError(f"{path}: array {name} has the type {array.dtype}, expected numbers")
     return array
 
@@ -73,6 +79,24 @@ def _load(path: Path, name: str) -> Array:
         raise ValueError(f"it has {size} bytes, the limit is {MAX_ARRAY_BYTES}")
     with np.load(path, allow_pickle=False) as arrays:
         return np.asarray(arrays[name])
+
+
+def _users(path: Path, name: str, examples: int) -> Array:
+    """Return a hash of each id, which does not depend on the array's type."""
+    ids, what = read_array(path, name, allows_text=True), f"{path}: array {name}"
+    if ids.shape not in ((examples,), (examples, 1)):
+        raise DataError(f"{what} has shape {ids.shape}, expected one id for each of the {examples} examples")
+    values, places = np.unique(ids.ravel(), return_inverse=True)
+    texts = list(map(_id_text, values.tolist()))
+    if (is_gap := np.array([not text for text in texts], bool)[places]).any():
+        raise DataError(f"{what} has no id at position {is_gap.argmax()}; fill it in, or remove the example")
+    return np.asarray(keys_of(texts)[places])
+
+
+def _id_text(value: float | str | bytes) -> str:
+    if isinstance(value, float):
+        return str(int(value)) if value.is_integer() else str(value) if np.isfinite(value) else ""
+    return (value.decode(errors="surrogateescape") if isinstance(value, bytes) else str(value)).strip()
 
 
 def _image(x: Array) -> Image | None:

@@ -1,4 +1,4 @@
-"""Divide one data set among clients. Each client computes its own part from labels and settings alone.
+"""Divide one data set among clients. Each client computes its own part from labels, users and settings alone.
 
 The parts are disjoint, together they are the whole data set, and none is empty: a random scheme that leaves a client
 without examples is drawn again, up to `MAX_DRAWS` times. A part that is still empty gets one example of the largest.
@@ -16,6 +16,7 @@ from fedjob_protocol.config import PartitionConfig, PartitionScheme
 
 STREAM: Final = 0x706172
 """Separates the random numbers of partitions from others with the same seed."""
+WITHOUT_LABELS: Final = (PartitionScheme.IID, PartitionScheme.QUANTITY_SKEW, PartitionScheme.BY_USER)
 MAX_DRAWS: Final = 100
 HOPELESS: Final = 100
 """With an alpha up to 1, the number of empty parts varies about as a Poisson count does, or less. So after a draw with
@@ -77,8 +78,12 @@ def held_out_part(labels: Array, held_out: Array, config: PartitionConfig) -> Ar
     return np.flatnonzero(held_out_owners(labels, held_out, config) == config.index)
 
 
-def held_out_owners(labels: Array, held_out: Array, config: PartitionConfig) -> Array:
-    """Return the part of every held-out example, as in `held_out_part`."""
+def held_out_owners(
+    labels: Array, held_out: Array, config: PartitionConfig, users: tuple[Array | None, Array | None] = (None, None)
+) -> Array:
+    """Return the part of every held-out example, as in `held_out_part`; ``users`` are those of both kinds."""
+    if config.scheme is PartitionScheme.BY_USER:
+        return _with_their_users(_known(users[0]), _known(users[1]), config)
     if len(held_out) < config.count:
         raise FewHeldOutError(
             f"partition: {len(held_out)} held-out examples cannot be divided among {config.count} clients; "
@@ -95,7 +100,7 @@ def held_out_owners(labels: Array, held_out: Array, config: PartitionConfig) -> 
     return _filled(dealt, config.count)
 
 
-def owners(labels: Array, config: PartitionConfig) -> Array:
+def owners(labels: Array, config: PartitionConfig, users: Array | None = None) -> Array:
     """Return the part of every example, ``(n,)`` in int64. Raises `DataError` as in `partition`."""
     count = config.count
     if len(labels) < count:
@@ -115,6 +120,9 @@ def owners(labels: Array, config: PartitionConfig) -> Array:
             return _by_label(_classes(labels, config), config, generator)
         case PartitionScheme.QUANTITY_SKEW:
             return _dirichlet([np.arange(len(labels))], config, generator)
+        case PartitionScheme.BY_USER:
+            ids, places = np.unique(_known(users), return_inverse=True)
+            return np.asarray(_user_owners(len(ids), config)[places])
         case _:
             assert_never(config.scheme)
 
@@ -202,6 +210,36 @@ def _by_label(classes: list[Array], config: PartitionConfig, generator: np.rando
         sharers = np.arange(position % count, count, len(classes))
         owner[generator.permutation(rows)] = sharers[np.arange(len(rows)) * len(sharers) // len(rows)]
     return _repaired(owner, config)
+
+
+def _known(users: Array | None) -> Array:
+    if users is None:
+        raise DataError(
+            "partition: ByUser needs the user of each example; name their column or array in data.parameters.user, "
+            "which the data sets table, csv, npz, images and texts have"
+        )
+    return users
+
+
+def _user_owners(users: int, config: PartitionConfig) -> Array:
+    """Return the part of each user, in the order of their hashes."""
+    if users < config.count:
+        raise DataError(
+            f"partition: the training examples have {users} users, too few for {config.count} clients; "
+            f"use {users} clients to have one for each user, or fewer"
+        )
+    return _iid(users, config.count, random_generator(config.seed, STREAM))
+
+
+def _with_their_users(train: Array, held_out: Array, config: PartitionConfig) -> Array:
+    """Return the part of each held-out example. Users without training examples go first to the parts with fewest."""
+    known = np.unique(train)
+    ids, places, sizes = np.unique(held_out, return_inverse=True, return_counts=True)
+    is_known, owner = np.isin(ids, known), np.empty(len(ids), np.int64)
+    owner[is_known] = _user_owners(len(known), config)[np.searchsorted(known, ids[is_known])]
+    by_need = np.argsort(np.bincount(owner[is_known], sizes[is_known], config.count), kind="stable")
+    owner[~is_known] = np.resize(by_need, np.count_nonzero(~is_known))
+    return np.asarray(owner[places])
 
 
 def _classes(labels: Array, config: PartitionConfig) -> list[Array]:

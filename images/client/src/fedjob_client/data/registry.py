@@ -85,7 +85,11 @@ def _training_rows(source: Source, config: DataConfig, results: Results) -> tupl
     rows = results.once("train rows", lambda: limited(len(whole), config.max_train_samples))
     if scheme is None:
         return whole, rows
-    own = results.once("train parts", lambda: Parts(owners(whole.y[rows], scheme), scheme.count)).of(scheme)
+
+    def divide() -> Parts:
+        return Parts(owners(whole.y[rows], scheme, whole.users_of(rows)), scheme.count)
+
+    own = results.once("train parts", divide).of(scheme)
     return whole, own if isinstance(rows, slice) else rows[own]
 
 
@@ -96,9 +100,10 @@ def _held_out_rows(source: Source, config: DataConfig, results: Results) -> tupl
         return whole, rows
 
     def divide() -> Parts:
-        labels = results.once("train", source.train).y
-        labels = labels[limited(len(labels), config.max_train_samples)]
-        return Parts(held_out_owners(labels, whole.y[rows], scheme), scheme.count)
+        train = results.once("train", source.train)
+        kept = limited(len(train), config.max_train_samples)
+        users = train.users_of(kept), whole.users_of(rows)
+        return Parts(held_out_owners(train.y[kept], whole.y[rows], scheme, users), scheme.count)
 
     own = results.once("test parts", divide).of(scheme)
     return whole, own if isinstance(rows, slice) else rows[own]
@@ -109,6 +114,15 @@ def load_labels(config: DataConfig, *, seed: int, index: int) -> tuple[Array, in
     source = _source(config, seed, index)
     labels = source.train().y
     return labels[limited(len(labels), config.max_train_samples)], source.count_classes()
+
+
+def load_owners(config: DataConfig, *, seed: int, index: int) -> tuple[Array, int | None, Array]:
+    """Return the same as `load_labels` for a data set with a partition, and the part of each example."""
+    assert config.partition is not None
+    source = _source(config, seed, index)
+    train = source.train()
+    rows = limited(len(train), config.max_train_samples)
+    return train.y[rows], source.count_classes(), owners(train.y[rows], config.partition, train.users_of(rows))
 
 
 def _source(config: DataConfig, seed: int, index: int) -> Source:

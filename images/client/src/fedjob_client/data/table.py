@@ -34,6 +34,8 @@ class TableParameters(FileFormat):
     """For survival: the column with the time until the event, or until the end of the observation."""
     event: Cell | None = None
     """For survival: the column that says whether the event was observed."""
+    user: Cell | None = None
+    """Name of the column with each row's user, for the partition ByUser. It is no input."""
     ignore: Cells = ()
     categorical: Cells = ()
     """Columns with categories, although they look like numbers, identifiers or text."""

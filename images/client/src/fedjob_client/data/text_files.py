@@ -3,6 +3,7 @@
 import logging
 import re
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -66,9 +67,10 @@ def read_texts(path: Path | bytes, parameters: Mapping[str, Any]) -> LazyExample
 def list_texts(path: Path, settings: TextsParameters, offer: Offer | None) -> Listing:
     """Check every example of a file; raise `ClientError` if one cannot be used."""
     named = named_form(settings)
-    if not named and settings.label is settings.group is None and _has_plain_lines(path, settings, []):
+    if not named and settings.label is settings.group is settings.user is None and _has_plain_lines(path, settings, []):
         return _plain_lines(path, settings)
-    records = Records(path, settings, offer, [*(named.values() or USUAL_NAMES), settings.label, settings.group])
+    roles = [settings.label, settings.group, settings.user]
+    records = Records(path, settings, offer, [*(named.values() or USUAL_NAMES), *roles])
     form = {role: records.key(name, role) for role, name in named.items()}
     if not (form := form or usual_form(records.keys, has_label=settings.label is not None, needs_answer=True) or {}):
         raise records.lacks("with a usual name for texts", _NAME_THEM)
@@ -86,6 +88,7 @@ def list_texts(path: Path, settings: TextsParameters, offer: Offer | None) -> Li
     notes = [] if named else [f"the {role} is column {key!r} (data.parameters)" for role, key in form.items()]
     table, column = records.labelled(label, notes)
     groups = None if group is None else records.groups(group)
+    table = replace(table, users=records.users(settings.user, [label, group, *form.values()]))
     return Listing(
         table=table, label=column, read=read, keys=keys, groups=groups, has_patients=bool(group), is_usable=is_usable
     )

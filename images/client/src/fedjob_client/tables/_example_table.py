@@ -10,13 +10,15 @@ from typing_extensions import override
 
 from fedjob_client.data._listing import Listing
 from fedjob_client.data._offer import offer_of
+from fedjob_client.data._users import check_not_member, held_out_of_each
 from fedjob_client.data._whole_groups import group_owners, held_out, single_groups
 from fedjob_client.data.dataset import Array, Split, path_of
 from fedjob_client.data.downloads import local_data
 from fedjob_client.data.examples import LazyExamples
 from fedjob_client.data.images import ImagesParameters
 from fedjob_client.data.parameters import read_parameters
-from fedjob_client.data.partition import Parts
+from fedjob_client.data.partition import WITHOUT_LABELS, Parts, held_out_owners, owners
+from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.table import Column, Table
 from fedjob_client.data.registry import limited
 from fedjob_client.data.shared import Results, SharedData
@@ -76,6 +78,8 @@ class ExampleTable(SiteTable):
         self._own, self._threads = cast("ImagesParameters | TextsParameters", own), threads
         self.settings = TableParameters(classes=own.classes, held_out=own.held_out, test_path=own.test_path)
         self._offer, self._model, self._traits, self.features = offer_of(config), None, model_traits(None), []
+        check_not_member(own_user := self._own.user, self._offer)
+        self._user = None if own_user is None else name_key(own_user)
         self._checks_own_part = config.name == IMAGES and config.partition is not None and config.partition.count > 1
         self.train, self.test, self.without_label, self.unreadable = results.once("rows", self._listed)
         self._whole, self.design = (self.train, self.test), self._designed()
@@ -146,7 +150,7 @@ class ExampleTable(SiteTable):
                 listing = replace(listing, table=_with_notes(listing.table, notes), is_usable=~np.isin(rows, lost))
         else:
             listing = list_texts(path, self._own, self._offer)
-        table = _for_survey(listing)
+        table = _for_survey(listing, self._user)
         label = (
             _blank_label(table) if listing.label is None else replace(listing.label, key=LABEL, name=LABEL, title="")
         )
@@ -213,7 +217,9 @@ class ExampleTable(SiteTable):
         else:
             # Unreadable pictures take part, so that an evaluator holds out the same ones as the clients of a partition.
             rows = np.flatnonzero(~gaps(whole.label)) if self.config.name == IMAGES else whole.numbers
-            is_held_out = held_out(whole.groups[rows], self._own.held_out)[np.searchsorted(rows, whole.numbers)]
+            groups, users, share = whole.groups[rows], whole.table.users, self._own.held_out
+            is_held_out = held_out(groups, share) if users is None else held_out_of_each(users[rows], share, groups)
+            is_held_out = is_held_out[np.searchsorted(rows, whole.numbers)]
             if whole.listing.has_patients and self._own.held_out and not is_held_out.any():
                 problem = "all examples have the same patient, so none can be held out; correct data.parameters.group "
                 problem += "or groupPattern, or set heldOut to 0"
@@ -221,11 +227,16 @@ class ExampleTable(SiteTable):
         return replace(whole, numbers=whole.numbers[~is_held_out]), replace(whole, numbers=whole.numbers[is_held_out])
 
     def _parts(self, scheme: PartitionConfig) -> tuple[Parts, Parts]:
-        if not self.train.label.key and scheme.scheme not in (PartitionScheme.IID, PartitionScheme.QUANTITY_SKEW):
+        if not self.train.label.key and scheme.scheme not in WITHOUT_LABELS:
             raise SettingsError(f"data.partition: {scheme.scheme} needs labels; use IID or QuantitySkew")
         levels = in_order({*self.train.label.levels, *self.test.label.levels})
         train, test = ((at.groups[at.numbers], coded(at.label, levels, at.numbers)) for at in (self.train, self.test))
-        first, second = group_owners(train, test, scheme)
+        if scheme.scheme is PartitionScheme.BY_USER:
+            by_patient = self._user is None and self.train.listing.has_patients
+            users = (train[0], test[0]) if by_patient else (self.train.users, self.test.users)
+            first, second = owners(train[1], scheme, users[0]), held_out_owners(train[1], test[1], scheme, users)
+        else:
+            first, second = group_owners(train, test, scheme)
         return Parts(first, scheme.count), Parts(second, scheme.count)
 
 
@@ -233,9 +244,10 @@ def _with_notes(table: Table, notes: tuple[str, ...]) -> Table:
     return replace(table, notes=(*table.notes, *notes))
 
 
-def _for_survey(listing: Listing) -> Table:
-    """Return the table without columns. Patients that are kept together need no warning."""
+def _for_survey(listing: Listing, user: str | None) -> Table:
+    """Return the table without columns. Patients that are kept together need no warning, nor do users."""
     identifiers = {} if listing.has_patients else listing.table.identifiers
+    identifiers = {key: codes for key, codes in identifiers.items() if key != user}
     return replace(listing.table, columns={}, has_header=True, identifiers=identifiers)
 
 

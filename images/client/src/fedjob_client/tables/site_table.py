@@ -8,11 +8,12 @@ from typing import Final
 import numpy as np
 
 from fedjob_client.data._offer import Offer, offer_of
+from fedjob_client.data._users import check_not_member, held_out_of_each
 from fedjob_client.data.csv_table import SPLIT_SEED
 from fedjob_client.data.dataset import Array, path_of, random_generator
 from fedjob_client.data.downloads import local_data
 from fedjob_client.data.parameters import read_parameters
-from fedjob_client.data.partition import Parts, held_out_owners, owners
+from fedjob_client.data.partition import WITHOUT_LABELS, Parts, held_out_owners, owners
 from fedjob_client.data.reading.keys import name_key, value_key
 from fedjob_client.data.reading.options import Cell, Wanted
 from fedjob_client.data.reading.reader import read_table
@@ -23,7 +24,7 @@ from fedjob_client.data.table import TableParameters
 from fedjob_client.errors import ColumnError, DataError, SettingsError
 from fedjob_client.tables.cells import as_category, as_yes_or_no, column_of, gaps
 from fedjob_protocol._models import model_traits
-from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
+from fedjob_protocol.config import DataConfig, PartitionConfig
 from fedjob_protocol.tables.columns import in_order
 from fedjob_protocol.tables.summary import NO, YES, Design, Kind, Outcome
 
@@ -40,6 +41,11 @@ class Rows:
     """The label after ``positive`` was applied."""
     numbers: Array
     """Ascending, from 0."""
+
+    @property
+    def users(self) -> Array | None:
+        """The user of each of these rows, with ``data.parameters.user``."""
+        return None if self.table.users is None else self.table.users[self.numbers]
 
     def complete(self, keys: Iterable[str]) -> "Rows":
         """Return the rows without gaps in some columns."""
@@ -85,6 +91,7 @@ class SiteTable:
         self.config = config = local_data(config)
         self.settings = table_settings(config)
         self._offer = offer_of(config)
+        check_not_member(self.settings.user, self._offer)
         self._model, self._traits = model, model_traits(model)
         self.settings = self._checked(self.settings)
         table, self.design = results.once("table", lambda: self._read(path_of(config), kinds or Wanted()))
@@ -116,12 +123,15 @@ class SiteTable:
             like = _like(table)
             if self._offer is not None:  # the first file has settled the kinds
                 like = replace(self._offer.limited(like), released=None)
-            test = self._labelled(read_table(Path(self.settings.test_path), self.settings, like))
+            test = self._labelled(_with_users(Path(self.settings.test_path), self.settings, like))
             without_label += test.table.rows - len(test.numbers)
         else:
             is_held_out = np.zeros(table.rows, dtype=bool)
-            count = int(table.rows * self.settings.held_out + 1e-9)
-            is_held_out[random_generator(SPLIT_SEED).permutation(table.rows)[:count]] = True
+            if (users := train.users) is not None:
+                is_held_out[train.numbers] = held_out_of_each(users, self.settings.held_out)
+            else:
+                count = int(table.rows * self.settings.held_out + 1e-9)
+                is_held_out[random_generator(SPLIT_SEED).permutation(table.rows)[:count]] = True
             train = replace(train, numbers=train.numbers[~is_held_out[train.numbers]])
             test = replace(test, numbers=test.numbers[is_held_out[test.numbers]])
         first = train.numbers[limited(len(train.numbers), self.config.max_train_samples)]
@@ -223,12 +233,13 @@ def _refuse_others(rows: Rows, allowed: tuple[str, ...], problem: str) -> None:
 
 
 def _divided(train: Rows, test: Rows, scheme: PartitionConfig) -> tuple[Parts, Parts]:
-    if not train.label.key and scheme.scheme not in (PartitionScheme.IID, PartitionScheme.QUANTITY_SKEW):
+    if not train.label.key and scheme.scheme not in WITHOUT_LABELS:
         raise SettingsError(f"data.partition: {scheme.scheme} needs a model's labels; use IID or QuantitySkew")
     levels = in_order({*train.outcome.levels, *test.outcome.levels})
     labels, held_out = (coded(rows.outcome, levels, rows.numbers) for rows in (train, test))
-    first = Parts(owners(labels, scheme), scheme.count)
-    second = held_out_owners(labels, held_out, scheme) if len(held_out) else np.empty(0, np.int64)
+    first = Parts(owners(labels, scheme, train.users), scheme.count)
+    users = train.users, test.users
+    second = held_out_owners(labels, held_out, scheme, users) if len(held_out) else np.empty(0, np.int64)
     return first, Parts(second, scheme.count)
 
 
@@ -296,6 +307,8 @@ def _read(
     has_classes = outcome in (Outcome.CLASSES, Outcome.SURVIVAL) or bool(settings.positive or settings.classes)
 
     def read(label: Cell | None) -> Table:
+        if _keys([settings.user]) & _keys([label, settings.time]):
+            raise SettingsError("data.parameters.user: its column is also the outcome; name another as the label")
         wanted = Wanted(
             expected=_keys(name for name in (named, settings.time) if isinstance(name, str) and not name.isdecimal()),
             ignored=_keys(settings.ignore),
@@ -303,7 +316,7 @@ def _read(
             numeric=kinds.numeric
             | _keys([*settings.numeric, settings.time, label if outcome is Outcome.VALUES else None]),
         )
-        return read_table(path, settings, offer.limited(wanted) if offer else wanted)
+        return _with_users(path, settings, offer.limited(wanted) if offer else wanted)
 
     table, label = _with_label(read, named, "label" if settings.event is None else "event", outcome)
     for listed in sorted(_keys([*settings.categorical, *settings.numeric]) - _keys(settings.ignore)):
@@ -320,6 +333,15 @@ def _read(
             update={"outcome": outcome, "label": "", "time": None, "roles": None if named is None else roles}
         )
     return replace(table, notes=(*table.notes, *idle)), design
+
+
+def _with_users(path: Path, settings: TableParameters, wanted: Wanted) -> Table:
+    """Read a file, which has to have the column of ``user`` if that is set."""
+    key = None if settings.user is None else name_key(settings.user)
+    table = read_table(path, settings, wanted.with_user(key))
+    if key is not None and table.users is None:
+        column_of(table, key, "for the user")
+    return table
 
 
 def _with_label(

@@ -1,7 +1,7 @@
 """Settings of the reader."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Literal, TypeAlias
 
 from pydantic import BeforeValidator, Field, field_validator
@@ -85,6 +85,8 @@ class Wanted:
     """Columns whose days are needed, if they have dates."""
     groups: frozenset[str] = frozenset()
     """Columns of any kind of which only equal cells matter. They need not be in `only`, but must not be ignored."""
+    user: str | None = None
+    """One of `groups` that has the ids of users. It is read only as `Table.users`."""
     nested: frozenset[str] = frozenset()
     """Columns whose lists and objects are read as JSON."""
     released: frozenset[str | int] | None = None
@@ -98,10 +100,17 @@ class Wanted:
     offered: Mapping[str, ColumnTerms] | None = None
     """If set, the file has to fit these terms, and no note or list of names tells of its other columns."""
 
+    def with_user(self, key: str | None) -> "Wanted":
+        """Return hints that also read the ids of users from a column, if one is named."""
+        if key is None:
+            return self
+        expected = self.expected if key.isdecimal() else self.expected | {key}
+        return replace(self, user=key, expected=expected, groups=self.groups | {key}, ignored=self.ignored - {key})
+
     def knows(self, key: str) -> bool:
         """Return whether a column exists for the job."""
         return self.offered is None or key in self.offered
 
     def includes(self, key: str) -> bool:
         """Return whether a column is read."""
-        return key not in self.ignored and (self.only is None or key in self.only)
+        return key not in self.ignored and key != self.user and (self.only is None or key in self.only)

@@ -56,6 +56,7 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
     """Return the columns of some cells; raise `DataError` without the name of their source."""
     from fedjob_client.data.reading._identifying import refuse_identifying  # noqa: PLC0415
     from fedjob_client.data.reading._recoding import recoded  # noqa: PLC0415
+    from fedjob_client.data.reading._user_ids import user_keys  # noqa: PLC0415
     from fedjob_client.data.reading.columns import Columns  # noqa: PLC0415
 
     grid = recoded(grid, settings, wanted, notes)
@@ -91,7 +92,8 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
         notes=tuple(dict.fromkeys(notes))[:MAX_NOTES],
         line_of=grid.line_of,
         groups={key: cells.groups(place) for key, place in used.items() if key in wanted.groups},
-        identifiers={key: codes for key, codes in patients.items() if codes is not None},
+        identifiers={key: codes for key, codes in patients.items() if codes is not None and key != wanted.user},
+        users=user_keys(grid, used[wanted.user], settings) if wanted.user in used else None,
     )
 
 

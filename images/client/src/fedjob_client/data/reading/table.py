@@ -50,3 +50,5 @@ class Table:
     """For `Wanted.groups`: a number for each row, the same for equal cells, and -1 for a gap."""
     identifiers: Mapping[str, Array] = field(default_factory=dict)
     """The same for columns that seem to identify patients; also outside of `Wanted.only`, but not ignored ones."""
+    users: Array | None = None
+    """For `Wanted.user`: a hash of each row's id."""
