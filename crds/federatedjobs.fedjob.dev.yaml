@@ -391,6 +391,12 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                     default: {}
+                  localSteps:
+                    description: 'Steps of the optimizer in one round, in place of epochs; the data are shuffled anew whenever
+                      they run out. Default: as many as the epochs have.'
+                    type: integer
+                    minimum: 1
+                    maximum: 1000000
                   mixedPrecision:
                     description: 'With PyTorch: compute the forward passes of a training in BFloat16 or Float16. Default:
                       in the model''s type.'
@@ -458,6 +464,10 @@ spec:
                   message: cannot be changed
                   reason: FieldValueForbidden
                   fieldPath: .parameters
+                - rule: has(self.localSteps) == has(oldSelf.localSteps) && (!has(self.localSteps) || self.localSteps == oldSelf.localSteps)
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .localSteps
                 - rule: has(self.mixedPrecision) == has(oldSelf.mixedPrecision) && (!has(self.mixedPrecision) || self.mixedPrecision
                     == oldSelf.mixedPrecision)
                   message: cannot be changed

@@ -2119,6 +2119,13 @@ spec:
                     description: Each client also trains a model alone, which stays
                       with it; the report compares the two. Default false.
                     type: boolean
+                  localSteps:
+                    description: 'Steps of the optimizer in one round, in place of
+                      epochs; the data are shuffled anew whenever they run out. Default:
+                      as many as the epochs have.'
+                    maximum: 1000000
+                    minimum: 1
+                    type: integer
                   mixedPrecision:
                     description: 'With PyTorch: compute the forward passes of a training
                       in BFloat16 or Float16. Default: in the model''s type.'
@@ -2189,6 +2196,11 @@ spec:
                   message: cannot be changed
                   reason: FieldValueForbidden
                   rule: self.parameters == oldSelf.parameters
+                - fieldPath: .localSteps
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: has(self.localSteps) == has(oldSelf.localSteps) && (!has(self.localSteps)
+                    || self.localSteps == oldSelf.localSteps)
                 - fieldPath: .mixedPrecision
                   message: cannot be changed
                   reason: FieldValueForbidden

@@ -60,6 +60,8 @@ def test_three_ranks_take_the_steps_of_a_plain_loop_and_see_each_example_once(tm
         {"batch_size": 11},
         {"batch_size": 2, "gradient_accumulation": 3},
         {"batch_size": 5, "gradient_accumulation": 3},
+        {"epochs": 1, "local_steps": 1},
+        {"epochs": 1, "local_steps": 3, "batch_size": 5, "gradient_accumulation": 3},
         {"proximal_mu": 0.5},
         {"correction": {"0.bias": np.ones(8, np.float32), "rare.bias": np.ones(3, np.float32)}},
         {"optimizer": {"name": "AdamW", "parameters": {"weightDecay": 0.1}}},

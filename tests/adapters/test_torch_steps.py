@@ -89,3 +89,42 @@ def test_an_own_loop_that_ignores_the_settings_is_noticed():
         trainer, reads = kind(a_context()), set()
         trainer.train(trainer.init(1), WatchedConfig.of(config, reads))
         assert unread_training(config, reads) == expected
+
+
+class Shuffled(Net):
+    def make_loader(self, split, batch_size, generator=None):
+        return DataLoader(TensorDataset(X, Y), batch_size, shuffle=True, generator=generator)
+
+
+class Listed(Net):
+    def make_loader(self, split, batch_size, generator=None):
+        return list(super().make_loader(split, batch_size, generator))
+
+
+@pytest.mark.parametrize("kind", [Shuffled, Listed])
+@pytest.mark.parametrize(("steps", "batches"), [(1, 1), (5, 1), (12, 1), (1, 2), (7, 2)])
+def test_local_steps_are_those_of_a_plain_loop_and_keep_the_weight(kind, steps, batches):
+    plain = kind(a_context())
+    plain.load(params := plain.init(1))
+    optimizer, left = torch.optim.SGD(plain.model.parameters(), 0.1), []
+    loader = plain.make_loader("train", 5 * batches, torch.Generator().manual_seed(5))
+    for _ in range(steps):
+        x, y = (left := left or list(loader)).pop(0)
+        optimizer.zero_grad()
+        nn.functional.cross_entropy(plain.model(x), y).backward()
+        optimizer.step()
+    config = TrainConfig(round=1, local_steps=steps, batch_size=5, gradient_accumulation=batches, seed=5, correction={})
+    update = kind(a_context()).train(params, config)
+    for name, value in plain.model.state_dict().items():
+        np.testing.assert_allclose(params[name] + update.delta[name], value, atol=1e-6)
+    assert update.num_examples == 23
+    assert update.step_sizes == pytest.approx(dict.fromkeys(params, 0.1 * steps))
+
+
+def test_local_steps_end_without_examples():
+    class Empty(Net):
+        def make_loader(self, split, batch_size, generator=None):
+            return []
+
+    trainer = Empty(a_context())
+    assert trainer.train(trainer.init(1), TrainConfig(round=1, local_steps=10**6)).num_examples == 0

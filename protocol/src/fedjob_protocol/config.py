@@ -188,6 +188,8 @@ class ClientConfig(Message):
     """Size limit of the model to start with."""
     epochs: int | None = Field(default=None, ge=1)
     """Epochs per round, for the policy of a member's site."""
+    local_steps: int | None = Field(default=None, ge=1, exclude_if=is_absent)
+    """The same for steps in place of epochs. An older client refuses the field, and so the job."""
     newton: bool = Field(default=False, exclude_if=is_absent)
     """The released way to name the algorithm Newton."""
     algorithm: StrategySettings | None = Field(default=None, exclude_if=is_absent)

@@ -48,6 +48,9 @@ class TrainingSettings(Message):
     parameters: FreeForm = Field(default={})
     """Parameters of your own trainer. Default: none."""
     # An older client refuses a task with one of the following, instead of training without it.
+    local_steps: Annotated[int, Whole(1, 1_000_000)] | None = Field(default=None, exclude_if=is_absent)
+    """Steps of the optimizer in one round, in place of epochs; the data are shuffled anew whenever they run out.
+    Default: as many as the epochs have."""
     mixed_precision: Precision | None = Field(default=None, exclude_if=is_absent)
     """With PyTorch: compute the forward passes of a training in BFloat16 or Float16. Default: in the model's type."""
     gradient_accumulation: Annotated[int, Whole(1, 100_000)] | None = Field(default=None, exclude_if=is_absent)

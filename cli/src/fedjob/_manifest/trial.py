@@ -114,7 +114,8 @@ def data_at_sites(job: FederatedJob) -> str | None:
 
 
 def _training(job: FederatedJob, index: int) -> TrainingConfig:
-    return training_config(job, round_number=1, index=index).model_copy(update={"epochs": 1})
+    config = training_config(job, round_number=1, index=index)
+    return config.model_copy(update={"epochs": 1, "local_steps": config.local_steps and min(config.local_steps, 2)})
 
 
 def _config(job: FederatedJob, index: int, import_path: str) -> ClientConfig:

@@ -13,7 +13,7 @@ ALL_FIELDS: Final = "__dict__"
 """Read by every copy, dump and pickle, whose further use cannot be seen."""
 TRAINING_FIELDS: Final = (
     *("proximal_mu", "epochs", "batch_size", "learning_rate", "optimizer"),
-    *("mixed_precision", "gradient_accumulation"),
+    *("mixed_precision", "gradient_accumulation", "local_steps"),
 )
 FLOWER_MU: Final = frozenset({"proximal-mu", "proximal_mu"})
 """Keys of ``training.parameters`` by which a Flower app gets FedProx's mu."""

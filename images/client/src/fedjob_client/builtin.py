@@ -20,7 +20,17 @@ from fedjob_client.models._family import Family
 from fedjob_client.models.cnn import Cnn
 from fedjob_client.models.linear import Gram, LinearRegression, gram_pays
 from fedjob_client.models.logistic import FusedGradient, LogisticRegression, kernel_pays
-from fedjob_client.models.model import Gradient, GradientDescent, Model, Shapes, Sums, descend, optimizer_settings
+from fedjob_client.models.model import (
+    Gradient,
+    GradientDescent,
+    Model,
+    Shapes,
+    Sums,
+    descend,
+    epochs_of,
+    optimizer_settings,
+    steps_of,
+)
 from fedjob_client.models.ranking import class_metrics, class_sums, concordance_sums
 from fedjob_client.models.softmax import known_classes
 from fedjob_client.models.weighted import weighted_gradient
@@ -284,11 +294,12 @@ class BuiltinTrainer:
         x, y = self._train.x, self._train.y
         if config.batch_size >= len(y):  # sums over blocks of sparse rows would round differently
             x = np.asarray(x)
-        model = self._model_for(len(y) * config.epochs)
+        epochs = epochs_of(config, len(y))
+        model = self._model_for(min(len(y) * epochs, steps_of(config, len(y)) * config.batch_size))
         if self._preparation and self._preparation.class_weights:
             return weighted_gradient(model, x, y, self._preparation.class_weights)
-        pays = (type(model) is LinearRegression and gram_pays(x.shape[1], config.epochs)) or (
-            type(model) is LogisticRegression and kernel_pays(x.size, config.epochs)
+        pays = (type(model) is LinearRegression and gram_pays(x.shape[1], epochs)) or (
+            type(model) is LogisticRegression and kernel_pays(x.size, epochs)
         )
         if pays and config.batch_size >= len(y):
             return lambda params, out, _rows: self._full_gradient(params, out)
@@ -361,7 +372,7 @@ def _step_size(config: TrainConfig, examples: int) -> float:
     settings, size = optimizer_settings(config), StepSize()
     if not isinstance(settings, SgdParameters):
         raise needs_sgd(f"the optimizer is {config.optimizer.name}", "set spec.training.optimizer.name to SGD")
-    for _ in range(config.epochs * math.ceil(examples / config.batch_size)):
+    for _ in range(steps_of(config, examples)):
         size.step(config.learning_rate, settings.momentum)
     return size.distance
 

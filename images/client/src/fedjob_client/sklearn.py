@@ -73,6 +73,8 @@ class SklearnTrainer:
             raise TrainerError("strategy FedProx changes the gradient, which scikit-learn's estimators do not allow")
         if config.correction is not None:
             raise needs_sgd("scikit-learn's estimators hide theirs", "use a built-in model or TorchTrainer")
+        if config.local_steps:
+            raise TrainerError("training.localSteps: scikit-learn's estimators choose their own steps; use epochs")
         estimator = self._with(params, config)
         x, y = _rows(self.data.train.x), self.data.train.y
         order = np.random.Generator(np.random.PCG64(config.seed))

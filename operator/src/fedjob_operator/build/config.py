@@ -77,6 +77,7 @@ def client_config(
         model_digest=model_digest,
         max_model_bytes=spec.model.max_bytes,
         epochs=spec.training.epochs if group.external else None,
+        local_steps=spec.training.local_steps if group.external else None,
         **ClientConfig.naming(strategy_settings(spec)),
         privacy=None if is_evaluator else client_privacy(spec),
         baseline=None if is_evaluator else _baseline(spec),

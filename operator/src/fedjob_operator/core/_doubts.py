@@ -17,6 +17,7 @@ SETTINGS: Final[Mapping[str, tuple[str, str]]] = {
     "max_train_samples": ("data.maxTrainSamples", "context.load_data()"),
     "proximal_mu": ("FedProx's mu", "config.proximal_mu"),
     "epochs": ("training.epochs", "config.epochs"),
+    "local_steps": ("training.localSteps", "config.local_steps"),
     "batch_size": ("training.batchSize", "config.batch_size"),
     "learning_rate": ("training.learningRate", "config.learning_rate"),
     "optimizer": ("training.optimizer", "config.optimizer"),

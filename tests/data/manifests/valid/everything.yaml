@@ -19,7 +19,8 @@ spec:
     maxTrainSamples: 10000
     maxTestSamples: 1000
   training:
-    epochs: 2
+    epochs: 1
+    localSteps: 20
     batchSize: 64
     learningRate: 0.05
     optimizer: {name: SGD, parameters: {momentum: 0.9}}

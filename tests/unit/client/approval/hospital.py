@@ -52,6 +52,7 @@ OTHER_VALUES = {
     **dict.fromkeys(["code", "init_from", "model_digest"], DIGEST),
     **dict.fromkeys(["path", "trainer_path", "model_file"], "elsewhere"),
     **dict.fromkeys(["max_train_samples", "max_test_samples", "epochs", "hosts", "gradient_accumulation"], 2),
+    "local_steps": 2,
     "mixed_precision": "BFloat16",
     "update_type": "Int8",
     "local_baseline": True,

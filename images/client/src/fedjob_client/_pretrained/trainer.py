@@ -141,6 +141,10 @@ class PretrainedTrainer(TorchTrainer, ABC):
         return optimizer
 
     @override
+    def _epoch_size(self, loader: Any) -> int:
+        return len(loader.dataset)  # also if `count` gives tokens
+
+    @override
     def _only_reads_params(self, method: str) -> bool:
         return True  # no subclass is a user's
 

@@ -77,7 +77,8 @@ def _exercise(trainer: Any, training: TrainingConfig, seed: int) -> tuple[int, b
         return sum(array.nbytes for array in trainer.init(seed).values()), False
     params = module._arrays(trainer._tensors())  # noqa: SLF001 - init would create a second module
     size, batches = sum(array.nbytes for array in params.values()), min(training.gradient_accumulation or 1, 2)
-    config = TrainConfig(**dict(training) | {"epochs": 1, "gradient_accumulation": batches}, round=1)
+    short = {"epochs": 1, "local_steps": None, "gradient_accumulation": batches}
+    config = TrainConfig(**dict(training) | short, round=1)
     make_loader = trainer.make_loader
     vars(trainer)["make_loader"] = lambda *arguments: islice(make_loader(*arguments), STEPS * batches)
     with suppress(Exception):  # an own loop may need neither make_loader nor forward; other faults show in the job

@@ -6,6 +6,7 @@ from typing import Final, TypeAlias
 
 import numpy as np
 
+from fedjob_client.errors import SettingsError
 from fedjob_client.trainer import Array, TrainConfig
 from fedjob_protocol.privacy.accountant import record_steps
 from fedjob_protocol.privacy.noise import SecretRandom, discrete_gaussian, grid_sensitivity
@@ -40,6 +41,8 @@ class Mechanism:
     """The batches and the noise of one training. Neither follows from the seed, which the server knows."""
 
     def __init__(self, settings: Differential, examples: int, config: TrainConfig) -> None:
+        if config.local_steps:  # the operator refuses it too, but a site does not rely on that
+            raise SettingsError("training.localSteps: differential privacy for records needs whole epochs; use epochs")
         self._settings, self._examples, self._config = settings, examples, config
         self.sampling_rate, self.steps = record_steps(examples, config.batch_size, config.epochs)
         self.clip_norm = settings.clip_norm

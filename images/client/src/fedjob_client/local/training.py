@@ -124,6 +124,8 @@ class TrainingProgress:
     round: int = 0
     epochs: int = 1
     """Planned number of epochs."""
+    steps: int | None = None
+    """Planned number of steps, if they take the place of epochs."""
     epoch: int = 0
     """The last finished epoch."""
     metrics: dict[str, float] = field(default_factory=dict)
@@ -137,8 +139,11 @@ class TrainingProgress:
         self.metrics = finite_metrics(metrics)[0]
         self.epoch = int(epoch)
         self.history.append({"epoch": self.epoch} | self.metrics | {"epoch": self.epoch})
-        interval = math.ceil(self.epochs / MAX_LOGGED_EPOCHS)
-        if self.epoch % interval == 0 or self.epoch == self.epochs:
+        interval = math.ceil((self.steps or self.epochs) / MAX_LOGGED_EPOCHS)
+        if self.steps:  # the number of passes is not known here
+            if (self.epoch - 1) % interval == 0:
+                _log.info("round %d: pass %d: %s", self.round, self.epoch, metrics_text(self.metrics))
+        elif self.epoch % interval == 0 or self.epoch == self.epochs:
             _log.info("round %d: epoch %d of %d: %s", self.round, self.epoch, self.epochs, metrics_text(self.metrics))
 
     def check_cancelled(self) -> None:
@@ -191,8 +196,9 @@ def _train_once(
 ) -> tuple[Training, TrainingReport]:
     began = time.perf_counter()
     config = task.config.model_copy(update={"proximal_mu": proximal_mu}) if proximal_mu else task.config
-    progress.round, progress.epochs = round_number, config.epochs
-    settings = f"{config.epochs} epochs, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
+    progress.round, progress.epochs, progress.steps = round_number, config.epochs, config.local_steps
+    length = f"{config.local_steps} steps" if config.local_steps else f"{config.epochs} epochs"
+    settings = f"{length}, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
     _log.info("round %d: training begins: %s", round_number, settings)
     given = TrainConfig(
         **dict(config),

@@ -14,6 +14,7 @@ The same seed, data and parameters give the same bits on one type of CPU with th
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any, ClassVar, Protocol, TypeAlias
 
 import numpy as np
@@ -231,6 +232,20 @@ Validate: TypeAlias = Callable[[Params], Metrics]
 """Returns metrics of parameters on held-out examples, to report with those of an epoch."""
 
 
+def steps_of(config: TrainConfig, examples: int) -> int:
+    """Return the number of steps that `descend` takes."""
+    return config.local_steps or config.epochs * _batch_count(config, examples)
+
+
+def epochs_of(config: TrainConfig, examples: int) -> int:
+    """Return the number of epochs that `descend` begins."""
+    return -(-steps_of(config, examples) // _batch_count(config, examples))
+
+
+def _batch_count(config: TrainConfig, examples: int) -> int:
+    return max(-(-examples // config.batch_size), 1)
+
+
 def descend(
     model: Model,
     gradient: Gradient,
@@ -247,7 +262,7 @@ def descend(
         gradient: Computes its gradient over the examples.
         descent: The parameters and their optimizer.
         examples: Number of examples.
-        config: Epochs, batch size, and the seed that shuffles the examples in each epoch.
+        config: Epochs or steps, batch size, and the seed that shuffles the examples in each epoch.
         validate: Called after each epoch.
         to_device: Moves the order of an epoch to the device that holds the examples.
 
@@ -256,17 +271,19 @@ def descend(
     """
     generator = random_generator(config.seed)
     metrics: Metrics = {}
-    for epoch in range(1, config.epochs + 1):
-        loss, correct = 0.0, 0
-        for rows in _batches(generator, examples, config.batch_size, to_device):
+    left = steps_of(config, examples)
+    for epoch in range(1, epochs_of(config, examples) + 1):
+        loss, correct, seen = 0.0, 0, min(examples, left * config.batch_size)
+        for rows in islice(_batches(generator, examples, config.batch_size, to_device), left):
+            left -= 1
             sums = gradient(descent.params, descent.gradient, rows)
             descent.step()
             loss += sums.loss
             correct += sums.correct
             config.check_cancelled()
-        metrics = {"loss": float(loss) / examples}
+        metrics = {"loss": float(loss) / seen}
         if model.is_classifier:
-            metrics["accuracy"] = int(correct) / examples
+            metrics["accuracy"] = int(correct) / seen
         config.on_epoch(epoch, metrics | (validate(descent.params) if validate else {}))
     return descent.params, metrics
 

@@ -39,7 +39,7 @@ def asked_subject(asked: ClientConfig) -> dict[str, Any]:
     """Return the fields that name a job, as the server sent it: a site's own parameters may hold passwords."""
     parameters, declared = asked.data.parameters, asked.privacy.columns if asked.privacy else None
     outcome = parameters.get("label", parameters.get("event"))
-    settings = {"data", "model", "newton", "algorithm", "epochs", "privacy", "seed", "baseline"}
+    settings = {"data", "model", "newton", "algorithm", "epochs", "local_steps", "privacy", "seed", "baseline"}
     subject: dict[str, Any] = {
         "job": asked.job_name,
         "job_uid": asked.job_uid,

@@ -4,7 +4,7 @@ The server chooses models, data sets and trainers by name; the files and classes
 Like `fedjob_client.settings`, this package must not import NumPy.
 """
 
-from fedjob_client.site.admission import MAX_LAYER_WIDTH, MAX_MADE_BYTES, check_epochs, permitted
+from fedjob_client.site.admission import MAX_LAYER_WIDTH, MAX_MADE_BYTES, check_epochs, check_steps, permitted
 from fedjob_client.site.audit import AuditLog, Entry, Note, TaskKind
 from fedjob_client.site.manifest import decisions
 from fedjob_client.site.offers import FORMATS
@@ -37,6 +37,7 @@ __all__ = [
     "SiteFile",
     "TaskKind",
     "check_epochs",
+    "check_steps",
     "decisions",
     "permitted",
     "read_site",

@@ -68,6 +68,7 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
         _check_width(wanted.model)
     if wanted.epochs is not None:
         check_epochs(site, wanted.epochs, wanted)
+    check_steps(site, wanted.local_steps, wanted)
     model, limit = wanted.model, min(wanted.max_model_bytes, site.limits.max_model_bytes)
     if tuned_data_set(wanted):
         model = permitted_model(site, model)
@@ -88,10 +89,31 @@ def check_epochs(site: Site, epochs: int, job: ClientConfig | None = None) -> No
     most = site.limits.epochs_per_round
     if most is not None and epochs > most:
         raise RefusedError(f"limits.epochsPerRound: {epochs} epochs are more than {most}")
-    is_doubled = job is not None and job.keeps_comparison and job.traits.trains and not site.report.local_baseline
-    if most is not None and is_doubled and 2 * epochs > most:
+    if most is not None and _is_doubled(site, job) and 2 * epochs > most:
         found = f"{epochs} epochs, and as many for training.localBaseline, are more than {most}"
         raise RefusedError(f"limits.epochsPerRound: {found}; lower them, or set report.localBaseline in the policy")
+
+
+def check_steps(site: Site, steps: int | None, job: ClientConfig | None = None) -> None:
+    """Check a member's ``training.localSteps``, which no number of epochs limits, as `check_epochs` does.
+
+    Raises:
+        RefusedError: The policy allows none, or fewer.
+    """
+    if steps is None:
+        return
+    if (most := site.limits.steps_per_round) is None:
+        found = "the site's policy does not allow training.localSteps, with which an update may show a few rows"
+        raise RefusedError(f"limits.stepsPerRound: {found}; use epochs, or set this limit in the policy")
+    if steps > most:
+        raise RefusedError(f"limits.stepsPerRound: {steps} steps are more than {most}")
+    if _is_doubled(site, job) and 2 * steps > most:
+        found = f"{steps} steps, and as many for training.localBaseline, are more than {most}"
+        raise RefusedError(f"limits.stepsPerRound: {found}; lower them, or set report.localBaseline in the policy")
+
+
+def _is_doubled(site: Site, job: ClientConfig | None) -> bool:
+    return job is not None and job.keeps_comparison and job.traits.trains and not site.report.local_baseline
 
 
 def _check_baseline(site: Site, wanted: ClientConfig) -> None:

@@ -134,5 +134,6 @@ def _config(spec: _Spec, group: _Group) -> ClientConfig:
         device=group.device,
         max_model_bytes=spec.model.max_bytes,
         epochs=spec.training.get("epochs"),
+        local_steps=spec.training.get("localSteps"),
         privacy=spec.privacy if spec.privacy and spec.privacy.hides_clients else None,
     )

@@ -83,6 +83,8 @@ class Limits(Message):
 
     max_model_bytes: Annotated[int, BeforeValidator(_bytes), Field(ge=1)] = DEFAULT_MAX_MODEL_BYTES
     epochs_per_round: Annotated[int, Field(ge=1)] | None = None
+    steps_per_round: Annotated[int, Field(ge=1)] | None = Field(default=None, exclude_if=is_absent)
+    """Largest ``training.localSteps``. Without it the setting is refused: a few steps may use only a few rows."""
     jobs: Annotated[int, Field(ge=1)] | None = None
     """Most jobs that the agent of a federation runs at once."""
     image_size: Annotated[int, Field(ge=1)] = 512

@@ -87,7 +87,7 @@ class Runner:
             term=posted.destination.term if posted.destination else 0,
             attempt=task.attempt or 0,
             epoch=self.work.progress.epoch,
-            epochs=posted.config.epochs if posted.config else 0,
+            epochs=posted.config.epochs if posted.config and not posted.config.local_steps else 0,
             metrics=dict(metrics),
             reason=task.reason,
             message=task.message,

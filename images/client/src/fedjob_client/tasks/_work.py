@@ -13,7 +13,7 @@ from fedjob_client.errors import RefusedError
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, trainer_backend
-from fedjob_client.site import Site, check_epochs
+from fedjob_client.site import Site, check_epochs, check_steps
 from fedjob_client.tasks._answering_site import AnsweringSite
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.training import initial_for, train_for
@@ -70,6 +70,8 @@ class RoundWork(Work):
         assert task.config is not None
         assert model is not None
         check_epochs(self._site, task.config.epochs, job.config)
+        if job.context.is_member:
+            check_steps(self._site, task.config.local_steps, job.config)
         config = task.config.model_copy(update={"seed": task.seeds[job.config.index]})
         own = TrainTask(**task.about_model(), config=config, destination=task.destination)
         update = train_for(job, job.trainer, model, task.round, own, self.progress)

@@ -46,11 +46,13 @@ class Loop:
         self._trainer, self._stepper = trainer, stepper
 
     def epoch(self, loader: Iterable[Any]) -> tuple[Means, int]:
-        """Return the metrics of an epoch, and the number of rows that it has left out."""
+        """Return the metrics of an epoch, and the number of rows that it has left out. The last step ends it."""
         self._trainer.model.train()
         sums, skipped = Means(), 0
         for batch in loader:
             if self._train(batch, sums):
+                if self._stepper.is_done:
+                    break
                 continue
             if skipped:
                 raise TrainerError("BatchNorm cannot train on batches of one row; raise spec.training.batchSize")

@@ -30,6 +30,7 @@ class Stepper:
     def __init__(self, optimizer: Any, parameters: Sequence[Any], device: Any, config: TrainConfig) -> None:
         self.optimizer, self._parameters, self._device = optimizer, parameters, device
         self._precision, self._batches = config.mixed_precision, config.gradient_accumulation or 1
+        self._steps, self._most = 0, config.local_steps
         self._sizes: list[int] = []
         """Examples of each batch since the last step."""
         self.around_step: Callable[[], AbstractContextManager[float]] = lambda: nullcontext(1.0)
@@ -69,6 +70,11 @@ class Stepper:
         """True if the last batch has completed its group."""
         return len(self._sizes) == self._batches
 
+    @property
+    def is_done(self) -> bool:
+        """True after ``training.localSteps`` steps."""
+        return self._steps == self._most
+
     def step(self) -> None:
         """Step with the batches so far, if there are any."""
         if self._sizes:
@@ -81,6 +87,7 @@ class Stepper:
                 if item.grad is not None:
                     item.grad.mul_(factor)
         self._sizes.clear()
+        self._steps += 1
         if self._scaler:
             self._scaler.step(self.optimizer)
             self._scaler.update()

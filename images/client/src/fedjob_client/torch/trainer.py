@@ -5,6 +5,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import cached_property
+from itertools import chain
 from typing import Any, ClassVar, Final, Literal, TypeAlias, cast
 
 import torch
@@ -232,18 +233,24 @@ class TorchTrainer:
         """
         loader = self.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
         parameters = [item for item in self.model.parameters() if item.requires_grad]
+        size = self._epoch_size(loader) if config.local_steps else None
         loader = in_whole_batches(loader)
         stepper = Stepper(self._new_optimizer(parameters, config), parameters, self.device, config)
         sums, skipped = Means(), 0
         with self._default_loop(stepper, config) as loop:
-            for epoch in range(1, config.epochs + 1):
-                before, (sums, skipped) = sums.count, loop.epoch(loader)
+            for epoch in range(1, (config.local_steps or config.epochs) + 1):  # each has a step, or more
+                batches = chain(loader)  # the loop and _count_rest share one iteration
+                before, (sums, skipped) = sums.count, loop.epoch(batches)
                 if before and not sums.count:
                     raise DataError(
                         f"training: epoch {epoch} has no examples; make_loader has to return batches that repeat"
                     )
                 config.on_epoch(epoch, sums.means())
-        return sums.count + skipped if sums.count else 0, sums.means()
+                if config.local_steps and size is None:
+                    size = sums.count + skipped + self._count_rest(batches, config)
+                if config.local_steps and (stepper.is_done or not sums.count):
+                    break
+        return (size or sums.count + skipped) if sums.count else 0, sums.means()
 
     # For the client
 
@@ -370,6 +377,21 @@ class TorchTrainer:
         """Convert floating-point inputs to the type of the parameters; integers are indices of embeddings."""
         kind = next((item.dtype for item in self.model.parameters() if item.is_floating_point()), torch.float32)
         return x.to(kind) if x.is_floating_point() else x
+
+    def _epoch_size(self, loader: Any) -> int | None:
+        """Return the weight that a whole epoch would give, if the loader tells it."""
+        is_usual = isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size and not self._has_own("count")
+        if not (is_usual and isinstance(loader.sampler, Sized)):
+            return None
+        return len(loader.sampler) - (len(loader.sampler) % loader.batch_size if loader.drop_last else 0)
+
+    def _count_rest(self, batches: Iterable[Any], config: TrainConfig) -> int:
+        """Count the examples that ``training.localSteps`` has not reached, since they belong to the weight."""
+        total = 0
+        for batch in batches:
+            config.check_cancelled()
+            total += self.count(batch)
+        return total
 
     def _new_optimizer(self, parameters: Sequence[Any], config: TrainConfig) -> Any:
         is_own = getattr(self.make_optimizer, "__func__", None) is not TorchTrainer.make_optimizer

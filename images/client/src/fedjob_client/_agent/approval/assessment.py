@@ -6,7 +6,7 @@ from fedjob_client._agent.approval.protection import protection
 from fedjob_client._agent.approval.records import JobRecord, JobStore, Scope
 from fedjob_client._agent.trust import KeyTrust
 from fedjob_client.errors import ClientError, RefusedError
-from fedjob_client.site import Site, check_epochs, permitted
+from fedjob_client.site import Site, check_epochs, check_steps, permitted
 from fedjob_client.site._job_columns import visible_columns
 from fedjob_client.site._job_policy import check_takes_code, under_mandate
 from fedjob_client.site._mandate import Mandate
@@ -28,7 +28,8 @@ class Assessment:
 
 def subject_of(analysis: Analysis) -> str:
     """Return the digest of what makes a job the same, so that a hub cannot reuse its old keys for another study."""
-    return digest_of("subject", analysis.config.model_copy(update={"epochs": None}), analysis.sites, analysis.code)
+    config = analysis.config.model_copy(update={"epochs": None, "local_steps": None})
+    return digest_of("subject", config, analysis.sites, analysis.code)
 
 
 def assess(store: JobStore, record: JobRecord, policy: Site, trust: KeyTrust) -> Assessment:
@@ -72,6 +73,7 @@ def if_approved(
     )
     try:
         check_epochs(policy, analysis.training.epochs)
+        check_steps(policy, analysis.training.local_steps)
         data = permitted(under_mandate(policy, terms), terms.config).data
     except ClientError as error:
         return Assessment(Verdict.REFUSED, str(error))

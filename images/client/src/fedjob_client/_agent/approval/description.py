@@ -160,9 +160,11 @@ def _columns(terms: Mandate, given: Mapping[str, object]) -> str:
 def _training(analysis: Analysis) -> Iterator[str]:
     training, config = analysis.training, analysis.config
     rate = f"{'at most ' if analysis.lowers_learning_rate else ''}{training.learning_rate:g}"
+    length = f"Passes over the rows in each round: {training.epochs}"
+    if training.local_steps:
+        length = f"Steps in each round, which may use only some rows, or each many times: {training.local_steps}"
     yield (
-        f"Passes over the rows in each round: {training.epochs}, in batches of {training.batch_size}, "
-        f"with {training.optimizer.name} and a learning rate of {rate}"
+        f"{length}, in batches of {training.batch_size}, with {training.optimizer.name} and a learning rate of {rate}"
     )
     others: dict[str, object] = {"optimizer": training.optimizer.parameters, "mu": training.proximal_mu}
     others |= {"trainer": training.parameters}
