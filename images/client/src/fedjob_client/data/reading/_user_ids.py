@@ -2,6 +2,7 @@
 
 import re
 from typing import Final
+from unicodedata import normalize
 
 import numpy as np
 
@@ -21,7 +22,7 @@ def user_keys(grid: Grid, place: int, form: FileFormat) -> Array:
     Unlike categories, ids may differ only in letter case, or in digits that a float cannot hold.
     """
     texts, codes = distinct(grid.columns[place])
-    ids = [_WHOLE.sub(r"\1", (text or "").strip()) for text in texts.to_pylist()]
+    ids = [_WHOLE.sub(r"\1", normalize("NFC", text or "").strip()) for text in texts.to_pylist()]
     gaps = {"", *(GAPS | _TAGGED_GAPS if form.missing_values is None else map(value_key, form.missing_values))}
     if (is_gap := np.array([value_key(text) in gaps for text in ids], bool)[codes]).any():
         raise DataError(
