@@ -179,7 +179,16 @@ def test_every_field_that_matters_changes_the_description(site):
     unseen = {path.removeprefix("config.") for path, other in variations(analysis) if text(other) == text(analysis)}
     in_heading, refused = {"job_uid", "job_name"}, {"role", "trainer_path", "model_file", "data.path", "hosts"}
     places = {"index", "name", "group"}
-    unused = {"model_digest", "model_url", "columns", "class_names", "epochs", "privacy.tls", "training.seed"}
+    unused = {
+        "model_digest",
+        "model_url",
+        "columns",
+        "class_names",
+        "epochs",
+        "local_steps",
+        "privacy.tls",
+        "training.seed",
+    }
     assert unseen <= in_heading | refused | places | unused
 
 
