@@ -1,6 +1,7 @@
 """Shared test configuration. No test depends on the speed of the machine."""
 
 import json
+import logging
 import os
 from collections.abc import Iterator
 from contextlib import closing, nullcontext
@@ -71,3 +72,15 @@ def _no_identity() -> Iterator[None]:
     yield
     for name in ("INDEX", "NAME", "GROUP"):
         os.environ.pop(f"FEDJOB_CLIENT_{name}", None)
+
+
+@pytest.fixture(autouse=True)
+def _no_log_of_a_command() -> Iterator[None]:
+    """Remove the handler of a command that ran in this process. Its stream is closed, so later tests would fail."""
+    root = logging.getLogger()
+    handlers, level = list(root.handlers), root.level
+    yield
+    for handler in list(root.handlers):
+        if type(handler) is logging.StreamHandler and handler not in handlers:
+            root.removeHandler(handler)
+            root.setLevel(level)

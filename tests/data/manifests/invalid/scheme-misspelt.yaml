@@ -1,4 +1,4 @@
-# expect: spec.data.partition.scheme: "Diriclet" is not one of IID, Dirichlet, Shards, ByLabel, QuantitySkew; did you mean "Dirichlet"?
+# expect: spec.data.partition.scheme: "Diriclet" is not one of IID, Dirichlet, Shards, ByLabel, QuantitySkew, ByUser; did you mean "Dirichlet"?
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata: {name: scheme-misspelt}
