@@ -5,7 +5,7 @@ from enum import StrEnum
 from types import MappingProxyType
 from typing import Annotated, Final
 
-from pydantic import AfterValidator, Field, StrictBool
+from pydantic import Field, StrictBool
 
 from fedjob_protocol.wire import FreeForm, Identifier, Message, Number, Whole, is_absent
 
@@ -57,9 +57,7 @@ class TrainingSettings(Message):
     """With PyTorch: batches whose gradients make one step. Default 1."""
     update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
     """Send updates with 16 bits (Float16) or 8 bits (Int8) for each weight. Default: 32 bits."""
-    local_baseline: Annotated[StrictBool | None, AfterValidator(lambda is_set: is_set or None)] = Field(
-        default=None, exclude_if=is_absent
-    )
+    local_baseline: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
     """Each client also trains a model alone, which stays with it; the report compares the two. Default false."""
 
 

@@ -12,11 +12,13 @@ from fedjob_operator._report.study import Study
 from fedjob_operator._report.webpage import as_html
 from fedjob_operator.api._baseline_rules import PATH
 from fedjob_operator.api.rules import local_problems, unsupported_on_cluster
+from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core._baseline import baseline_after, judged
 from fedjob_operator.core._client_state import wants_state_claims
 from fedjob_operator.core.observed import PodRole
+from fedjob_operator.core.rounds import training_config
 from fedjob_protocol._baseline import Baseline
 from fedjob_protocol._verdict import Finding
 from fedjob_protocol.aggregator_api import ClientEvaluation
@@ -190,3 +192,9 @@ def test_matrices_without_a_count_give_way_to_a_sentence():
     own = baseline(accuracy=HIGHER).model_dump() | {"confusion": {"federated": hidden, "alone": hidden, "min_cell": 5}}
     page = as_html(report_of(Study.of(job_with(), [record(0), evaluated(1, [own])], None)))
     assert ("Confusion matrix" in page, "too few held-out examples for confusion" in page) == (False, True)
+
+
+def test_false_stays_in_the_manifest_and_out_of_the_tasks():
+    job = job_with(training={"localBaseline": False})
+    assert dump(job.spec.training)["localBaseline"] is False
+    assert "localBaseline" not in dump(training_config(job, round_number=1, index=0))

@@ -675,9 +675,10 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
     recovery = job.status.divergence.recovery if job.status.divergence else None
     if recovery and round_number >= recovery.round:
         rate *= recovery.learning_rate_factor
+    settings = {name: getattr(training, name) for name in TrainingSettings.model_fields}
     return TrainingConfig(
-        **{name: getattr(training, name) for name in TrainingSettings.model_fields if name != "learning_rate"},
-        learning_rate=rate,
+        # A manifest keeps its `false`, which older clients would refuse in a task.
+        **settings | {"learning_rate": rate, "local_baseline": training.local_baseline or None},
         proximal_mu=mu,
         seed=training_seed(seed=job.spec.seed, round_number=round_number, index=index),
     )
