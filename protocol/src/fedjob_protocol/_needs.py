@@ -1,4 +1,4 @@
-"""What a run on one machine asks the client program about the memory of a client, and its answer."""
+"""The request and the response with which a local run measures a client's memory."""
 
 from typing import Final
 

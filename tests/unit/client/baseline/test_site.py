@@ -1,4 +1,4 @@
-"""A site decides whether it reports on a model of its own, and is told what that sends."""
+"""A site's policy allows or refuses localBaseline, and the approval lists the figures that are sent."""
 
 import pytest
 

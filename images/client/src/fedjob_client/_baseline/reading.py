@@ -21,7 +21,7 @@ class Point(Answer):
 
 
 class Comparison(Answer):
-    """Whether federating has helped this site, as of its last evaluation."""
+    """A site's comparison of the federated model with its own, at the last evaluation."""
 
     job: str
     job_uid: str

@@ -95,7 +95,7 @@ class StateKeeper:
 
     @property
     def settings(self) -> StateSettings:
-        """Where and how it stores the state."""
+        """The settings for storing the state."""
         return self._settings
 
     @property

@@ -77,7 +77,7 @@ def train_for(
     """Train as `fedjob_client.local.training.train` does. In a private job, the report tells nothing about the data."""
     names = narrow_tensors(trainer, base.params, task.config, job.config.traits)
     update, meaning = job.meaning.observed(trainer, lambda: _train(job, trainer, base, round_number, task, progress))
-    # After any noise or clipping. Whoever adds the update clips it again, so rounding cannot exceed the bound.
+    # Round after any noise or clipping. The update is clipped again when it is added, so the bound still holds.
     update = narrowed(update, base.params, names, task.config)
     report = with_state(update.report, job.keeper.summary())
     report = report.model_copy(update={"meaning": meaning}) if meaning else report

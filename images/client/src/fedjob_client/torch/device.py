@@ -41,7 +41,7 @@ def choose_device(device: Device, slot: Callable[[], int | None] = lambda: None)
 
     Args:
         device: The manifest's.
-        slot: Gives the place of this process among those that share the GPUs. It is asked only if there are several.
+        slot: Returns the index of this process among those that share the GPUs. Called only with several GPUs.
 
     Raises:
         GpuUnavailableError: A GPU is required and cannot be used.

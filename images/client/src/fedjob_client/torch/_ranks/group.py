@@ -1,4 +1,4 @@
-"""What every rank does in a training: meet the others, compute its part of a gradient, and take the new weights."""
+"""Join the process group, compute a part of the gradient, and receive the new weights. Every rank runs this."""
 
 import os
 import socket

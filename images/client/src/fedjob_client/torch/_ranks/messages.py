@@ -1,4 +1,4 @@
-"""What a client and its further ranks tell each other, over a pair of sockets without an address."""
+"""Messages between a client and its other ranks, sent over an unnamed socket pair."""
 
 import pickle
 from dataclasses import dataclass
@@ -18,7 +18,7 @@ class Begin:
     ranks: int
     device: Any
     file: str
-    """Where the ranks meet."""
+    """Path of the process group's file store."""
     seed: int
     precision: Precision | None
     privacy_source: str | None
