@@ -28,18 +28,14 @@ def schema_of(crd):
     return crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
 
 
-@pytest.fixture(scope="module")
-def bare_server(tmp_path_factory):
-    """A dedicated server, because this module deletes the CRD."""
-    with ApiServer.start(tmp_path_factory.mktemp("bare-server"), find_assets()) as server:
-        yield server
-
-
 @pytest.fixture
-def empty_server(bare_server):
-    done = bare_server.kubectl("delete", "-f", CRDS, "--ignore-not-found")
-    assert done.returncode == 0, done.stderr
-    return bare_server
+def empty_server(tmp_path_factory):
+    """A new server for each test, since deleting a CRD just after its creation can take five minutes.
+
+    The server's finalizer fails while the CRD's storage starts, and drops its retry if that meets its own status write.
+    """
+    with ApiServer.start(tmp_path_factory.mktemp("empty-server"), find_assets()) as server:
+        yield server
 
 
 def older(crd):
