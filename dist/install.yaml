@@ -1843,6 +1843,14 @@ spec:
                         description: It estimates the coefficients of the regression
                           in `spec.model`. Default false.
                         type: boolean
+                      growsModel:
+                        description: The shapes of the model's tensors may change
+                          from round to round. Default false.
+                        type: boolean
+                      hasQueries:
+                        description: Within a round, it puts queries to all sites,
+                          each of which may depend on the totals before. Default false.
+                        type: boolean
                       hasSiteCode:
                         default: true
                         description: Clients run a part of it. Otherwise they send
@@ -1912,6 +1920,16 @@ spec:
                       message: cannot be changed
                       reason: FieldValueForbidden
                       rule: self.fitsRegression == oldSelf.fitsRegression
+                    - fieldPath: .hasQueries
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: has(self.hasQueries) == has(oldSelf.hasQueries) && (!has(self.hasQueries)
+                        || self.hasQueries == oldSelf.hasQueries)
+                    - fieldPath: .growsModel
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: has(self.growsModel) == has(oldSelf.growsModel) && (!has(self.growsModel)
+                        || self.growsModel == oldSelf.growsModel)
                   weighting:
                     default: Examples
                     description: 'Weight of an update in a mean: Examples (its number
@@ -2178,6 +2196,10 @@ spec:
                     - Float16
                     - Int8
                     type: string
+                  vectorize:
+                    description: Train the clients of a host together, as one computation.
+                      The result differs within rounding. Default false.
+                    type: boolean
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .epochs
@@ -2222,6 +2244,11 @@ spec:
                   reason: FieldValueForbidden
                   rule: has(self.localBaseline) == has(oldSelf.localBaseline) && (!has(self.localBaseline)
                     || self.localBaseline == oldSelf.localBaseline)
+                - fieldPath: .vectorize
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: has(self.vectorize) == has(oldSelf.vectorize) && (!has(self.vectorize)
+                    || self.vectorize == oldSelf.vectorize)
                 - fieldPath: .learningRateSchedule
                   message: cannot be changed
                   reason: FieldValueForbidden

@@ -419,6 +419,10 @@ spec:
                     description: Each client also trains a model alone, which stays with it; the report compares the two.
                       Default false.
                     type: boolean
+                  vectorize:
+                    description: Train the clients of a host together, as one computation. The result differs within rounding.
+                      Default false.
+                    type: boolean
                   learningRateSchedule:
                     description: 'Schedule of the learning rate over the rounds. Default: constant.'
                     type: object
@@ -487,6 +491,10 @@ spec:
                   message: cannot be changed
                   reason: FieldValueForbidden
                   fieldPath: .localBaseline
+                - rule: has(self.vectorize) == has(oldSelf.vectorize) && (!has(self.vectorize) || self.vectorize == oldSelf.vectorize)
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .vectorize
                 - rule: has(self.learningRateSchedule) == has(oldSelf.learningRateSchedule)
                   message: cannot be changed
                   reason: FieldValueForbidden
@@ -648,6 +656,13 @@ spec:
                         description: It estimates the coefficients of the regression in `spec.model`. Default false.
                         type: boolean
                         default: false
+                      hasQueries:
+                        description: Within a round, it puts queries to all sites, each of which may depend on the totals
+                          before. Default false.
+                        type: boolean
+                      growsModel:
+                        description: The shapes of the model's tensors may change from round to round. Default false.
+                        type: boolean
                     x-kubernetes-validations:
                     - rule: self.trains == oldSelf.trains
                       message: cannot be changed
@@ -681,6 +696,16 @@ spec:
                       message: cannot be changed
                       reason: FieldValueForbidden
                       fieldPath: .fitsRegression
+                    - rule: has(self.hasQueries) == has(oldSelf.hasQueries) && (!has(self.hasQueries) || self.hasQueries ==
+                        oldSelf.hasQueries)
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .hasQueries
+                    - rule: has(self.growsModel) == has(oldSelf.growsModel) && (!has(self.growsModel) || self.growsModel ==
+                        oldSelf.growsModel)
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .growsModel
                 x-kubernetes-validations:
                 - rule: '!has(self.parameters.beta1) || !(self.name in [''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'',
                     ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'

@@ -59,6 +59,8 @@ class TrainingSettings(Message):
     """Send updates with 16 bits (Float16) or 8 bits (Int8) for each weight. Default: 32 bits."""
     local_baseline: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
     """Each client also trains a model alone, which stays with it; the report compares the two. Default false."""
+    vectorize: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Train the clients of a host together, as one computation. The result differs within rounding. Default false."""
 
 
 class TrainingConfig(TrainingSettings):

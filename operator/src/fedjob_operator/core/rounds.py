@@ -676,9 +676,10 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
     if recovery and round_number >= recovery.round:
         rate *= recovery.learning_rate_factor
     settings = {name: getattr(training, name) for name in TrainingSettings.model_fields}
+    # A manifest keeps its `false`, which older clients would refuse in a task.
+    switches = {name: None for name, value in settings.items() if value is False}
     return TrainingConfig(
-        # A manifest keeps its `false`, which older clients would refuse in a task.
-        **settings | {"learning_rate": rate, "local_baseline": training.local_baseline or None},
+        **settings | switches | {"learning_rate": rate},
         proximal_mu=mu,
         seed=training_seed(seed=job.spec.seed, round_number=round_number, index=index),
     )

@@ -1,6 +1,6 @@
 """The interface of algorithms; docs/algorithms.md explains it. Importing this package needs no NumPy."""
 
-from fedjob_protocol.algorithms._channels import UPDATE, Channel, Each, Mean, Sum, Totals
+from fedjob_protocol.algorithms._channels import UPDATE, Channel, Each, Mean, Query, Sum, Totals
 from fedjob_protocol.algorithms._interface import Algorithm, AlgorithmError, Analysis, DisclosureError, State
 from fedjob_protocol.algorithms._results import Curve, Result, Table, Text
 from fedjob_protocol.algorithms._site import Site, Training
@@ -16,6 +16,7 @@ __all__ = [
     "DisclosureError",
     "Each",
     "Mean",
+    "Query",
     "Result",
     "Site",
     "State",

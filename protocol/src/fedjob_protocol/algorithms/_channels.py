@@ -1,7 +1,7 @@
 """The kinds of answers that an algorithm can ask for, and their totals."""
 
 from collections.abc import Mapping
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, Final, TypeAlias
 
 Shape: TypeAlias = int | tuple[int, ...]
@@ -46,6 +46,23 @@ class Each:
 
 
 Channel: TypeAlias = Mean | Sum | Each
+
+
+@dataclass(frozen=True)
+class Query:
+    """A question within a round, with the trait ``has_queries``. Each site answers with an array of int64.
+
+    The arrays are added modulo 2^64, so the algorithm has to choose units in which the total fits.
+    """
+
+    shape: Shape
+    """Of the answer."""
+    arrays: Mapping[str, Any] = field(default_factory=dict)
+    """Finite numbers, which every site receives as float64. With the round's state, they are all that an answer may
+    depend on: a site that has restarted has not seen the earlier queries."""
+    _: KW_ONLY
+    about: str = ""
+    """Says to the site's owner what the values are."""
 
 
 @dataclass(frozen=True)

@@ -1,13 +1,13 @@
 """An algorithm: what it asks, what a site computes and may disclose, how totals update it, and what it reports."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Generic, Self, cast
 
 from typing_extensions import TypeVar
 
-from fedjob_protocol.algorithms._channels import UPDATE, Channel, Totals
+from fedjob_protocol.algorithms._channels import UPDATE, Channel, Query, Totals
 from fedjob_protocol.algorithms._results import Result
 from fedjob_protocol.algorithms._site import Site
 from fedjob_protocol.algorithms._traits import Traits
@@ -95,6 +95,18 @@ class Algorithm(ABC, Generic[StateT, SiteT]):
     def contribute(self, state: StateT, site: SiteT) -> Mapping[str, Any]:  # noqa: ARG002 - for subclasses
         """At a site: return its values for the channels of `ask`; by default, the ``update`` of one training."""
         return {UPDATE: cast("Site", site).train().update}
+
+    def queries(self, state: StateT) -> Generator[Query, Any, StateT]:
+        """With the trait ``has_queries``: yield queries, receive their totals, and return the state for `update`.
+
+        They precede `contribute`. Sites see only the round's state and the queries, and nothing is committed between.
+        """
+        yield from ()
+        return state
+
+    def answer(self, state: StateT, query: Query, site: SiteT) -> Any:  # noqa: ARG002 - for subclasses
+        """At a site: return its integers for a query, after `check_disclosure`."""
+        raise AlgorithmError("the algorithm has queries, but no method answer; add one")
 
     @abstractmethod
     def update(self, state: StateT, totals: Totals) -> StateT:

@@ -118,6 +118,17 @@ class Site(Protocol):
         Changes are kept if, and only if, this step's answer counts in its round.
         """
 
+    @property
+    def cache(self) -> MutableMapping[str, Any]:
+        """Any objects by name that save work in later queries and rounds. It may be empty at any call.
+
+        It never leaves the process, and is emptied when the site's rows change. No answer may depend on it.
+        """
+
+    @property
+    def threads(self) -> int:
+        """The number of threads that the client may use."""
+
     def train(self, *, correction: Mapping[str, Any] | None = None, proximal_mu: float = 0.0) -> Training:
         """Train the round's model with the job's trainer, at most once per step.
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from pydantic import StrictBool
+from pydantic import Field, StrictBool
 
 from fedjob_protocol.wire import Message
 
@@ -26,6 +26,10 @@ class Traits(Message):
     """It corrects or counts the steps of the local training, which must be those of SGD. Default false."""
     fits_regression: StrictBool = False
     """It estimates the coefficients of the regression in `spec.model`. Default false."""
+    has_queries: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Within a round, it puts queries to all sites, each of which may depend on the totals before. Default false."""
+    grows_model: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
+    """The shapes of the model's tensors may change from round to round. Default false."""
 
 
 AVERAGING: Final = Traits(has_site_code=False)

@@ -30,6 +30,7 @@ spec:
     gradientAccumulation: 2
     updateType: Float16
     localBaseline: false
+    vectorize: false
   strategy: {name: FedAvg, weighting: Uniform, maxWeightRatio: 2.5, maxExamples: 5000, parameters: {}}
   roundPolicy:
     clientsPerRound: 50%

@@ -56,6 +56,7 @@ OTHER_VALUES = {
     "mixed_precision": "BFloat16",
     "update_type": "Int8",
     "local_baseline": True,
+    "vectorize": True,
     "baseline": {},
     "class_names": {"1": "yes"},
     "trainer": "own:Trainer",

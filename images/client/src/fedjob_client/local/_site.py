@@ -42,6 +42,8 @@ class ClientSite:
         self._trainer, self._base, self._train, self._index, self._folder = trainer, base, train, index, folder
         self._limits = trainer.limits if isinstance(trainer, TableTrainer) else limits
         self._trained: tuple[Training, TrainingReport] | None = None
+        self.cache: MutableMapping[str, Any] = {}
+        self.threads = 1
 
     def answer(self, algorithm: Algorithm, number: int, machine: str) -> EncodedUpdate:
         """Return the upload for a round. The memory is durable before that.

@@ -143,6 +143,8 @@ class JoiningSite:
     min_cell: int
     max_parameter_ratio: float
     memory: MutableMapping[str, Any] = field(default_factory=dict)
+    cache: MutableMapping[str, Any] = field(default_factory=dict)
+    threads: int = 1
 
     def train(self, **_: Any) -> Training:
         raise AlgorithmError("site.train may only be called in a round")

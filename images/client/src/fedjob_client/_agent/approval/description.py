@@ -170,6 +170,7 @@ def _training(analysis: Analysis) -> Iterator[str]:
     others |= {"trainer": training.parameters}
     others |= {"mixedPrecision": training.mixed_precision, "gradientAccumulation": training.gradient_accumulation}
     others |= {"updateType": training.update_type, "localBaseline": training.local_baseline}
+    others |= {"vectorize": training.vectorize}
     if given := {name: value for name, value in others.items() if value}:
         yield f"Further settings of the training: {_literal(given)}"
     weights = "equally" if analysis.weighting is Weighting.UNIFORM else "by their numbers of rows"

@@ -1,0 +1,40 @@
+"""The interface between a host and the trainers whose clients can train together, for ``training.vectorize``."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Protocol, runtime_checkable
+
+from fedjob_client.trainer import Metrics, Params, TrainConfig
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StackedUpdates:
+    """The trainings of some clients, in the order of their lanes."""
+
+    deltas: Params
+    """For each tensor of the model, the differences in float32, with the clients as the first axis."""
+    examples: Sequence[int]
+    epochs: Sequence[Sequence[Metrics]]
+    """For each client, the metrics of its epochs. Those of the last are the training's."""
+
+
+class Group(Protocol):
+    """Trains clients of one round together. A client's bits depend neither on the others, nor on their number."""
+
+    @property
+    def width(self) -> int:
+        """The most lanes in one call of `train`. It depends only on the model and the settings."""
+
+    def lane(self, trainer: Any, config: TrainConfig) -> object:
+        """Return what a client's training needs. It runs in that client's turn, with its identity and its seed."""
+
+    def train(self, lanes: Sequence[Any]) -> StackedUpdates:
+        """Train from 1 to `width` clients. It may be called several times, and runs in no client's turn."""
+
+
+@runtime_checkable
+class Vectorizable(Protocol):
+    """A trainer that offers groups."""
+
+    def _group(self, params: Params, config: TrainConfig) -> Group:
+        """Return the group for a round's model; raise `SettingsError` with the cause if it cannot be vectorized."""

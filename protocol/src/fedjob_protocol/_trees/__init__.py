@@ -1,0 +1,1 @@
+"""Boosted trees from exact sums. Importing `parameters` needs no NumPy."""
