@@ -4,12 +4,15 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from fedjob_protocol._study.parameters import StudyParameters
+from fedjob_protocol._trees.parameters import TreeParameters
 from fedjob_protocol.algorithms._traits import AVERAGING, Traits
 from fedjob_protocol.builtin import STRATEGIES, TRAITS
 
-IN_SCHEMA: Final = {name: kind for name, kind in STRATEGIES.items() if not issubclass(kind, StudyParameters)}
+IN_SCHEMA: Final = {
+    name: kind for name, kind in STRATEGIES.items() if not issubclass(kind, StudyParameters | TreeParameters)
+}
 """The parameters that the CRD checks. It has one type for each name, which also binds the user's strategies, and those
-may use words such as ``model`` and ``subset`` for something else."""
+may use words such as ``model``, ``subset`` and ``depth`` for something else."""
 
 
 def traits_of(name: str, declared: Traits | None) -> Traits:
