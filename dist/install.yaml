@@ -1849,7 +1849,8 @@ spec:
                         type: boolean
                       hasQueries:
                         description: Within a round, it puts queries to all sites,
-                          each of which may depend on the totals before. Default false.
+                          each of which may depend on the totals before. It implies
+                          `needsAllSites`. Default false.
                         type: boolean
                       hasSiteCode:
                         default: true

@@ -658,7 +658,7 @@ spec:
                         default: false
                       hasQueries:
                         description: Within a round, it puts queries to all sites, each of which may depend on the totals
-                          before. Default false.
+                          before. It implies `needsAllSites`. Default false.
                         type: boolean
                       growsModel:
                         description: The shapes of the model's tensors may change from round to round. Default false.

@@ -1,5 +1,6 @@
 """An algorithm: what it asks, what a site computes and may disclose, how totals update it, and what it reports."""
 
+import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -32,7 +33,7 @@ class State:
     round: int = 1
     """The current round, from 1."""
     model: Mapping[str, Any] = field(default_factory=dict)
-    """The model's tensors by name, in float64. Their names and shapes are the same in every round."""
+    """The model's tensors by name, in float64. Names never change; shapes only with ``grows_model``."""
     arrays: Mapping[str, Any] = field(default_factory=dict)
     """The algorithm's own finite numbers, as arrays by name. It is empty at first, and may grow or shrink."""
     notes: Mapping[str, str] = field(default_factory=dict)
@@ -129,8 +130,15 @@ class Analysis(Algorithm):
 def check_site_methods(algorithm: Algorithm) -> None:
     """Raise `ValueError` if the sites would never call one of an algorithm's methods, or need one that it lacks."""
     names, kind = ("check_disclosure", "contribute"), type(algorithm)
+    if algorithm.traits.has_queries and not algorithm.traits.has_site_code:
+        raise ValueError("with has_site_code=False, no site answers queries; remove that trait")
     own = [name for name in names if getattr(kind, name) is not getattr(Algorithm, name)]
     if own and not algorithm.traits.has_site_code:
         raise ValueError(f"with has_site_code=False, no site calls {own[0]}; remove the method or the trait")
+    missing = [name for name in ("queries", "answer") if getattr(kind, name) is getattr(Algorithm, name)]
+    if algorithm.traits.has_queries and missing:
+        raise ValueError(f"the algorithm has the trait has_queries, but no method {missing[0]}; add one")
+    if not algorithm.traits.has_queries and inspect.isgeneratorfunction(kind.queries) and "queries" not in missing:
+        raise ValueError("the method queries would never be called; declare the trait has_queries")
     if "contribute" not in own and not algorithm.traits.trains:
         raise ValueError("the analysis has no method contribute; add one")

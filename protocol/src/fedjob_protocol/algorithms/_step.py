@@ -8,18 +8,19 @@ from typing import Final
 import numpy as np
 from pydantic import TypeAdapter
 
-from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Result, Site, State, Totals
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query, Result, Site, State, Totals
 from fedjob_protocol.algorithms._averaging import Averaging, RobustAveraging
 from fedjob_protocol.algorithms._checkpoint import stored
 from fedjob_protocol.algorithms._interface import check_site_methods
 from fedjob_protocol.algorithms._layout import Layout
+from fedjob_protocol.algorithms._queries import QueryRun, checked_answer
 from fedjob_protocol.algorithms._results import MAX_RESULT_BYTES
 from fedjob_protocol.algorithms._tensors import Tensors, narrowed
 from fedjob_protocol.algorithms._tracebacks import is_raised_by, located
 from fedjob_protocol.description import VARIANCES
 from fedjob_protocol.errors import FedJobError, Refusal
 from fedjob_protocol.tables.fit import FitState
-from fedjob_protocol.tensors import Array, TensorSchema, compare_schema
+from fedjob_protocol.tensors import Array, TensorSchema, TensorSpec, compare_schema
 
 _RESULTS: Final = TypeAdapter(tuple[Result, ...])
 
@@ -37,6 +38,14 @@ def wrap_errors(algorithm: object) -> Iterator[None]:
         if isinstance(error, OSError | MemoryError | FedJobError) and not is_raised_by(error, modules):
             raise  # the commit is tried again
         raise AlgorithmError(f"strategy {kind.__name__} raised {located(error, modules)}") from error
+
+
+def grown(before: TensorSchema, after: TensorSchema) -> TensorSchema:
+    """Return the names and types of a model, with the shapes that a later one has."""
+    shapes = {spec.name: spec.shape for spec in after.tensors}
+    return TensorSchema.of(
+        TensorSpec(name=spec.name, dtype=spec.dtype, shape=shapes.get(spec.name, spec.shape)) for spec in before.tensors
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,6 +68,18 @@ class RoundStep:
         with wrap_errors(algorithm):
             check_site_methods(algorithm)
             self.layout = Layout(algorithm.ask(state), self._schema, algorithm.traits)
+        self._queries = QueryRun(algorithm, state)
+
+    def next_query(self, total: Array | None) -> Query | None:
+        """Take the last total, or ``None`` to begin anew; return the next query, or ``None`` at the end."""
+        if total is None:
+            self._queries = QueryRun(self.algorithm, self.state)
+        with wrap_errors(self.algorithm):
+            return self._queries.advance(total)
+
+    def answer_query(self, query: Query, site: Site) -> Array:
+        """Return a site's integers, which may be the algorithm's own buffer. Its exceptions pass."""
+        return checked_answer(query, self.algorithm.answer(self.state, query, site))
 
     def answer(self, site: Site) -> dict[str, Array]:
         """Return the tensors that a site sends. Exceptions of the algorithm and of the trainer pass."""
@@ -67,20 +88,23 @@ class RoundStep:
 
     def finish(self, totals: Totals) -> NextCheckpoint:
         """Update the state."""
+        queried = self._queries.state if self.algorithm.traits.has_queries else self.state
+        assert queried is not None  # no answer counts before the queries have ended
         with wrap_errors(self.algorithm):
-            state: object = self.algorithm.update(self.state, totals)
+            state: object = self.algorithm.update(queried, totals)
             if not isinstance(state, State):
                 raise AlgorithmError(f"update returned {type(state).__name__}; return a State, as state.replace() does")
             state, model = state.replace(round=self.state.round), Tensors.of(state.model)
+            schema = grown(self._schema, model.schema) if self.algorithm.traits.grows_model else self._schema
             try:
-                if model.schema is not self._schema:
-                    compare_schema(self._schema.as_delta(), model.schema.as_delta())
+                if model.schema is not schema:
+                    compare_schema(schema.as_delta(), model.schema.as_delta())
                 arrays, metadata = stored(self.algorithm.traits, state, self.counted, totals)
             except Refusal as refusal:
                 raise AlgorithmError(f"update returned other tensors than the model has: {refusal.detail}") from None
             return NextCheckpoint(
                 state=state,
-                model=self._rounded(model, self._schema, self.state.statistics),
+                model=self._rounded(model, schema, self.state.statistics),
                 arrays=self._rounded(arrays, arrays.schema, frozenset()),
                 metadata=metadata,
                 results=self._results(state),

@@ -1,8 +1,8 @@
 """The facts about an algorithm from which the engine derives its rules."""
 
-from typing import Final
+from typing import Final, Self
 
-from pydantic import Field, StrictBool
+from pydantic import Field, StrictBool, field_validator, model_validator
 
 from fedjob_protocol.wire import Message
 
@@ -27,9 +27,21 @@ class Traits(Message):
     fits_regression: StrictBool = False
     """It estimates the coefficients of the regression in `spec.model`. Default false."""
     has_queries: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
-    """Within a round, it puts queries to all sites, each of which may depend on the totals before. Default false."""
+    """Within a round, it puts queries to all sites, each of which may depend on the totals before. It implies
+    `needsAllSites`. Default false."""
     grows_model: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
     """The shapes of the model's tensors may change from round to round. Default false."""
+
+    @field_validator("has_queries", "grows_model")
+    @classmethod
+    def _absent_if_false(cls, value: bool | None) -> bool | None:  # noqa: FBT001 - a validator
+        return value or None
+
+    @model_validator(mode="after")
+    def _queries_reach_all_sites(self) -> Self:
+        if self.has_queries:
+            vars(self)["needs_all_sites"] = True
+        return self
 
 
 AVERAGING: Final = Traits(has_site_code=False)

@@ -12,13 +12,14 @@ import numpy as np
 from fedjob_client.local._description import described
 from fedjob_client.local._narrowing import narrow_tensors, narrowed
 from fedjob_client.local._site import ClientSite
+from fedjob_client.local._site_cache import SiteCache
 from fedjob_client.local.encoding import EncodedUpdate, arrays_of
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, _train_once, checked_params
 from fedjob_client.trainer import Array, Params, Trainer
 from fedjob_protocol.accumulator import Accumulator, NumpyKernels
 from fedjob_protocol.aggregator_api import ROUND_KEY, SCALE_BITS, Weighting
-from fedjob_protocol.algorithms import UPDATE, Algorithm, AlgorithmError, Result, State, Totals
+from fedjob_protocol.algorithms import UPDATE, Algorithm, AlgorithmError, Query, Result, State, Totals
 from fedjob_protocol.algorithms._checkpoint import restored
 from fedjob_protocol.algorithms._exact_sums import ExactSums
 from fedjob_protocol.algorithms._layout import Layout
@@ -63,17 +64,25 @@ def run_rounds(
     """Run until the algorithm ends or ``rounds`` are over. The seed in ``training`` is the job's."""
     traits, first = algorithm.traits, trainers[0]
     initial = checked_params(first.init(init_seed(seed=training.seed)))
-    params = {name: np.array(array, None if traits.trains else np.float64) for name, array in initial.items()}
+    dtype = None if traits.trains or traits.grows_model else np.float64
+    params = {name: np.array(array, dtype) for name, array in initial.items()}
     base = LoadedModel(digest="", round=0, params=params, preparation=preparation)
     statistics = statistics_among(params, described(first, params))
     clip_norm = getattr(getattr(algorithm, "strategy", None), "clip_norm", None)
+    caches = [SiteCache() for _ in trainers]
     with TemporaryDirectory(prefix="fedjob-memory-") as folder:
+        sites = [
+            partial(ClientSite, trainer, index=at, folder=Path(folder, str(at)), cache=caches[at])
+            for at, trainer in enumerate(trainers)
+        ]
         for number in range(1, rounds + 1):
             model, arrays = Tensors.of(base.params), Tensors.of(base.arrays or {})
             state, counted = restored(traits, number, model, arrays, base.metadata, preparation)
             step, answers, weights = RoundStep(algorithm, state.replace(statistics=statistics), counted), {}, {}
+            if traits.has_queries:
+                run_queries(step, [site(base, None).respondent(algorithm, number) for site in sites])
             for index in sorted(participants(number)) if participants else range(len(trainers)):
-                upload = _answer(algorithm, trainers[index], base, number, index, training, Path(folder))
+                upload = _answer(algorithm, trainers[index], base, number, index, training, sites[index])
                 if upload.examples or not step.layout.keeps_updates:
                     answers[index] = arrays_of(upload, DType.F64) | arrays_of(upload, DType.F32)
                     weights[index] = upload.examples if weighting is Weighting.EXAMPLES else min(upload.examples, 1)
@@ -84,6 +93,16 @@ def run_rounds(
                 break
     kept = {name: array for name, array in (base.arrays or {}).items() if name in after.state.arrays}
     return Simulation(state=after.state.replace(model=base.params, arrays=kept), results=after.results)
+
+
+def run_queries(step: RoundStep, respondents: Sequence[Callable[[Query], Array]]) -> None:
+    """Put all queries of a round to some sites."""
+    query = step.next_query(None)
+    while query is not None:
+        total = np.zeros(query.shape, np.int64)
+        for respond in respondents:
+            total += respond(query)
+        query = step.next_query(total)
 
 
 def has_ended(state: State) -> bool:
@@ -98,14 +117,13 @@ def _answer(
     number: int,
     index: int,
     training: TrainingConfig,
-    folder: Path,
+    make_site: Callable[..., ClientSite],
 ) -> EncodedUpdate:
     config = training.model_copy(update={"seed": training_seed(seed=training.seed, round_number=number, index=index)})
     task = TrainTask.model_construct(config=config)  # type: ignore[call-arg]  # nothing is fetched or sent
     train = partial(_train_once, trainer, base, number, task, TrainingProgress())
     names = narrow_tensors(trainer, base.params, config, algorithm.traits)
-    site = ClientSite(trainer, base, train, index=index, folder=folder / str(index))
-    return narrowed(site.answer(algorithm, number, ""), base.params, names, config)
+    return narrowed(make_site(base, train).answer(algorithm, number, ""), base.params, names, config)
 
 
 def _read(tensors: Tensors) -> Params:

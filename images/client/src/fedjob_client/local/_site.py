@@ -2,21 +2,23 @@
 
 import math
 import time
-from collections.abc import Callable, Mapping, MutableMapping
+from collections.abc import Callable, Iterator, Mapping, MutableMapping
+from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeAlias
 
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError, _MisuseError
+from fedjob_client.local._site_cache import SiteCache
 from fedjob_client.local.encoding import EncodedUpdate, encode_update
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.personal import Folder
 from fedjob_client.tables._rows import PreparedRows, smallest_group
 from fedjob_client.tables.trainer import TableTrainer
-from fedjob_client.trainer import Params, Trainer
+from fedjob_client.trainer import Array, Params, Trainer
 from fedjob_protocol.aggregator_api import TrainingReport
-from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError, Training
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError, Query, Training
 from fedjob_protocol.algorithms._checkpoint import restored
 from fedjob_protocol.algorithms._step import RoundStep
 from fedjob_protocol.algorithms._tensors import Tensors, as_floats
@@ -26,24 +28,55 @@ Train: TypeAlias = Callable[[Params | None, float], tuple[Training, TrainingRepo
 """Runs the trainer with a correction of its gradients, and the weight of a proximal term."""
 
 
+@contextmanager
+def _as_client_errors() -> Iterator[None]:
+    try:
+        yield
+    except DisclosureError as error:
+        raise RefusedError(str(error)) from error
+    except AlgorithmError as error:
+        if error.__cause__ is None and is_raised_by_engine(error):
+            raise _MisuseError(str(error), *getattr(error, "__notes__", ())) from None
+        raise TrainerError(str(error)) from error.__cause__
+
+
 class ClientSite:
-    """One client in one round, as `fedjob_protocol.algorithms.Site`. ``folder`` keeps its memory."""
+    """One client in one round, as `fedjob_protocol.algorithms.Site`. ``folder`` keeps its memory.
+
+    Without ``train``, it only answers queries.
+    """
 
     def __init__(
         self,
         trainer: Trainer,
         base: LoadedModel,
-        train: Train,
+        train: Train | None,
         *,
         index: int = 0,
         folder: Path | None = None,
         limits: Disclosure = OWN_CLIENT,
+        cache: SiteCache | None = None,
+        threads: int = 1,
     ) -> None:
         self._trainer, self._base, self._train, self._index, self._folder = trainer, base, train, index, folder
         self._limits = trainer.limits if isinstance(trainer, TableTrainer) else limits
         self._trained: tuple[Training, TrainingReport] | None = None
-        self.cache: MutableMapping[str, Any] = {}
-        self.threads = 1
+        self._cache, self.threads = cache or SiteCache(), threads
+        self._is_querying = False
+
+    def respondent(self, algorithm: Algorithm, number: int) -> Callable[[Query], Array]:
+        """Check the site's limits, and return what answers the queries of a round. Both raise as `answer` does."""
+        self._cache.is_used = self._is_querying = True
+        with _as_client_errors():
+            step = self._step(algorithm, number)
+            algorithm.check_disclosure(step.state, self)
+
+        def respond(query: Query) -> Array:
+            vars(self).pop("memory", None)  # only the changes of `contribute` count
+            with _as_client_errors():
+                return step.answer_query(query, self)
+
+        return respond
 
     def answer(self, algorithm: Algorithm, number: int, machine: str) -> EncodedUpdate:
         """Return the upload for a round. The memory is durable before that.
@@ -52,24 +85,27 @@ class ClientSite:
             ClientError: The site's limits, its data or the algorithm do not allow an answer.
             Exception: The algorithm or the trainer raised it.
         """
-        base, began, self._traits = self._base, time.perf_counter(), algorithm.traits
-        model, arrays = Tensors.of(base.params), Tensors.of(base.arrays or {})
-        state, counted = restored(self._traits, number, model, arrays, base.metadata, base.preparation)
-        self._counted = counted.get(self._index, 0)
-        try:
-            tensors = RoundStep(algorithm, state, counted).answer(self)
+        began = time.perf_counter()
+        with _as_client_errors():
+            tensors = self._step(algorithm, number).answer(self)
             if self._traits.keeps_memory:
                 self._keep_memory(number)
-        except DisclosureError as error:
-            raise RefusedError(str(error)) from error
-        except AlgorithmError as error:
-            if error.__cause__ is None and is_raised_by_engine(error):
-                raise _MisuseError(str(error), *getattr(error, "__notes__", ())) from None
-            raise TrainerError(str(error)) from error.__cause__
         if self._trained is not None:
             return encode_update(tensors, self._trained[0].examples, self._trained[1])
         report = TrainingReport(train_seconds=round(time.perf_counter() - began, 6), machine=machine)
         return encode_update(tensors, self._examples(), report)
+
+    def _step(self, algorithm: Algorithm, number: int) -> RoundStep:
+        base, self._traits = self._base, algorithm.traits
+        model, arrays = Tensors.of(base.params), Tensors.of(base.arrays or {})
+        state, counted = restored(self._traits, number, model, arrays, base.metadata, base.preparation)
+        self._counted = counted.get(self._index, 0)
+        return RoundStep(algorithm, state, counted)
+
+    @property
+    def cache(self) -> MutableMapping[str, Any]:
+        """Objects that save work in later queries and rounds."""
+        return self._cache.values(self._base.preparation)
 
     @cached_property
     def table(self) -> PreparedRows:
@@ -100,6 +136,8 @@ class ClientSite:
 
     def train(self, *, correction: Mapping[str, Any] | None = None, proximal_mu: float = 0.0) -> Training:
         """Train the round's model."""
+        if self._is_querying:
+            raise AlgorithmError("site.train may not be called for a query; call it in contribute")
         if not self._traits.trains or self._trained is not None:
             raise AlgorithmError("site.train may be called once per step, by an algorithm with the trait trains")
         if correction is not None and not self._traits.needs_sgd:
@@ -112,6 +150,7 @@ class ClientSite:
             if tensor is None or tensor.shape != array.shape:
                 raise AlgorithmError(f"the correction {name!r} of shape {array.shape} fits no tensor of the model")
             arrays[name] = array.astype(tensor.dtype)
+        assert self._train is not None
         self._trained = self._train(arrays if self._traits.needs_sgd else None, float(proximal_mu))
         return self._trained[0]
 
