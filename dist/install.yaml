@@ -1303,8 +1303,8 @@ spec:
                     type: integer
                   name:
                     description: A built-in model (cnn, cox, image-classifier, language-model,
-                      linear, logistic, mlp, none, poisson, softmax, text-classifier),
-                      or any name if all groups have a custom trainer.
+                      linear, logistic, mlp, none, poisson, softmax, text-classifier,
+                      trees), or any name if all groups have a custom trainer.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$

@@ -58,7 +58,7 @@ spec:
                 properties:
                   name:
                     description: A built-in model (cnn, cox, image-classifier, language-model, linear, logistic, mlp, none,
-                      poisson, softmax, text-classifier), or any name if all groups have a custom trainer.
+                      poisson, softmax, text-classifier, trees), or any name if all groups have a custom trainer.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                     minLength: 1

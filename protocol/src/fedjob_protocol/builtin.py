@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 from pydantic import BeforeValidator, Field, Strict, StrictBool, field_validator
 
 from fedjob_protocol._study.parameters import StudyParameters
+from fedjob_protocol._trees.parameters import TreeParameters
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.declaration import (
     MAX_COMPARED,
@@ -440,6 +441,7 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "poisson": (NoParameters, "fedjob_client.models._poisson:PoissonRegression"),
     "softmax": (NoParameters, "fedjob_client.models.softmax:SoftmaxRegression"),
     "text-classifier": (TextClassifierParameters, "fedjob_client.models._pretrained:TextClassifier"),
+    "trees": (TreeParameters, "fedjob_client.models._trees:Trees"),
     "cifar10": (NoParameters, "fedjob_client.data.cifar10:cifar10"),
     "csv": (CsvParameters, "fedjob_client.data.csv_table:csv_table"),
     "digits": (NoParameters, "fedjob_client.data.digits:digits"),
@@ -526,4 +528,5 @@ MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
     ),
     "softmax": ModelTraits(title="Multinomial logistic regression", has_example_gradients=True),
     "text-classifier": ModelTraits(title="Fine-tuned text classifier", data_set="texts"),
+    "trees": ModelTraits(title="Gradient-boosted trees", algorithm="Boosting", is_forest=True),
 }

@@ -76,6 +76,10 @@ class ModelTraits(Message):
     """The only data set that it takes: ``images`` or ``texts``. Such a model fine-tunes a pretrained base."""
     generates_text: bool = False
     """It continues texts, so its examples have no label."""
+    algorithm: str | None = None
+    """The built-in algorithm that it needs. The model's parameters are those of the algorithm."""
+    is_forest: bool = False
+    """It takes gaps and categories as they are. The label decides between classes and values, instead of `outcome`."""
 
     # `make generate` reads the others from the code that implements them.
     is_regression: bool = False
@@ -87,7 +91,8 @@ class ModelTraits(Message):
     @property
     def needs_table(self) -> bool:
         """True if only the data set ``table`` can read and check its outcome."""
-        return self.outcome in (Outcome.SURVIVAL, Outcome.NONE) or (self.minimum, self.maximum) != (None, None)
+        has_range = (self.minimum, self.maximum) != (None, None)
+        return self.is_forest or has_range or self.outcome in (Outcome.SURVIVAL, Outcome.NONE)
 
 
 def either(expected: str) -> WrapValidator:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from fedjob_client._forest import ForestTrainer
 from fedjob_client._pretrained.factory import pretrained_factory
 from fedjob_client._sgd import StepSize, needs_sgd
 from fedjob_client.cuda.choice import TrainOnGpu, checked_gpu_training, choose_training
@@ -63,6 +64,8 @@ def make_model(name: str, parameters: Mapping[str, Any] = MappingProxyType({})) 
         raise SettingsError(f"model.name: {name!r} is not known; known: {', '.join(MODELS)}; or name a trainer")
     if data_set := model_traits(name).data_set:
         raise SettingsError(f"model.name: {name} is trained by PyTorch, and only in a job with the data set {data_set}")
+    if algorithm := model_traits(name).algorithm:
+        raise SettingsError(f"model.name: {name} needs the algorithm {algorithm}, and a job with the data set table")
     make, kind = implementation(name), MODELS[name]
     settings = read_parameters(kind, parameters, where="model.parameters", error=SettingsError)
     model: Model = make(settings) if kind.model_fields else make()
@@ -71,7 +74,10 @@ def make_model(name: str, parameters: Mapping[str, Any] = MappingProxyType({})) 
 
 def built_in_factory(config: ClientConfig) -> TrainerFactory:
     """Return the factory of the trainer of a built-in model; raise `ClientError` if a pretrained one cannot be used."""
-    return pretrained_factory(config) if model_traits(config.model.name).data_set else BuiltinTrainer.from_context
+    traits = model_traits(config.model.name)
+    if traits.is_forest:
+        return ForestTrainer
+    return pretrained_factory(config) if traits.data_set else BuiltinTrainer.from_context
 
 
 class BuiltinTrainer:

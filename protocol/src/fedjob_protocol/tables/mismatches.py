@@ -12,7 +12,7 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables import _examples, _rules, _warnings
+from fedjob_protocol.tables import _examples, _open_label, _rules, _warnings
 from fedjob_protocol.tables._events import event_doubts
 from fedjob_protocol.tables._keys import near_names
 from fedjob_protocol.tables._rules import CODINGS, ENOUGH_ROWS, PooledColumn, Sample
@@ -77,19 +77,23 @@ def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
     else:
         found.warnings += _event_doubts(labels, design, model)
         found.warnings += _absent_classes(sites) if are_apart else ()
-    columns, flags = by_column(sites), {}
+    found.warnings += _open_label.doubts(sites)
+    found.notes += _open_label.notes(sites)
+    columns, flags, is_forest = by_column(sites), {}, model_traits(model).is_forest
     found.errors += _unknown_references(sites, columns)
     for column in columns.values():
         if error := _dot_error(column, design):
             found.errors.append(f"column {_name(column)} {error}")
         elif is_left_out(column):
-            found.notes.append(_left_out(column))
+            # Trees promise not to depend on how rows are spread, but each site judges a column by its own rows.
+            is_disputed = is_forest and any(part.kind in (Kind.NUMBER, Kind.CATEGORY) for part in column.values())
+            (found.warnings if is_disputed else found.notes).append(_left_out(column))
         elif error := _column_error(sites, column, design):
             found.errors.append(f"column {_name(column)} {error}")
         else:
             flags[_name(column)] = raised = _flags(sites, column)
-            found.warnings += _column_warnings(sites, column)
-            found.warnings += _flag_warnings(column, design, raised, are_apart=are_apart)
+            found.warnings += _column_warnings(sites, column, keeps_gaps=is_forest)
+            found.warnings += _flag_warnings(column, design, raised, are_apart=are_apart, keeps_gaps=is_forest)
     found.warnings += [*_warnings.filled(flags), *_table_warnings(sites, columns)]
     found.notes += _warnings.per_unit(flags, design)
     return found
@@ -184,7 +188,8 @@ def _label_problem(sites: Sequence[SurveyedSite], labels: BySite, model: str | N
         return None if told <= {NO, YES} else "list the values that mean an event in data.parameters.positive"
     classes = set(design.classes or told)
     if design.classes is None and (unknown := _sites(labels, lambda part: part.has_unknown)):
-        return f"some labels at {unknown} are too rare to be named; {name_them}; for numbers use the model linear"
+        other = _open_label.AS_VALUES if model_traits(model).is_forest else "use the model linear"
+        return f"some labels at {unknown} are too rare to be named; {name_them}; for numbers {other}"
     could_have_all = (part.has_rare or len(part.levels) in (1, len(told)) for part in labels.values())
     if are_apart and design.classes is None and not any(could_have_all):
         return f"no site has all of them, so they may be coded differently; {name_them}"
@@ -213,8 +218,9 @@ def _event_doubts(labels: BySite, design: Design, model: str | None) -> Iterator
     if design.positive is not None:
         others = [key for key in told if key not in design.positive]
         yield from event_doubts(name, design.positive, others, is_stated=True)
-    elif design.outcome is Outcome.SURVIVAL or model_traits(model).is_binary:
-        classes = design.classes or told
+        return
+    traits, classes = model_traits(model), design.classes or told
+    if design.outcome is Outcome.SURVIVAL or traits.is_binary or (traits.is_forest and len(classes) == 2):
         yield from event_doubts(name, classes[1:], classes[:1], is_stated=False)
 
 
@@ -272,13 +278,13 @@ def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design)
     return None
 
 
-def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[str]:
+def _column_warnings(sites: Sequence[SurveyedSite], column: BySite, *, keeps_gaps: bool) -> Iterator[str]:
     name, design = _name(column), sites[0].summary.design
     if telling := _sites(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
         remedy = f"if it is not known before the outcome, {leave_out(design)}"
         yield f"{telling}: column {name} gives the label away; {remedy}"
     gaps, rows = sum(part.missing for part in column.values()), sum(site.summary.rows for site in sites)
-    fills = design.outcome is not Outcome.NONE and _rules.has_many_gaps(gaps, rows)
+    fills = design.outcome is not Outcome.NONE and not keeps_gaps and _rules.has_many_gaps(gaps, rows)
     if fills and (masked := _sites(column, lambda part: part.is_masked and part.counted + part.missing >= ENOUGH_ROWS)):
         yield f"{masked}: column {name} has numbers that are too rare to be told; the mean that fills gaps lacks them"
     if rare := _sites(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
@@ -302,9 +308,11 @@ def _flags(sites: Sequence[SurveyedSite], column: BySite) -> dict[str, list[str]
     return flags
 
 
-def _flag_warnings(column: BySite, design: Design, flags: Mapping[str, list[str]], *, are_apart: bool) -> Iterator[str]:
+def _flag_warnings(
+    column: BySite, design: Design, flags: Mapping[str, list[str]], *, are_apart: bool, keeps_gaps: bool = False
+) -> Iterator[str]:
     name, sites = _name(column), {flag: shortened(names, 5) for flag, names in flags.items()}
-    yield from _warnings.own_faults(name, design, sites)
+    yield from _warnings.own_faults(name, design, sites, keeps_gaps=keeps_gaps)
     if not are_apart:
         return
     codings = {coding: [site for site, part in column.items() if part.coding == coding] for coding in CODINGS}

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables import mismatches
+from fedjob_protocol.tables._open_label import needs_values
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
 from fedjob_protocol.tables.preparation import MAX_INPUTS, OTHER, Feature, Preparation
 from fedjob_protocol.tables.summary import (
@@ -35,6 +36,7 @@ def next_question(sites: Sequence[SurveyedSite]) -> Question:
     return Question(
         left_out=tuple(key for key in left_out if any(each.kind not in UNUSABLE for each in columns[key].values())),
         known={key: in_order(level_rows(column)) for key, column in used.items() if any(c.has_rare for c in column)},
+        has_values=needs_values(sites),
     )
 
 
@@ -50,8 +52,9 @@ def pool(sites: Sequence[SurveyedSite], model: str | None) -> tuple[TableSurvey,
     if not findings.errors and len(columns) <= MAX_COLUMNS:
         preparation = _preparation(sites, columns, model).model_copy(update={"width": sites[0].summary.width})
         has_model = preparation.design.outcome is not Outcome.NONE and not preparation.design.data_set
-        flat = [item.key for item in preparation.features if item.levels is not None and len(item.levels) < 2]
-        if flat and has_model:
+        used = {item.key for item in preparation.inputs}
+        flat = [item.key for item in preparation.features if item.key not in used]
+        if flat and has_model and not preparation.design.has_formula:
             findings.notes.append(f"left out, as they have one value or only rare ones: {shortened(flat, 20)}")
         if not int(has_model) <= (inputs := len(preparation.terms)) <= MAX_INPUTS:
             remedy = "list columns with many values in ignore" if inputs else "see the columns that are left out"
@@ -80,7 +83,8 @@ def _lines(texts: Sequence[str]) -> tuple[str, ...]:
 
 def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model: str | None) -> Preparation:
     design, outcomes = sites[0].summary.design, [site.summary.outcome for site in sites]
-    features = tuple(_feature(column, design) for column in columns)
+    is_raw = model_traits(model).is_forest
+    features = tuple((_raw_feature if is_raw else _feature)(column, design) for column in columns)
     if design.outcome is Outcome.NONE:
         return Preparation(design=design, features=features)
     if design.outcome is Outcome.VALUES:
@@ -88,7 +92,12 @@ def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model
         mean, scale = spread(outcomes) if traits.has_identity_link else (0.0, 1.0)
         is_fixed = traits.is_regression and not traits.has_dispersion
         return Preparation(
-            design=design, features=features, mean=mean, scale=scale or 1.0, has_fixed_dispersion=is_fixed
+            design=design,
+            features=features,
+            mean=mean,
+            scale=scale or 1.0,
+            has_fixed_dispersion=is_fixed,
+            is_raw=is_raw,
         )
     counts = level_rows(outcomes)
     is_yes_or_no = design.positive is not None or design.outcome is Outcome.SURVIVAL
@@ -98,7 +107,11 @@ def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model
             if len(told := site.summary.outcome.levels) == 1:
                 counts[classes[told[0].key == classes[0]]] += max(site.summary.rows - told[0].rows, 0)
     return Preparation(
-        design=design, features=features, classes=classes, class_weights=_weights(design, classes, counts)
+        design=design,
+        features=features,
+        classes=classes,
+        class_weights=_weights(design, classes, counts),
+        is_raw=is_raw,
     )
 
 
@@ -106,6 +119,13 @@ def _weights(design: Design, classes: Sequence[str], counts: Counter[str]) -> tu
     if design.is_balanced:
         return tuple(max(counts.total(), 1) / (len(classes) * max(counts[name], 1)) for name in classes)
     return tuple(design.class_weights.get(name, 1.0) for name in classes) if design.class_weights else None
+
+
+def _raw_feature(column: BySite, design: Design) -> Feature:
+    """Return a column without pooled figures, whose rounding would depend on how the rows are spread."""
+    feature = _feature(column, design)
+    is_category = any(part.kind is Kind.CATEGORY for part in column.values())
+    return Feature(key=feature.key, levels=feature.levels if is_category else None)
 
 
 def _feature(column: BySite, design: Design) -> Feature:

@@ -63,6 +63,8 @@ class Preparation(Answer):
     """Columns of the sites' files, if they have no names."""
     has_fixed_dispersion: bool = Field(default=False, exclude_if=is_absent)
     """True for an outcome of values whose variance follows from its mean, as that of counts does."""
+    is_raw: bool = Field(default=False, exclude_if=is_absent)
+    """True for trees: each column is one input, a number in its unit or a position among the levels, and gaps stay."""
 
     def feature(self, column: str) -> Feature:
         """Return a column by its name, whatever its letter case and blanks; raise `ValueError` if the job has none."""
@@ -92,7 +94,8 @@ class Preparation(Answer):
         if self.design.has_formula:
             return []
         outcomes = (self.design.roles or {}).values()
-        varying = (feature for feature in self.features if feature.levels is None or len(feature.levels) > 1)
+        fewest = 1 if self.is_raw else 2  # trees tell a single value from a gap
+        varying = (feature for feature in self.features if feature.levels is None or len(feature.levels) >= fewest)
         return [feature for feature in varying if feature.key not in outcomes]
 
     @property
@@ -101,7 +104,7 @@ class Preparation(Answer):
         return [
             Term(feature, level)
             for feature in self.inputs
-            for level in ((None,) if feature.levels is None else feature.levels[1:])
+            for level in ((None,) if feature.levels is None or self.is_raw else feature.levels[1:])
         ]
 
     @property

@@ -170,6 +170,8 @@ class SiteSummary(Answer):
     """Columns of identifiers by which enough patients have several rows that the model takes as independent."""
     unmatched: tuple[Key, ...] | None = Field(default=None, max_length=MAX_NOTES, exclude_if=is_absent)
     """The names in ``ignore`` that the file lacks."""
+    label_guess: Literal["Site", "Survey"] | None = Field(default=None, exclude_if=is_absent)
+    """Who has chosen between classes and values, if neither the model nor the job says."""
     provenance: Provenance | None = Field(default=None, exclude_if=is_absent)
     """In a site's answer. The pooled survey has it apart from the figures."""
 
@@ -181,6 +183,8 @@ class Question(Message):
     """Columns that another site cannot use."""
     known: dict[Key, tuple[Key, ...]] = Field(default={})
     """By column with rare values: the values that are common at some site."""
+    has_values: bool = Field(default=False, exclude_if=is_absent)
+    """True if the labels of all sites together are values, although some site has taken its own for classes."""
 
 
 class SurveyedSite(Answer):

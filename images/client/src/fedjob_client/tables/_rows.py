@@ -127,7 +127,9 @@ class PreparedRows:
 
     def _positions(self, cells: Column, levels: tuple[str, ...]) -> Array:
         position = {level: number for number, level in enumerate(levels)}
-        unknown = position.get(OTHER, len(levels))
+        # A warm start keeps the levels of its trees, to which a new value is a gap.
+        is_input = self._preparation.is_raw and cells.key != self._design.label
+        unknown = position.get(OTHER, -1 if is_input else len(levels))
         own = [position.get(key_among(level, position), unknown) for level in cells.levels]
         codes: Array = np.array([*own, -1])[cells.values[self._rows.numbers]]
         if (codes == len(levels)).any():

@@ -15,6 +15,7 @@ from fedjob_client.tables.statistics import usable
 from fedjob_client.trainer import Array
 from fedjob_protocol.privacy.settings import DeclaredColumn
 from fedjob_protocol.sums import power_sums
+from fedjob_protocol.tables._open_label import UNSTATED
 from fedjob_protocol.tables.summary import NO, YES, ColumnSummary, Kind, Level, Outcome, SiteSummary
 from fedjob_protocol.tables.totals import COUNTS, SUMS, UNREADABLE, places
 
@@ -42,6 +43,8 @@ def declared_features(site: SiteTable, columns: Iterable[DeclaredColumn]) -> lis
 def blank_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> SiteSummary:
     """Return the summary without figures, which is the same at every site."""
     design, table = site.design, site.train.table
+    if site.label_guess == "Site":
+        raise ColumnError(f"no site tells whether the label has classes or numbers; {UNSTATED}")
     label = outcome = _blank(design.label, design.label, None)
     if design.outcome in (Outcome.CLASSES, Outcome.SURVIVAL):
         is_yes_or_no = design.positive is not None or design.outcome is Outcome.SURVIVAL

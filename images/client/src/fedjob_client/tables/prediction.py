@@ -66,7 +66,7 @@ def predict_rows(trainer: TableTrainer, params: Params, table: Table) -> dict[st
     """Return the fields of the answer for some rows."""
     preparation = trainer.preparation
     assert preparation is not None
-    dtype = np.float32 if preparation.design.outcome is Outcome.CLASSES else np.float64
+    dtype = np.float32 if preparation.design.outcome is Outcome.CLASSES or preparation.is_raw else np.float64
     blocks = np.array_split(np.arange(table.rows), 1 + table.rows * len(preparation.terms) // _BLOCK_CELLS)
     outputs = [np.asarray(trainer.predict(params, inputs(table, rows, preparation).astype(dtype))) for rows in blocks]
     notes = [*table.notes, *substitutions(table, preparation)]

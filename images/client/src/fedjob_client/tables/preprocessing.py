@@ -12,6 +12,7 @@ from fedjob_client.data.reading.options import Wanted
 from fedjob_client.data.reading.table import Column, Table
 from fedjob_client.errors import ArchitectureError, ColumnError
 from fedjob_client.models.cox import survival_labels
+from fedjob_client.tables._raw import raw_inputs
 from fedjob_client.tables.cells import as_category, column_of, gaps
 from fedjob_client.tables.site_table import Rows
 from fedjob_protocol.errors import shortened
@@ -37,13 +38,19 @@ def wanted_by(preparation: Preparation) -> Wanted:
 
 
 def inputs(table: Table, rows: Array, preparation: Preparation) -> Array:
-    """Return the inputs of some rows in float64; raise `ColumnError` if a column is missing or of another kind."""
+    """Return the inputs of some rows in float64, or for trees in float32.
+
+    Raises:
+        ColumnError: A column is missing or of another kind.
+    """
     return _inputs(table, rows, preparation, np.float64)
 
 
 def _inputs(
     table: Table, rows: Array, preparation: Preparation, dtype: type[np.floating], *, may_be_sparse: bool = False
 ) -> Array:
+    if preparation.is_raw:
+        return raw_inputs(table, rows, preparation)
     entries, width = _entries(table, rows, preparation), len(preparation.terms)
     if may_be_sparse and width > _SPARSE_RATIO * len(needed(preparation)) and len(rows) * width > _SPARSE_CELLS:
         positions, values = (np.empty((len(rows), len(needed(preparation))), kind) for kind in (np.int32, dtype))
@@ -92,14 +99,15 @@ def substitutions(table: Table, preparation: Preparation, *, fills: bool = True)
     for feature in needed(preparation):
         column = table.columns[feature.key]
         filler = f"the mean, {feature.mean:.4g}" if feature.levels is None else repr(feature.usual)
-        if fills and (count := int(gaps(column).sum())):
+        if fills and not preparation.is_raw and (count := int(gaps(column).sum())):
             yield f"column {column.name!r}: {count} of {table.rows} cells are missing, and count as {filler}"
         if feature.levels and (
             new := [
                 repr(key) for key in as_category(column).levels if key_among(key, feature.levels) not in feature.levels
             ]
         ):
-            instead = "the category of rare values" if OTHER in feature.levels else filler
+            usual = "a gap instead" if preparation.is_raw else filler
+            instead = "the category of rare values" if OTHER in feature.levels else usual
             yield f"column {column.name!r}: the model does not know {shortened(new, 5)}, and uses {instead}"
 
 
@@ -125,6 +133,10 @@ def continued(stored: Preparation | None, surveyed: Preparation | None) -> Prepa
     """Return the inputs of the model that a job starts from, with this job's settings."""
     if stored is None or surveyed is None:
         return stored
+    if stored.is_raw != surveyed.is_raw:
+        raise ArchitectureError(
+            "model.initFrom: only one of its model and the job's has trees; use the same model.name"
+        )
     inputs, found = ({term.feature.key for term in each.terms} for each in (stored, surveyed))
     if other := sorted((found - inputs) | (inputs - {feature.key for feature in surveyed.features})):
         problem = f"only one of its model and the tables has the columns {shortened(other, 8)}"

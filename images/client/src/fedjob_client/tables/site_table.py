@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 import numpy as np
 
@@ -25,8 +25,9 @@ from fedjob_client.errors import ColumnError, DataError, SettingsError
 from fedjob_client.tables.cells import as_category, as_yes_or_no, column_of, gaps
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.config import DataConfig, PartitionConfig
+from fedjob_protocol.tables._open_label import AS_CLASSES, AS_VALUES, MAX_CODES, are_classes
 from fedjob_protocol.tables.columns import in_order
-from fedjob_protocol.tables.summary import NO, YES, Design, Kind, Outcome
+from fedjob_protocol.tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 
 _RECODE: Final = "correct it with data.parameters.recode"
 
@@ -83,6 +84,8 @@ class SiteTable:
 
     unreadable = 0
     """Pictures that cannot be read, or empty texts."""
+    label_guess: Literal["Site", "Survey"] | None = None
+    """Who has chosen between classes and values, if neither the model nor the settings say."""
 
     def __init__(
         self, config: DataConfig, model: str | None, kinds: Wanted | None = None, shared: SharedData | None = None
@@ -95,6 +98,8 @@ class SiteTable:
         self._model, self._traits = model, model_traits(model)
         self.settings = self._checked(self.settings)
         table, self.design = results.once("table", lambda: self._read(path_of(config), kinds or Wanted()))
+        if self._traits.is_forest and _stated_outcome(self.settings, self.design.label, Wanted()) is None:
+            self.label_guess = "Survey" if _stated_outcome(self.settings, self.design.label, kinds) else "Site"
         self.features = [
             item for key, item in table.columns.items() if key not in (self.design.label, self.design.time)
         ]
@@ -142,6 +147,11 @@ class SiteTable:
     def fits_regression(self) -> bool:
         """True if the job's model gives each input a coefficient."""
         return self._traits.is_regression
+
+    @property
+    def keeps_gaps(self) -> bool:
+        """True if the job's model takes gaps and categories as they are."""
+        return self._traits.is_forest
 
     @property
     def unmatched(self) -> list[str]:
@@ -259,6 +269,8 @@ def _check_settings(settings: TableParameters, model: str | None) -> None:
         raise SettingsError(f"data.parameters: positive and classes are for classes, not for {model}; use logistic")
     if settings.class_weights and (model is None or traits.outcome is not Outcome.CLASSES):
         raise SettingsError("data.parameters.classWeights: is only for the built-in classifiers; remove it")
+    if settings.class_weights and traits.is_forest:
+        raise SettingsError(f"data.parameters.classWeights: the model {model} weights all rows alike; remove it")
     if traits.takes_images:
         raise SettingsError(f"model {model}: needs images, not a table; use mlp, or the data set csv with image")
 
@@ -303,7 +315,8 @@ def _read(
     path: Path, settings: TableParameters, model: str | None, kinds: Wanted, offer: Offer | None
 ) -> tuple[Table, Design]:
     named = settings.label if settings.event is None else settings.event
-    outcome = None if model is None else model_traits(model).outcome
+    is_forest = model_traits(model).is_forest
+    outcome = None if model is None or is_forest else model_traits(model).outcome
     has_classes = outcome in (Outcome.CLASSES, Outcome.SURVIVAL) or bool(settings.positive or settings.classes)
 
     def read(label: Cell | None) -> Table:
@@ -321,7 +334,13 @@ def _read(
     table, label = _with_label(read, named, "label" if settings.event is None else "event", outcome)
     for listed in sorted(_keys([*settings.categorical, *settings.numeric]) - _keys(settings.ignore)):
         column_of(table, listed, "that categorical or numeric lists")
-    if model is None and not has_classes:
+    if is_forest:
+        outcome = _stated_outcome(settings, label.key, kinds) or _guessed_outcome(label)
+        has_classes = outcome is Outcome.CLASSES
+        if has_classes and label.is_worded:  # a single letter need not mean yes or no
+            table = replace(read(label.key), notes=table.notes)
+            label = table.columns[label.key]
+    elif model is None and not has_classes:
         has_classes = label.kind is Kind.CATEGORY or (
             label.key not in _keys(settings.numeric) and not (label.values % 1 > 0).any()
         )
@@ -333,6 +352,30 @@ def _read(
             update={"outcome": outcome, "label": "", "time": None, "roles": None if named is None else roles}
         )
     return replace(table, notes=(*table.notes, *idle)), design
+
+
+def _stated_outcome(settings: TableParameters, label: str, kinds: Wanted | None) -> Outcome | None:
+    """Return the kind of label that settings, or else a survey, name for a model that takes classes or values."""
+    has_values = label in _keys(settings.numeric)
+    if settings.positive or settings.classes or label in _keys(settings.categorical):
+        if has_values:
+            remedy = "remove it there, or remove positive, classes and its entry in categorical"
+            raise SettingsError(f"data.parameters.numeric: lists the label, which has classes; {remedy}")
+        return Outcome.CLASSES
+    if has_values or (kinds and label in kinds.numeric):
+        return Outcome.VALUES
+    return Outcome.CLASSES if kinds and label in kinds.categorical else None
+
+
+def _guessed_outcome(label: Column) -> Outcome:
+    if label.kind in UNUSABLE:
+        remedy = f"name another column, or for classes {AS_CLASSES}, or for numbers {AS_VALUES}"
+        raise ColumnError(f"the label {label.key!r} seems to have dates, identifiers or free text; {remedy}")
+    if label.kind is Kind.CATEGORY:
+        return Outcome.CLASSES
+    filled = label.values[~gaps(label)]
+    has_classes = all(are_classes(np.unique(part).tolist()) for part in (filled[: 10 * MAX_CODES], filled))
+    return Outcome.CLASSES if has_classes else Outcome.VALUES
 
 
 def _with_users(path: Path, settings: TableParameters, wanted: Wanted) -> Table:

@@ -49,8 +49,8 @@ def usable(site: SiteTable) -> list[Column]:
     return [column for column in site.features if column.kind in (Kind.NUMBER, Kind.CATEGORY)]
 
 
-def summarise(site: SiteTable, question: Question, limits: Disclosure) -> SiteSummary:
-    """Return all that the site tells.
+def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_all: bool = False) -> SiteSummary:
+    """Return all that the site tells; with ``names_all``, also the values that few rows have.
 
     Raises:
         RefusedError: It has too few rows.
@@ -65,8 +65,12 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure) -> SiteSu
     def told(column: Column, label: Array | None = None) -> ColumnSummary:
         own = replace(column, values=column.values[train.numbers])
         part = _column(own, label, question.known.get(column.key, ()), cell)
+        if names_all and part.has_rare and own.kind is Kind.CATEGORY:
+            part = part.model_copy(update=_levels(own, own.values[own.values >= 0], (), 1))
         return part.model_copy(update=inspection.fields(own, part))
 
+    trained = told(train.label)
+    label = _with_held_out(trained, test, question, names_all=names_all)
     summary = SiteSummary(
         design=design,
         rows=len(train.numbers),
@@ -77,13 +81,14 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure) -> SiteSu
         min_cell=cell,
         is_partition=site.config.partition is not None,
         width=None if train.table.has_header or site.settings.columns else len(train.table.keys),
-        label=_with_held_out(label := told(train.label), test, question),
-        outcome=label if design.positive is None else told(train.outcome),
+        label=label,
+        outcome=told(train.outcome) if design.positive is not None else label if names_all else trained,
         time=None if design.time is None else told(train.table.columns[design.time]),
         columns=tuple(told(column, outcome) for column in site.features[:MAX_COLUMNS]),
         notes=tuple(dict.fromkeys([*train.table.notes, *test.table.notes]))[:MAX_NOTES],
         repeated=tuple(inspection.repeated())[:MAX_NOTES] or None,
         unmatched=tuple(site.unmatched[:MAX_NOTES]) or None,
+        label_guess=site.label_guess,
     )
     if len(site.features) > MAX_COLUMNS or len(summary.model_dump_json()) > MAX_SUMMARY_BYTES:
         found = f"a survey takes {MAX_COLUMNS} columns, and {MAX_SUMMARY_BYTES} bytes of names and values"
@@ -91,12 +96,16 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure) -> SiteSu
     return summary
 
 
-def _with_held_out(label: ColumnSummary, test: Rows, question: Question) -> ColumnSummary:
-    """Count a label that only held-out rows have as a rare one."""
+def _with_held_out(label: ColumnSummary, test: Rows, question: Question, *, names_all: bool) -> ColumnSummary:
+    """Count a label that only held-out rows have as a rare one; with ``names_all``, as one without rows."""
     if label.kind is not Kind.CATEGORY:
         return label
     rare = {test.label.levels[code] for code in np.unique(test.label.values[test.numbers])}
     rare -= {level.key for level in label.levels}
+    if names_all:
+        spelt = zip(test.label.levels, test.label.spellings, strict=True)
+        others = (Level(key=key, name=name[:MAX_KEY], rows=0) for key, name in spelt if key in rare)
+        return label.model_copy(update={"levels": (*label.levels, *others)[:MAX_LEVELS]})
     has_unknown = label.has_unknown or not rare.issubset(question.known.get(label.key, ()))
     return label.model_copy(update={"has_rare": label.has_rare or bool(rare), "has_unknown": has_unknown})
 

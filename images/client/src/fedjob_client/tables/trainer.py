@@ -12,6 +12,7 @@ from fedjob_client.data._offer import Offer, StrictTerms, offer_of
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.data.reading.keys import name_key
+from fedjob_client.data.reading.options import Wanted
 from fedjob_client.data.reading.reader import load_libraries
 from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import ArchitectureError, ColumnError, DataError, RefusedError, SettingsError
@@ -20,6 +21,7 @@ from fedjob_client.models._family import family_of
 from fedjob_client.site._studies import study_in
 from fedjob_client.tables._limits import check_limits, check_parameters, objections
 from fedjob_client.tables._rare_counts import with_rare_counts
+from fedjob_client.tables._raw import raw_groups
 from fedjob_client.tables._rows import PreparedRows, smallest_group
 from fedjob_client.tables._small_groups import small_groups
 from fedjob_client.tables._strict.examples import check_combinations
@@ -102,7 +104,10 @@ class TableTrainer:
             self._begin_strictly(self._offer, self._offer.strict)
         if config.role is Role.EVALUATOR:
             self.site  # noqa: B018 - reports errors at the start
-        if config.role is Role.TRAINER:
+        if config.role is Role.TRAINER and self._is_own and self.site.keeps_gaps and not self._offer:
+            # A host creates a trainer for each call, and a summary takes longer than a tree.
+            self.num_examples = len(self.site.used(column.key for column in usable(self.site))[0].numbers)
+        elif config.role is Role.TRAINER:
             self.num_examples = self.summary(Question()).rows
             if context.is_member or self._offer:  # the job waits for a site that refuses now, but not in a round
                 self._check_own_columns()
@@ -167,12 +172,23 @@ class TableTrainer:
             check_rows(summary.rows, self.limits)
             return summary
         if self._answered is None or self._answered[0] != question:
+            if question.has_values:
+                self._settle_label(Outcome.VALUES)
             self._remember(column.key for column in usable(self.site) if column.key not in question.left_out)
-            summary = summarise(self.site, question, self.limits)
+            # Which values are rare depends on how the rows are spread, and trees must not.
+            summary = summarise(self.site, question, self.limits, names_all=self._is_own and self.site.keeps_gaps)
             if self._is_own and not self.config.privacy:
                 summary = with_rare_counts(summary, self.site, question)
             self._answered = question, summary
         return self._answered[1]
+
+    def _settle_label(self, outcome: Outcome) -> None:
+        """Read the label as the labels of all sites demand, if this site has guessed otherwise from its own."""
+        if self.site.label_guess and self.site.design.outcome is not outcome and self.config.privacy is None:
+            self._read_as(_with_label(Wanted(), self.site.design.label, outcome))
+
+    def _read_as(self, kinds: Wanted) -> None:
+        self.site = SiteTable(self.config.data, self.model_name, kinds, self._context.shared_data)
 
     @property
     def _is_own(self) -> bool:
@@ -272,7 +288,9 @@ class TableTrainer:
         if self._study is None and any(
             item.key in columns and columns[item.key].kind in UNUSABLE for item in needed(preparation)
         ):
-            self.site = SiteTable(self.config.data, self.model_name, wanted_by(preparation), self._context.shared_data)
+            kinds, design = wanted_by(preparation), preparation.design
+            self._read_as(_with_label(kinds, design.label, design.outcome) if self.site.label_guess else kinds)
+        self._settle_label(preparation.design.outcome)
         for name in ("outcome", "label", "time", "positive", "roles", "has_formula"):
             own, theirs = getattr(self.site.design, name), getattr(preparation.design, name)
             if own != theirs:
@@ -297,6 +315,10 @@ class TableTrainer:
             self._check_limits(
                 train, preparation, (as_category(column) if item.levels else column for item, column in found)
             )
+        if preparation.is_raw:  # its algorithm needs no matrix of examples
+            check_rows(len(train.numbers), self.limits)
+            self._check_limits(train, preparation, (), _raw_groups(train, preparation))
+            return
         check_rows(len(dataset.train), self.limits)
         if has_rule or not self.traits.trains:
             self._check_limits(train, preparation, (), _groups(dataset, preparation))
@@ -337,9 +359,11 @@ class TableTrainer:
         return self._trainer
 
     def init(self, seed: int) -> Params:
-        """Create the initial model; in float64 for an algorithm that does not train."""
+        """Create the initial model; in float64 for an algorithm that neither trains nor grows it."""
         params = self.prepared.init(seed)
-        return {name: array.astype(np.float64) for name, array in params.items()} if not self.traits.trains else params
+        if self.traits.trains or self.traits.grows_model:
+            return params
+        return {name: array.astype(np.float64) for name, array in params.items()}
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train on the prepared rows."""
@@ -367,6 +391,17 @@ class TableTrainer:
     def predict(self, params: Params, inputs: Array) -> Array:
         """Predict for prepared rows."""
         return self.prepared.predict(params, inputs)
+
+
+def _with_label(kinds: Wanted, label: str, outcome: Outcome) -> Wanted:
+    if outcome is Outcome.VALUES:
+        return replace(kinds, numeric=kinds.numeric | {label})
+    return replace(kinds, categorical=kinds.categorical | {label})
+
+
+def _raw_groups(train: Rows, preparation: Preparation) -> Iterator[tuple[str, Array]]:
+    yield from raw_groups(train.table, train.numbers, preparation)
+    yield preparation.design.label, train.outcome.values[train.numbers]
 
 
 def _groups(dataset: Dataset, preparation: Preparation) -> Iterator[tuple[str, Array]]:
