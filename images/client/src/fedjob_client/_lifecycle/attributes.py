@@ -5,6 +5,7 @@ import sys
 from dataclasses import dataclass
 from typing import Any, Final
 
+from fedjob_client._forest import ForestTrainer
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.local.personal import Personal
 from fedjob_client.trainer import Trainer
@@ -43,7 +44,8 @@ def keeps_nothing(trainer: Any) -> bool:
     """Return whether a trainer is one of ours that has no state, or stores it itself."""
     flower = sys.modules.get("fedjob_client.flower.client_app")
     pretrained = sys.modules.get("fedjob_client._pretrained.trainer")
-    is_built_in = type(trainer) is BuiltinTrainer or isinstance(trainer, getattr(pretrained, "PretrainedTrainer", ()))
+    is_built_in = type(trainer) in (BuiltinTrainer, ForestTrainer)
+    is_built_in |= isinstance(trainer, getattr(pretrained, "PretrainedTrainer", ()))
     return is_built_in or (flower is not None and type(trainer) is flower.App)
 
 

@@ -15,6 +15,7 @@ from typing import Any, Final, Literal
 import numpy as np
 from threadpoolctl import threadpool_info
 
+from fedjob_client._forest import ForestTrainer
 from fedjob_client._sgd import needs_sgd
 from fedjob_client._watched import WatchedConfig, unread_training
 from fedjob_client.builtin import BuiltinTrainer
@@ -308,8 +309,10 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Enco
 
 def fitted(trainer: Trainer, saved: Params, own: Params) -> Params:
     """Return a saved model in the form of the trainer's own; raise `ArchitectureError` if it has other tensors."""
-    given = checked_params(in_types_of(own, getattr(trainer, "convert_state_dict", dict)(saved)), what="the checkpoint")
     inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
+    if isinstance(inner, ForestTrainer):  # its tensors have grown
+        return checked_params(inner.continued(saved), what="the checkpoint")
+    given = checked_params(in_types_of(own, getattr(trainer, "convert_state_dict", dict)(saved)), what="the checkpoint")
     given = inner.shared(given) if isinstance(inner, Personal) else given
     try:
         compare_schema(TensorSchema.of_arrays(own), TensorSchema.of_arrays(given))
