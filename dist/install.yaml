@@ -1742,7 +1742,8 @@ spec:
                       FedAvgM, FedNova, FedProx, FedYogi, Krum, Median, MultiKrum,
                       Newton, Scaffold, Study, TrimmedMean), your own strategy or
                       algorithm as `module:Class`, or an entry point of a package
-                      in the images. Default FedAvg.
+                      in the images. Default FedAvg, which with the model trees means
+                      Boosting.
                     maxLength: 253
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$|^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$

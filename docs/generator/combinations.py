@@ -14,6 +14,7 @@ from fedjob_operator.api.rules import spec_problems, unsupported_on_cluster
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core.observed import PodRole
+from fedjob_protocol._models import MODEL_OF_ALGORITHM
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.algorithms._declared import traits_of
 from fedjob_protocol.algorithms._references import traits_line
@@ -121,7 +122,7 @@ def _job(strategy: dict[str, Any], features: tuple[str, ...]) -> FederatedJob:
     traits = traits_of(strategy["name"], strategy.get("traits"))
     spec |= FEATURES["other data" if traits.trains else "tables"]
     if not traits.trains and not traits.fits_regression:
-        spec["model"] = {"name": "none"}
+        spec["model"] = {"name": MODEL_OF_ALGORITHM.get(strategy["name"], "none")}
     for name in features:
         spec = merged(spec, FEATURES[name], None) | {"data": FEATURES[name].get("data", spec["data"])}
     if "formula" in strategy.get("parameters", {}):  # it names the outcome

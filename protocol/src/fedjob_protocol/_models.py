@@ -6,6 +6,10 @@ from fedjob_protocol.builtin import MODEL_TRAITS
 from fedjob_protocol.declaration import ModelTraits
 
 REGRESSIONS: Final = tuple(name for name, traits in MODEL_TRAITS.items() if traits.is_regression)
+MODEL_OF_ALGORITHM: Final = {traits.algorithm: name for name, traits in MODEL_TRAITS.items() if traits.algorithm}
+"""The algorithms that belong to a model, each with the name of that model."""
+DEFAULT_STRATEGY: Final = "FedAvg"
+"""The API server writes it into each job that names no strategy."""
 _UNDECLARED: Final = ModelTraits()
 
 

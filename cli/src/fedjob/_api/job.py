@@ -44,7 +44,7 @@ from fedjob._results.partition import class_count, count_examples, draw, padded
 from fedjob._results.source import source_of
 from fedjob._results.survey import findings, survey_rows
 from fedjob_operator.api.problems import Problem, field_names
-from fedjob_operator.api.resolve import federation_of, lacks_sites, num_clients, study_parameters
+from fedjob_operator.api.resolve import algorithm_name, federation_of, lacks_sites, num_clients, study_parameters
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._study.parameters import StudyParameters
@@ -497,7 +497,7 @@ class Job:
         count = "all" if lacks_sites(spec) else num_clients(spec)
         if study := study_parameters(spec):
             return f"{self.name}: {study.formula.text}, {count} sites"
-        return f"{self.name}: {spec.model.name}, {spec.strategy.name}, {count} clients, {spec.rounds} rounds"
+        return f"{self.name}: {spec.model.name}, {algorithm_name(spec)}, {count} clients, {spec.rounds} rounds"
 
     def _repr_html_(self) -> str:
         texts = {"manifest": self.to_yaml(), **self._code.modules}

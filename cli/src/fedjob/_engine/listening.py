@@ -123,7 +123,7 @@ def algorithm_hints(job: FederatedJob) -> list[str]:
         ]
     if not algorithm_option(job):
         return []
-    name = job.spec.strategy.name
+    name = settings.name
     code = "" if name in STRATEGIES else ", and needs it installed or on PYTHONPATH"
     return [f"each site runs a part of {name}{code}; `fedjob-client check` with the manifest shows what it sends"]
 

@@ -7,6 +7,7 @@ from fedjob._cluster.kept import UNKNOWN
 from fedjob_operator._report.privacy import privacy_document
 from fedjob_operator._report.study import named_survey
 from fedjob_operator.api._examples import examples_kind, spelt_classes
+from fedjob_operator.api.resolve import algorithm_name
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol._own_model import OwnModel
@@ -37,7 +38,7 @@ def model_card(
         "uid": kept.job_uid if kept else job.metadata.uid,
         "seed": job.spec.seed,
         "model": dump(job.spec.model),
-        "strategy": job.spec.strategy.name,
+        "strategy": algorithm_name(job.spec),
         "round": round_number,
         "rounds": {"committed": max(status.rounds.committed, 0), "total": status.rounds.total},
         "phase": status.phase,

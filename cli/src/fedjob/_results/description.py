@@ -18,7 +18,7 @@ from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
 from fedjob_operator._report.privacy import privacy_line
 from fedjob_operator.api._examples import job_traits
-from fedjob_operator.api.resolve import group_size, has_formula, rounds_text
+from fedjob_operator.api.resolve import algorithm_name, group_size, has_formula, rounds_text
 from fedjob_operator.api.status import Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -292,7 +292,7 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("state", found.state if found.reason in {None, found.state} else f"{found.state} ({found.reason})"),
         ("cause", found.cause),
         ("next", found.remedy),
-        ("strategy", "" if job.spec.strategy.name == "FedAvg" else job.spec.strategy.name),
+        ("strategy", "" if (name := algorithm_name(job.spec)) == "FedAvg" else name),
         ("rounds", f"{summary.rounds or rounds_text(job.spec, 0)}{left}"),
         ("metric", summary.metric and f"{summary.metric}{best}"),
         ("helped", baseline_line(job)),

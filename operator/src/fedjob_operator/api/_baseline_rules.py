@@ -5,6 +5,7 @@ from typing import Final
 
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import (
+    algorithm_title,
     clients_per_round,
     evaluation_modes,
     has_formula,
@@ -36,7 +37,8 @@ def _without_meaning(spec: FederatedJobSpec) -> str | None:
         found = "compares predictions on held-out data, but a study with a formula estimates effects from all rows"
         return f"{found}; remove it, and set siteEstimates for each site's own effect"
     if not (declared.trains or (declared.fits_regression and name in STRATEGIES)):
-        return f"needs a model that a site can train alone, but {name} trains none at the sites; remove it"
+        found = f"needs a model that a site can train alone, but {algorithm_title(spec)} trains none at the sites"
+        return f"{found}; remove it"
     if any((group.trainer or "").startswith(FLOWER_PACKAGE) for group in spec.client_groups):
         return "does not work with a Flower app, whose own strategy configures each training; remove it"
     if spec.privacy and spec.privacy.differential:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import has_formula, traits
+from fedjob_operator.api.resolve import algorithm_title, has_formula, traits
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_protocol.code_settings import FLOWER_PACKAGE
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
@@ -19,7 +19,7 @@ def _reason(spec: FederatedJobSpec) -> str | None:
     if has_formula(spec):
         return "a study with a formula has no optimizer at the sites; remove it"
     if not traits(spec).trains:
-        return f"{spec.strategy.name} has no optimizer at the sites; remove it"
+        return f"{algorithm_title(spec)} has no optimizer at the sites; remove it"
     if any((group.trainer or "").startswith(FLOWER_PACKAGE) for group in spec.client_groups):
         return "does not reach the training loop of a Flower app; remove it"
     if differential(spec.privacy, PrivacyUnit.RECORD):

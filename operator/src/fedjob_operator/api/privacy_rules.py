@@ -263,8 +263,11 @@ def _parameters(
         elif value is not None and not isinstance(value, str | bool):  # YAML reads the name y as true
             yield name, f"{show(value)} is a number, but with {_EITHER} the column needs its name, as a string"
     is_classifier = group.trainer is None and outcome is Outcome.CLASSES
-    if is_classifier and group.external is None and not (given.get("classes") or given.get("positive")):
-        yield "classes", f"missing; with {_EITHER} no site tells its labels, so list them here, or set positive"
+    is_stated = given.get("classes") or given.get("positive") or _states_values(spec, given)
+    if is_classifier and group.external is None and not is_stated:
+        remedy = "so list them here, or set positive"
+        remedy += "; to predict a number, list the label in numeric" * built_in_model(spec).is_forest
+        yield "classes", f"missing; with {_EITHER} no site tells its labels, {remedy}"
     if privacy.differential and given.get("classWeights") == "Balanced":
         yield "classWeights", "Balanced needs exact counts, which differential privacy rules out; state the weights"
     if differential(privacy, PrivacyUnit.RECORD):
@@ -273,6 +276,13 @@ def _parameters(
         if given.get("heldOut") == 0 and not given.get("testPath") and EvaluationMode.CLIENTS in evaluation_modes(spec):
             remedy = "hold rows out, or set spec.evaluation.modes to []"
             yield "heldOut", f"0, so the clients would send exact metrics of their protected rows; {remedy}"
+
+
+def _states_values(spec: FederatedJobSpec, given: Mapping[str, Any]) -> bool:
+    """Return whether a model that takes classes or values is told that its label is a number."""
+    listed = given.get("numeric")
+    names = {_key(str(name)) for name in listed} if isinstance(listed, list | tuple) else set()
+    return built_in_model(spec).is_forest and _key(str(given.get("label"))) in names
 
 
 def _outcomes(spec: FederatedJobSpec, privacy: Privacy, given: Mapping[str, Any]) -> Iterator[Problem]:

@@ -22,6 +22,7 @@ from fedjob_operator.api.status import LayoutEntry
 from fedjob_operator.api.types import ClientPods, EvaluationMode, NumRounds, count_of
 from fedjob_protocol._models import model_traits
 from fedjob_protocol._study.parameters import StudyParameters
+from fedjob_protocol._trees.parameters import BOOSTING
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings, Weighting
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.algorithms._declared import study_of, traits_of
@@ -129,13 +130,30 @@ def is_secure(spec: FederatedJobSpec) -> bool:
     return secure_aggregation(spec.privacy) is not None
 
 
+def algorithm_name(spec: FederatedJobSpec) -> str:
+    """Return the name of the job's algorithm: that which its model brings, or else its strategy."""
+    return built_in_model(spec).algorithm or spec.strategy.name
+
+
+def algorithm_title(spec: FederatedJobSpec) -> str:
+    """Return the job's algorithm for a message, by the name that the manifest has for it."""
+    return f"the model {spec.model.name}" if built_in_model(spec).algorithm else spec.strategy.name
+
+
+def has_trees(spec: FederatedJobSpec) -> bool:
+    """Return whether each round adds trees to the job's model."""
+    return built_in_model(spec).algorithm == BOOSTING
+
+
 def traits(spec: FederatedJobSpec) -> Traits:
     """Return the traits of the job's algorithm."""
-    return traits_of(spec.strategy.name, spec.strategy.traits)
+    return traits_of(algorithm_name(spec), spec.strategy.traits)
 
 
 def strategy_settings(spec: FederatedJobSpec) -> StrategySettings:
     """Return the job's algorithm, as the programs get it."""
+    if own := built_in_model(spec).algorithm:
+        return StrategySettings(name=own, parameters=dict(spec.model.parameters))
     return StrategySettings(
         name=spec.strategy.name, parameters=dict(spec.strategy.parameters), traits=spec.strategy.traits
     )

@@ -120,7 +120,7 @@ class Strategy(Message):
     name: StrategyName = Field(
         default="FedAvg",
         description=f"A built-in strategy ({', '.join(STRATEGIES)}), your own strategy or algorithm as `module:Class`, "
-        "or an entry point of a package in the images. Default FedAvg.",
+        "or an entry point of a package in the images. Default FedAvg, which with the model trees means Boosting.",
     )
     weighting: Weighting = Weighting.EXAMPLES
     """Weight of an update in a mean: Examples (its number of training examples) or Uniform. Strategies without a mean

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from fedjob_operator.api._trait_rules import TRAINING_RULES, broken_rules, declaration_problems
+from fedjob_operator.api._tree_rules import ignored_settings, pairing_problems
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import (
     built_in_data,
@@ -21,6 +22,10 @@ from fedjob_protocol.tables.summary import IMAGES, TEXTS, Outcome
 
 def table_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield the problems of a spec without `spec_problems`. A member's policy says whether its data are a table."""
+    if problems := list(pairing_problems(spec)):
+        yield from problems
+        return
+    yield from ignored_settings(spec)
     needs_table = built_in_model(spec).needs_table and traits(spec).trains  # the other algorithms have their own rule
     for index, group in enumerate(spec.client_groups):
         if needs_table and group.trainer is None and group.external is None and not reads_table(spec, group):

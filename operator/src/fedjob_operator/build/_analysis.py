@@ -57,7 +57,7 @@ def analysis_of(job: FederatedJob, pins: Pins) -> Analysis:
         other_clients=len(client_indices(job.status.layout)) - len(sites),
         training=training.model_copy(update={"seed": 0, "learning_rate": highest}),
         lowers_learning_rate=spec.objective is not None or not isinstance(schedule, resolve.ConstantSchedule),
-        strategy=spec.strategy.name,
+        strategy=resolve.algorithm_name(spec),
         weighting=resolve.update_weighting(spec),
         evaluates=EvaluationMode.CLIENTS in resolve.evaluation_modes(spec),
         **pins._asdict(),

@@ -10,7 +10,7 @@ from typing import Final
 from fedjob_operator.api._federation_rules import unapprovable
 from fedjob_operator.api.privacy_rules import dropped_privacy, privacy_problems
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import built_in_model, layout, num_clients, traits
+from fedjob_operator.api.resolve import algorithm_title, built_in_model, layout, num_clients, traits
 from fedjob_operator.api.rules import spec_problems, training_problems, unsupported_on_cluster
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.table_rules import table_problems
@@ -197,7 +197,7 @@ def _layout_problems(job: FederatedJob) -> list[Problem]:
         elif group.external is None and (group.replicas or 0) > count:
             problems.append(Problem(f"{path}.replicas", f"{group.replicas} is more than maxReplicas ({count})"))
         elif traits(job.spec).needs_all_sites and group.external is None and (group.replicas or 0) < count:
-            message = f"{job.spec.strategy.name} needs all {count} clients in each step; restore it"
+            message = f"{algorithm_title(job.spec)} needs all {count} clients in each step; restore it"
             problems.append(Problem(f"{path}.replicas", message))
     return problems
 

@@ -4,7 +4,15 @@ from datetime import datetime
 from types import MappingProxyType
 from typing import Final
 
-from fedjob_operator.api.resolve import has_on_demand_pods, min_clients, min_reports, num_clients, rounds_text, traits
+from fedjob_operator.api.resolve import (
+    algorithm_name,
+    has_on_demand_pods,
+    min_clients,
+    min_reports,
+    num_clients,
+    rounds_text,
+    traits,
+)
 from fedjob_operator.api.status import AggregatorStatus, Condition, FederatedJobStatus, Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -249,7 +257,7 @@ def quorum_remedy(job: FederatedJob, available: int) -> str:
         return ""
     if traits(spec).needs_all_sites:
         remedy = "to go on without one, start a new job that does not list it"
-        return f"strategy {spec.strategy.name} needs all sites; {remedy}"
+        return f"strategy {algorithm_name(spec)} needs all sites; {remedy}"
     return f"the job continues when they return; a new job with {' and '.join(settings)} would go on without them"
 
 

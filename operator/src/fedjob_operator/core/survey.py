@@ -10,7 +10,14 @@ from hashlib import sha256
 from typing import Final
 
 from fedjob_operator.api._examples import survey_facts
-from fedjob_operator.api.resolve import client_privacy, has_on_demand_pods, is_surveyed, min_clients, traits
+from fedjob_operator.api.resolve import (
+    algorithm_title,
+    client_privacy,
+    has_on_demand_pods,
+    is_surveyed,
+    min_clients,
+    traits,
+)
 from fedjob_operator.api.status import CurrentRound, SurveyStatus
 from fedjob_operator.api.types import OnQuorumLoss
 from fedjob_operator.core._collector import Collected, Collector
@@ -263,7 +270,7 @@ def _ask(context: Context, current: CurrentRound, intent: SurveyStatus, collecte
     if len(left) >= min_clients(context.spec) and not is_sealed:
         return Step(status=status.model_copy(update={"survey": intent.model_copy(update={"clients": left})}))
     remedy = "a lower spec.minClients would let it go on"
-    remedy = f"{context.spec.strategy.name} needs all sites" if traits(context.spec).needs_all_sites else remedy
+    remedy = f"{algorithm_title(context.spec)} needs all sites" if traits(context.spec).needs_all_sites else remedy
     remedy = "" if has_external(context.job) else remedy  # every message of a job that waits for members has one
     parts = (f"the survey waits for {_named(context, gone)}", missing_clients(context), remedy)
     message = "; ".join(filter(None, parts))

@@ -46,7 +46,11 @@ _PRIVACY: Final = Different("uses central differential privacy (clipping, and no
 REFUSED: Final = {
     "DifferentialPrivacy": _PRIVACY,
     "DPFedAvg": _PRIVACY,
-    "FedXgb": Different("combines boosted trees", "run this app with Flower"),
+    "FedXgb": Different(
+        "combines boosted trees",
+        "build trees on the same tables with `fedjob init --table FILE --label COLUMN --model trees`, or run this app "
+        "with Flower",
+    ),
 }
 """Strategies without a substitute, by the beginning of their names: their models are protected, or not means."""
 FEATURES: Final = {

@@ -86,10 +86,16 @@ def decisions(site: Site, manifest: Path) -> Iterator[tuple[str, ClientConfig | 
         raise SettingsError(f"{manifest} is not a valid manifest: {error}") from None
     for wanted in configs:
         try:
-            naming = ClientConfig.naming(_algorithm(site, StrategySettings(**dict(spec.strategy))))
+            naming = ClientConfig.naming(_algorithm(site, _named_algorithm(spec, wanted)))
             yield wanted.group, permitted(site, wanted.model_copy(update=naming))
         except ClientError as error:
             yield wanted.group, error
+
+
+def _named_algorithm(spec: _Spec, config: ClientConfig) -> StrategySettings:
+    if own := config.trainer is None and model_traits(config.model.name).algorithm:
+        return StrategySettings(name=own, parameters=dict(config.model.parameters))
+    return StrategySettings(**dict(spec.strategy))
 
 
 def _algorithm(site: Site, settings: StrategySettings) -> StrategySettings:
