@@ -7,6 +7,7 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import (
+    algorithm_title,
     built_in_model,
     clients_per_round,
     group_capacity,
@@ -38,7 +39,7 @@ class Rule(NamedTuple):
     fields: _Fields
     """Returns the paths of the fields that break it."""
     message: str
-    """Follows the name of the algorithm."""
+    """Follows the name of the algorithm. ``{other}`` stands for what a job could use instead of it."""
 
 
 def _field(path: str, is_set: Callable[[FederatedJobSpec], object]) -> _Fields:
@@ -69,7 +70,8 @@ def _weights(spec: FederatedJobSpec) -> list[str]:
 
 def _prepares_rows(spec: FederatedJobSpec) -> bool:
     has_table = any(group.external or reads_table(spec, group) for group in spec.client_groups)
-    return has_table and built_in_model(spec).outcome is not Outcome.NONE
+    model = built_in_model(spec)
+    return has_table and model.outcome is not Outcome.NONE and not model.algorithm
 
 
 def _has_adapter(group: ClientGroup, *modules: str) -> bool:
@@ -90,7 +92,7 @@ PRIVACY_RULES: Final = (
     Rule(
         lambda traits: traits.has_site_code,
         _field("strategy.name", lambda spec: spec.privacy and spec.privacy.differential),
-        "needs exact sums from the sites, but differential privacy protects only plain updates; use FedAvg",
+        "needs exact sums from the sites, but differential privacy protects only plain updates; use {other}",
     ),
 )
 TRAINING_RULES: Final = (
@@ -102,7 +104,7 @@ TRAINING_RULES: Final = (
     Rule(
         lambda traits: not traits.trains,
         _groups("", lambda _, group: group.trainer or group.device is Device.GPU or group.gpus),
-        "uses neither a custom trainer nor a GPU; remove them, or use FedAvg",
+        "uses neither a custom trainer nor a GPU; remove them, or use {other}",
     ),
     Rule(
         lambda traits: traits.fits_regression,
@@ -179,9 +181,11 @@ CONTRADICTIONS: Final = (
 
 def broken_rules(spec: FederatedJobSpec, rules: Iterable[Rule]) -> Iterator[Problem]:
     """Yield a problem for each field that the traits of the job's algorithm rule out."""
+    other = "another model" if built_in_model(spec).algorithm else "FedAvg"
     for rule in rules:
         if rule.applies(traits(spec)):
-            yield from (Problem(path, f"{spec.strategy.name} {rule.message}") for path in rule.fields(spec))
+            message = f"{algorithm_title(spec)} {rule.message.format(other=other)}"
+            yield from (Problem(path, message) for path in rule.fields(spec))
 
 
 def declaration_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
