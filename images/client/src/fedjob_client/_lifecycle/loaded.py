@@ -14,6 +14,7 @@ from fedjob_client._lifecycle.state_files import Step
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.differential.tables import check_preparation
 from fedjob_client.errors import Cancelled
+from fedjob_client.local._site_cache import SiteCache
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.settings import set_identity
 from fedjob_client.tables.trainer import TableTrainer
@@ -50,6 +51,7 @@ class Loaded:
         """May refuse the inputs of a model, before any row is converted."""
         self.load_twin: Callable[[tuple[str, ...] | None, Step | None], Loaded] | None = None
         """Loads the job again, with a trainer and a state of its own. Set if training alone needs that."""
+        self.site_cache = SiteCache()
         self._twin: Loaded | None = None
         self._make = make
         self._is_stale = False
@@ -79,7 +81,7 @@ class Loaded:
         """
         order = self.context.column_order
         if (columns and order and order.adopt(columns)) or self._is_stale:
-            self.current_trainer = None
+            self.current_trainer, self.site_cache = None, SiteCache()  # the new trainer may read other rows
             self.keeper.release()
             gc.collect()  # memory, also a GPU's, may not be enough for two trainers
             self._is_stale = False
@@ -165,7 +167,8 @@ class Loaded:
     @property
     def is_disposable(self) -> bool:
         """True if nothing is lost with this object."""
-        return self.keeper.is_disposable and (self._twin is None or self._twin.is_disposable)
+        is_twin_disposable = self._twin is None or self._twin.is_disposable
+        return self.keeper.is_disposable and is_twin_disposable and not self.site_cache.is_used
 
     def _begin(self, step: Step | None, columns: tuple[str, ...] | None, preparation: Preparation | None) -> None:
         self.keeper.step = step

@@ -33,6 +33,7 @@ from fedjob_client.gpu import named
 from fedjob_client.local._copies import SMALL_ELEMENTS, is_unshared, lent, make_own
 from fedjob_client.local._description import described
 from fedjob_client.local._site import ClientSite
+from fedjob_client.local._site_cache import SiteCache
 from fedjob_client.local.encoding import EncodedUpdate, encode_update, evenly_spaced
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.personal import Personal
@@ -158,7 +159,7 @@ def metrics_text(metrics: Mapping[str, float]) -> str:
     return ", ".join(f"{name} {value:.4g}" for name, value in sorted(metrics.items())) or "no metrics"
 
 
-def train(
+def train(  # noqa: PLR0913 - the parts of a site
     trainer: Trainer,
     base: LoadedModel,
     round_number: int,
@@ -166,6 +167,8 @@ def train(
     progress: TrainingProgress,
     job: ClientConfig | None = None,
     context: ClientContext | None = None,
+    *,
+    site_cache: SiteCache | None = None,
 ) -> EncodedUpdate:
     """Answer a round of the job's algorithm; by default, train once.
 
@@ -179,7 +182,10 @@ def train(
     algorithm = as_algorithm(load(job.site_algorithm if job else StrategySettings()))
     train_once = partial(_train_once, trainer, base, round_number, task, progress)
     folder, limits = (context.state_folder, context.disclosure or Disclosure()) if context else (None, OWN_CLIENT)
-    site = ClientSite(trainer, base, train_once, index=job.index if job else 0, folder=folder, limits=limits)
+    index, threads = job.index if job else 0, context.threads if context else 1
+    site = ClientSite(
+        trainer, base, train_once, index=index, folder=folder, limits=limits, cache=site_cache, threads=threads
+    )
     update = site.answer(algorithm, round_number, hardware("cpu"))
     if not algorithm.traits.trains:
         _log.info("round %d: summed over %d rows", round_number, update.examples)

@@ -92,7 +92,7 @@ def _train(
 ) -> EncodedUpdate:
     settings = _checked_settings(job)
     if settings is None:
-        return train(trainer, base, round_number, task, progress, job.config, job.context)
+        return train(trainer, base, round_number, task, progress, job.config, job.context, site_cache=job.site_cache)
     if settings.unit is PrivacyUnit.RECORD:
         return _train_records(job, settings, trainer, base, round_number, task, progress)
     return _train_bounded(settings, trainer, base, round_number, task, progress)
