@@ -1738,8 +1738,8 @@ spec:
                     type: number
                   name:
                     default: FedAvg
-                    description: A built-in strategy (FedAdagrad, FedAdam, FedAvg,
-                      FedAvgM, FedNova, FedProx, FedYogi, Krum, Median, MultiKrum,
+                    description: A built-in strategy (Boosting, FedAdagrad, FedAdam,
+                      FedAvg, FedAvgM, FedNova, FedProx, FedYogi, Krum, Median, MultiKrum,
                       Newton, Scaffold, Study, TrimmedMean), your own strategy or
                       algorithm as `module:Class`, or an entry point of a package
                       in the images. Default FedAvg, which with the model trees means

@@ -512,8 +512,8 @@ spec:
                 type: object
                 properties:
                   name:
-                    description: A built-in strategy (FedAdagrad, FedAdam, FedAvg, FedAvgM, FedNova, FedProx, FedYogi, Krum,
-                      Median, MultiKrum, Newton, Scaffold, Study, TrimmedMean), your own strategy or algorithm as `module:Class`,
+                    description: A built-in strategy (Boosting, FedAdagrad, FedAdam, FedAvg, FedAvgM, FedNova, FedProx, FedYogi,
+                      Krum, Median, MultiKrum, Newton, Scaffold, Study, TrimmedMean), your own strategy or algorithm as `module:Class`,
                       or an entry point of a package in the images. Default FedAvg, which with the model trees means Boosting.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$|^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$

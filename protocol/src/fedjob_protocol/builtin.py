@@ -416,6 +416,7 @@ class TextsParameters(ExampleParameters):
 
 
 BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
+    "Boosting": (TreeParameters, "fedjob_protocol.strategies._boosting:Boosting"),
     "FedAdagrad": (FedAdagradParameters, "fedjob_protocol.strategies.adaptive:FedAdagrad"),
     "FedAdam": (AdaptiveParameters, "fedjob_protocol.strategies.adaptive:FedAdam"),
     "FedAvg": (MeanParameters, "fedjob_protocol.strategies.fedavg:FedAvg"),
@@ -470,6 +471,7 @@ MODELS: Final = _parameters("fedjob_client.models")
 DATA_SETS: Final = _parameters("fedjob_client.data")
 DATA_SETS_WITH_PATH: Final = frozenset(["csv", "images", "npz", "table", "texts"])
 TRAITS: Final[Mapping[str, Traits]] = {
+    "Boosting": Traits(trains=False, needs_all_sites=True, has_queries=True, grows_model=True),
     "FedAdagrad": Traits(has_site_code=False),
     "FedAdam": Traits(has_site_code=False),
     "FedAvg": Traits(has_site_code=False),

@@ -15,7 +15,6 @@ from numpy.typing import NDArray
 
 from fedjob_protocol._trees.parameters import TreeParameters
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import MAX_LEVELS
 
 Array: TypeAlias = NDArray[Any]
 
@@ -26,8 +25,8 @@ WORD: Final = 32
 NODE_FIELDS: Final = ("columns", "thresholds", "gaps_go_left", "values", "gains", "rows", "covers")
 _WIDE: Final = frozenset({"base_margin", "values", "gains", "rows", "sets"})
 _WHOLE: Final = {
-    "classes": (0, MAX_LEVELS + 1),
-    "levels": (0, MAX_LEVELS + 1),
+    "classes": (0, (1 << 16) - 1),
+    "levels": (0, (1 << 16) - 1),
     "edge_counts": (0, 254),
     "magnitude": (-1000, 1000),
     "sizes": (1, MAX_NODES),

@@ -10,6 +10,8 @@ TREES: Final = "trees"
 """The name of the model."""
 BOOSTING: Final = "Boosting"
 """The name of its algorithm."""
+TRAINING_LOSS: Final = "trainingLoss"
+"""A note of the state: the mean log loss or squared error of the training rows, before the last round's trees."""
 
 
 class TreeParameters(Message):

@@ -1,29 +1,69 @@
-"""The way of rows through finished trees."""
+"""The way of rows through finished trees. Few rows take it with NumPy, and so need not wait for Numba."""
 
-from typing import TYPE_CHECKING
+from typing import Final, NamedTuple
 
 import numpy as np
 
-from fedjob_protocol._trees.forest import WORD, Array
+from fedjob_protocol._trees.forest import WORD, Array, Forest
+from fedjob_protocol._trees.running import compiled, each, shares, worthwhile
 
-if TYPE_CHECKING:
-    from fedjob_protocol._trees.forest import Forest
-
-
-def add_leaves(forest: "Forest", first_tree: int, x: Array, out: Array, threads: int) -> None:  # noqa: ARG001
-    """Add each row's leaves to its margins, from one tree on."""
-    for tree in range(first_tree, len(forest.sizes)):
-        out[:, tree % forest.outputs] += forest.values[_leaves(forest, forest.starts[tree], x)]
+MANY_ROWS: Final = 2000
+MANY_LEAVES: Final = 300_000
+"""Rows times trees."""
 
 
-def _leaves(forest: "Forest", root: int, x: Array) -> Array:
-    nodes, rows = np.full(len(x), root), np.arange(len(x))
-    while len(rows := rows[forest.columns[nodes[rows]] >= 0]):
-        at = nodes[rows]
-        values, levels = x[rows, forest.columns[at]], forest.levels[forest.columns[at]]
-        goes_right = (values >= forest.thresholds[at]) & (levels == 0)
-        known = np.flatnonzero((values >= 0) & (values < levels))
-        word, bit = np.divmod(values[known].astype(np.int64), WORD)
-        goes_right[known] = forest.sets[forest.set_starts[at[known]] + word] >> bit & 1
-        nodes[rows] = root + forest.lefts[at] + np.where(np.isnan(values), 1 - forest.gaps_go_left[at], goes_right)
-    return nodes
+class Links(NamedTuple):
+    """Trees in which every step is the same: a leaf is a split that sends all rows to itself."""
+
+    links: Array
+    """For each node: its left child, its column, 1 if gaps go right, its column's levels, and its first word."""
+    thresholds: Array
+    """NaN unless a number is split."""
+    values: Array
+    sets: Array
+    roots: Array
+
+
+def add_leaves(forest: Forest, first_tree: int, x: Array, out: Array, threads: int) -> None:
+    """Add each row's leaves to its margins, from the first tree of some round on."""
+    trees = _linked(forest, first_tree)
+    if not (leaves := len(x) * len(trees.roots)):
+        return
+    if len(x) < MANY_ROWS and leaves < MANY_LEAVES:
+        for tree, values in enumerate(trees.values[_leaves(trees, x)]):
+            out[:, tree % forest.outputs] += values
+        return
+    kernels, threads = compiled(), worthwhile(threads, leaves)
+
+    def walk(rows: slice) -> None:
+        kernels.walk(x[rows], *trees, out[rows], np.empty(kernels.BLOCK, np.int64))
+
+    each(walk, shares(len(x), threads), threads)
+
+
+def _linked(forest: Forest, first_tree: int) -> Links:
+    nodes = slice(forest.starts[first_tree], forest.starts[-1])
+    roots, columns = forest.starts[first_tree:-1] - nodes.start, forest.columns[nodes]
+    is_split, levels = columns >= 0, np.append(forest.levels, 0)[columns]
+    lefts = np.where(
+        is_split, np.repeat(roots, forest.sizes[first_tree:]) + forest.lefts[nodes], np.arange(len(columns))
+    )
+    gaps_go_right = is_split & (forest.gaps_go_left[nodes] == 0)
+    links = np.column_stack([lefts, columns * is_split, gaps_go_right, levels, forest.set_starts[nodes]])
+    thresholds = np.where(is_split & (levels == 0), forest.thresholds[nodes], np.float32(np.nan))
+    return Links(links, thresholds, forest.values[nodes], forest.sets, roots)
+
+
+def _leaves(trees: Links, x: Array) -> Array:
+    """Return the leaf of each tree and row."""
+    nodes, rows = np.repeat(trees.roots[:, None], len(x), axis=1), np.arange(len(x))
+    while True:
+        lefts, columns, gaps_go_right, levels, words = trees.links.T[:, nodes]
+        if (lefts == nodes).all():
+            return nodes
+        values = x[rows, columns]
+        steps = np.where(np.isnan(values), gaps_go_right, values >= trees.thresholds[nodes])
+        is_level = (values >= 0) & (values < levels)
+        word, bit = np.divmod(values[is_level].astype(np.int64), WORD)
+        steps[is_level] = trees.sets[words[is_level] + word] >> bit & 1
+        nodes = lefts + steps
