@@ -16,6 +16,7 @@ from fedjob_protocol.builtin import DATA_SETS, MODELS
 from fedjob_protocol.csv_columns import CsvColumns
 from fedjob_protocol.privacy.settings import Privacy
 from fedjob_protocol.tables.fit import NEWTON
+from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.wire import (
     Amount,
     ClientIndex,
@@ -204,6 +205,9 @@ class ClientConfig(Message):
     """Secure sums and differential privacy. An older client refuses the field, and so the job."""
     baseline: BaselineConfig | None = Field(default=None, exclude_if=is_absent)
     """With ``training.localBaseline``. An older client refuses the field, and so the job."""
+    training: TrainingConfig | None = Field(default=None, exclude_if=is_absent)
+    """With settings that some trainers cannot follow, so that they refuse the job at their start. Tasks have the ones
+    that count."""
 
     @property
     def keeps_comparison(self) -> bool:

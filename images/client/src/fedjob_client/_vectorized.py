@@ -1,6 +1,6 @@
 """The interface between a host and the trainers whose clients can train together, for ``training.vectorize``."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol, runtime_checkable
 
@@ -16,6 +16,10 @@ class StackedUpdates:
     examples: Sequence[int]
     epochs: Sequence[Sequence[Metrics]]
     """For each client, the metrics of its epochs. Those of the last are the training's."""
+    step_sizes: Sequence[Mapping[str, float]] | None = None
+    """With `TrainConfig.correction`: for each client, `Update.step_sizes`."""
+    validations: Sequence[Sequence[Metrics]] | None = None
+    """For each client and epoch, further metrics that are not the training's."""
 
 
 class Group(Protocol):
@@ -26,7 +30,10 @@ class Group(Protocol):
         """The most lanes in one call of `train`. It depends only on the model and the settings."""
 
     def lane(self, trainer: Any, config: TrainConfig) -> object:
-        """Return what a client's training needs. It runs in that client's turn, with its identity and its seed."""
+        """Return what a client's training needs. It runs in that client's turn, with its identity and its seed.
+
+        The result must not depend on the trainer afterwards. If it has ``nbytes``, large ones train in smaller groups.
+        """
 
     def train(self, lanes: Sequence[Any]) -> StackedUpdates:
         """Train from 1 to `width` clients. It may be called several times, and runs in no client's turn."""

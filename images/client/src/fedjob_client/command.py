@@ -305,7 +305,7 @@ def _run(settings: Settings) -> NoReturn:
             if not isinstance(loaded, LoadedHost):
                 check_privacy(loaded)
                 prepare_server(loaded)
-            elif config.privacy and config.privacy.differential:
+            elif config.training or (config.privacy and config.privacy.differential):
                 loaded.clients.call(config.index, check_privacy)
     except ClientError as error:
         if raised := raised_by_user(error):

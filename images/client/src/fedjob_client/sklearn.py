@@ -24,6 +24,7 @@ from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.examples import LazyExamples
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
+from fedjob_protocol.training import TrainingConfig
 
 SINGLE: Final = ("coef_", "intercept_")
 """Attributes of linear models, one array each."""
@@ -67,14 +68,19 @@ class SklearnTrainer:
         is_linear = hasattr(estimator, SINGLE[0])
         return {name: np.zeros_like(array) for name, array in params.items()} if is_linear else params
 
+    @classmethod
+    def _check_settings(cls, config: TrainingConfig) -> None:
+        """Refuse at the client's start what `train` would."""
+        if cls.train is SklearnTrainer.train:
+            _refuse_steps(config)
+
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train for some epochs, starting from the job's model."""
         if config.proximal_mu:
             raise TrainerError("strategy FedProx changes the gradient, which scikit-learn's estimators do not allow")
         if config.correction is not None:
             raise needs_sgd("scikit-learn's estimators hide theirs", "use a built-in model or TorchTrainer")
-        if config.local_steps:
-            raise TrainerError("training.localSteps: scikit-learn's estimators choose their own steps; use epochs")
+        _refuse_steps(config)
         estimator = self._with(params, config)
         x, y = _rows(self.data.train.x), self.data.train.y
         order = np.random.Generator(np.random.PCG64(config.seed))
@@ -166,3 +172,8 @@ def _rows(x: Array) -> Array:
     if isinstance(cast("object", x), LazyExamples):
         raise TrainerError("SklearnTrainer needs numbers, not pictures or texts; compute features in its property data")
     return x.reshape(len(x), -1)
+
+
+def _refuse_steps(config: TrainingConfig) -> None:
+    if config.local_steps:
+        raise TrainerError("training.localSteps: scikit-learn's estimators choose their own steps; use epochs")

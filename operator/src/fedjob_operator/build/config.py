@@ -14,6 +14,7 @@ from fedjob_operator.build.names import SERVER_ROLE
 from fedjob_operator.core._baseline import goal_of
 from fedjob_operator.core.clients import client_group, client_indices, client_name, hosted_clients, needs_evaluator
 from fedjob_operator.core.observed import PodRole
+from fedjob_operator.core.rounds import training_config
 from fedjob_protocol._baseline import BaselineConfig
 from fedjob_protocol.config import (
     NEW_LEDGER_VARIABLE,
@@ -29,6 +30,7 @@ from fedjob_protocol.config import (
 from fedjob_protocol.group_data import effective_data, united_parameters
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.training import TrainingConfig
 
 
 def client_config(
@@ -81,6 +83,7 @@ def client_config(
         **ClientConfig.naming(strategy_settings(spec)),
         privacy=None if is_evaluator else client_privacy(spec),
         baseline=None if is_evaluator else _baseline(spec),
+        training=None if is_evaluator else _doubtful_training(job, has_own_trainer=group.trainer is not None),
         hosts=len(hosted) if as_host and (hosted := hosted_clients(job, role, index)) else None,
     )
 
@@ -105,6 +108,15 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
     columns = job.status.columns.model if job.status.columns else None
     names = job.status.survey.class_names if job.status.survey else None
     return config.model_copy(update={**update, "columns": columns, "class_names": names})
+
+
+def _doubtful_training(job: FederatedJob, *, has_own_trainer: bool) -> TrainingConfig | None:
+    """Return the settings of the training, if only the client can tell whether its trainer follows them."""
+    training = job.spec.training
+    if not (training.vectorize or (training.local_steps and has_own_trainer)):
+        return None
+    constant = {"seed": 0, "learning_rate": training.learning_rate}
+    return training_config(job, round_number=1, index=0).model_copy(update=constant)
 
 
 def _baseline(spec: FederatedJobSpec) -> BaselineConfig | None:

@@ -99,6 +99,11 @@ class StateKeeper:
         return self._settings
 
     @property
+    def profile(self) -> TrainerProfile:
+        """What the process knows about the trainer's class."""
+        return self._profile
+
+    @property
     def since(self) -> int | None:
         """The round in which the state began, as far as it is known before the current step ends."""
         return self._current.since

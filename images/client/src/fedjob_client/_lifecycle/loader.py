@@ -273,3 +273,9 @@ def own_modules(config: ClientConfig) -> list[ModuleType]:
     files = {top: (f"{top}.py", f"{top}/__init__.py") for top in tops}
     own = {package} | {top for top in tops for file in files[top] for folder in folders if (folder / file).is_file()}
     return [module for name, module in list(sys.modules.items()) if name.partition(".")[0] in own]
+
+
+def trainer_class(config: ClientConfig) -> type | None:
+    """Return the class of a job's own trainer; ``None`` for a built-in model, or if a function creates it."""
+    factory = load_trainer(config.trainer, config.trainer_path) if config.trainer else None
+    return factory if isinstance(factory, type) else None

@@ -36,6 +36,8 @@ class TrainerProfile:
         self.keeps_nothing = False
         self.unstable: frozenset[str] | None = None
         """Attributes that the constructor creates differently each time. Only a host finds them out."""
+        self.has_tried_group = False
+        """True once a group of ``training.vectorize`` has trained in this process."""
         self._modules = modules
         self._globals: dict[int, Any] = {}
         self._earlier: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()

@@ -34,6 +34,13 @@ def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
     return found
 
 
+def may_lose(stacked: Array, base: Array) -> Array:
+    """Return for each of the stacked updates of one tensor whether `rounded_away` has to look at it."""
+    samples = stacked.reshape(len(stacked), base.size)[:, :: base.size // SAMPLE | 1]
+    bounds = TOLERANCE * np.abs(samples).max(axis=1, initial=0).astype(np.float64)
+    return np.asarray((bounds > 0) & (bounds < _resolution(_sample(base))))
+
+
 def _error(steps: Array, values: Array) -> float:
     moved = (values + np.rint(steps.astype(np.float64) / GRID) * GRID).astype(values.dtype)
     return _largest(moved - values - steps)
@@ -44,7 +51,11 @@ def _blocks(array: Array) -> list[Array]:
 
 
 def _may_lose(steps: Array, values: Array) -> bool:
-    return 0 < TOLERANCE * _largest(steps) < GRID + float(np.finfo(values.dtype).eps) * _largest(values)
+    return 0 < TOLERANCE * _largest(steps) < _resolution(values)
+
+
+def _resolution(values: Array) -> float:
+    return GRID + float(np.finfo(values.dtype).eps) * _largest(values)
 
 
 def _sample(array: Array) -> Array:

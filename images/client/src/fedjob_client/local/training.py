@@ -32,7 +32,7 @@ from fedjob_client.errors import (
 from fedjob_client.gpu import named
 from fedjob_client.local._copies import SMALL_ELEMENTS, is_unshared, lent, make_own
 from fedjob_client.local._description import described
-from fedjob_client.local._site import ClientSite
+from fedjob_client.local._site import ClientSite, Train
 from fedjob_client.local._site_cache import SiteCache
 from fedjob_client.local.encoding import EncodedUpdate, encode_update, evenly_spaced
 from fedjob_client.local.model_files import LoadedModel
@@ -169,8 +169,9 @@ def train(  # noqa: PLR0913 - the parts of a site
     context: ClientContext | None = None,
     *,
     site_cache: SiteCache | None = None,
+    train_once: Train | None = None,
 ) -> EncodedUpdate:
-    """Answer a round of the job's algorithm; by default, train once.
+    """Answer a round of the job's algorithm; by default, train once. ``train_once`` replaces the call of the trainer.
 
     Raises:
         Cancelled: The training was cancelled.
@@ -180,7 +181,7 @@ def train(  # noqa: PLR0913 - the parts of a site
     prepare(trainer, base.preparation)
     job = job or (trainer.config if isinstance(trainer, TableTrainer) else None)
     algorithm = as_algorithm(load(job.site_algorithm if job else StrategySettings()))
-    train_once = partial(_train_once, trainer, base, round_number, task, progress)
+    train_once = train_once or partial(_train_once, trainer, base, round_number, task, progress)
     folder, limits = (context.state_folder, context.disclosure or Disclosure()) if context else (None, OWN_CLIENT)
     index, threads = job.index if job else 0, context.threads if context else 1
     site = ClientSite(
@@ -228,23 +229,44 @@ def _train_once(
     _log.info("round %d: trained on %d examples in %.2f s: %s", round_number, update.num_examples, seconds, words)
     if rounded := rounded_away(delta, base.params, round_number):
         _log.info("round %d: rounding loses a part of the change of %s", round_number, shortened(rounded, MAX_NAMED))
-    notices = {
-        Notice.SECRET_NOISE: privacy_source(),
-        Notice.ROUNDED: rounded,
-        Notice.ZERO_UPDATE: update.num_examples and _is_zero(delta),
-        Notice.TENSORS_MISSING: getattr(trainer, "lacks_tensors", False),
-        Notice.NON_FINITE_LOSS: any(map(is_loss, left_out)) and not any(map(is_loss, metrics)),
-    }
+    notices = notices_of(
+        metrics,
+        left_out,
+        is_secret=privacy_source() is not None,
+        is_rounded=bool(rounded),
+        is_zero=bool(update.num_examples) and _is_zero(delta),
+        lacks_tensors=getattr(trainer, "lacks_tensors", False),
+    )
     report = TrainingReport(
-        notices=tuple(notice for notice, applies in notices.items() if applies) or None,
+        notices=notices,
         unread=tuple(unread) if unread and update.num_examples else None,
         train_seconds=round(seconds, 6),
         metrics=metrics,
         epochs=evenly_spaced(progress.history, MAX_EPOCH_METRICS),
         machine=hardware(trainer_backend(trainer)),
     )
-    sizes = {} if correction is None or not update.num_examples else _step_sizes(update, delta)
+    sizes = {} if correction is None or not update.num_examples else checked_step_sizes(update.step_sizes, delta)
     return Training(update=delta, examples=int(update.num_examples), metrics=metrics, step_sizes=sizes), report
+
+
+def notices_of(
+    metrics: Metrics,
+    left_out: list[str],
+    *,
+    is_secret: bool,
+    is_rounded: bool,
+    is_zero: bool,
+    lacks_tensors: bool = False,
+) -> tuple[Notice, ...] | None:
+    """Return the notices of a training, which has these `finite_metrics`."""
+    notices = {
+        Notice.SECRET_NOISE: is_secret,
+        Notice.ROUNDED: is_rounded,
+        Notice.ZERO_UPDATE: is_zero,
+        Notice.TENSORS_MISSING: lacks_tensors,
+        Notice.NON_FINITE_LOSS: any(map(is_loss, left_out)) and not any(map(is_loss, metrics)),
+    }
+    return tuple(notice for notice, applies in notices.items() if applies) or None
 
 
 def _watched_training(trainer: Trainer, params: Params, config: TrainConfig) -> tuple[Update, list[str]]:
@@ -260,8 +282,9 @@ def _is_zero(delta: Params) -> bool:
     return not any(array.reshape(-1)[:end].any() for end in (SAMPLE, None) for array in delta.values())
 
 
-def _step_sizes(update: Update, delta: Params) -> dict[str, float]:
-    sizes = {name: float(size) for name, size in (update.step_sizes or {}).items() if name in delta}
+def checked_step_sizes(given: Mapping[str, float] | None, delta: Params) -> dict[str, float]:
+    """Return the step sizes of the tensors that have moved; raise `TrainerError` if they are not valid."""
+    sizes = {name: float(size) for name, size in (given or {}).items() if name in delta}
     if not sizes or not all(0 <= size < math.inf for size in sizes.values()):
         raise needs_sgd(
             "train returned no valid step_sizes for the model's tensors",
@@ -389,7 +412,7 @@ def checked_params(value: Any, *, what: str = "init") -> Params:
     """
     params = _arrays(value, what)
     for name, array in params.items():
-        _check_finite(array, name, what)
+        check_finite(array, name, what)
     return params
 
 
@@ -440,7 +463,7 @@ def _subtract(arrays: Params, base: Params | None) -> None:
 
 def _subtract_in_place(array: Array, base: Array | None, name: str) -> None:
     if base is None:
-        _check_finite(array, name, "train")
+        check_finite(array, name, "train")
         return
     values, start = array.reshape(-1), base.reshape(-1)
     for block in (slice(at, at + SMALL_ELEMENTS) for at in range(0, values.size, SMALL_ELEMENTS)):
@@ -503,7 +526,8 @@ def _arrays(value: Any, what: str) -> Params:
     return params
 
 
-def _check_finite(array: Array, name: str, what: str) -> None:
+def check_finite(array: Array, name: str, what: str) -> None:
+    """Raise `NonFiniteError` unless all values that a method has returned are finite."""
     if all_finite(array):
         return
     bad = int(array.size - np.isfinite(array).sum())
@@ -519,7 +543,7 @@ def _delta(array: Array, base: Array | None, name: str, whole: Array | None = No
         delta = array.astype(np.float32) if base is None else np.asarray(array - base, dtype=np.float32)
     if all_finite(delta):
         return delta
-    _check_finite(array if whole is None else whole, name, "train")
+    check_finite(array if whole is None else whole, name, "train")
     raise NonFiniteError(f"train moved {name!r} by more than a float32 can hold; a lower learningRate often helps")
 
 

@@ -87,14 +87,19 @@ class Turns:
     ) -> Result | TrainerFailed:
         """Return the result of `Trainers.call`, or how it failed; ``what`` names it in messages."""
         call = partial(self.clients.call, client, function, step=step, columns=columns, preparation=preparation)
+        return await self.worker.run(partial(self.take, client, what, call))
+
+    def take(self, client: int, what: str, call: Callable[[], Result]) -> Result | TrainerFailed:
+        """In the worker's thread: return the result of some work for a client, or how it failed."""
         title = f"client {client}: {what}" if self.clients.indices[1:] else what
-        return await self.worker.call_trainer(partial(self._watched, client, what, call), title)
+        return self.worker.guarded(partial(self.watched, client, what, call), title)
 
     def close(self) -> None:
         """Refuse all waiting calls."""
         self.worker.stop_waiting()
 
-    def _watched(self, client: int, what: str, call: Callable[[], Result]) -> Result:
+    def watched(self, client: int, what: str, call: Callable[[], Result]) -> Result:
+        """In the worker's thread: do some work that counts as a client's if it hangs or is killed."""
         self.current = Turn(client=client, what=what, began=time.monotonic(), thread=threading.get_ident())
         self._note(f"{BUSY_WITH}{client}")
         try:

@@ -61,9 +61,9 @@ class Worker:
 
     async def call_trainer(self, function: Callable[[], Result], what: str) -> Result | TrainerFailed:
         """Return the result of a function that calls the trainer, or a `TrainerFailed` if it raises."""
-        return await self.run(partial(self._guarded, function, what))
+        return await self.run(partial(self.guarded, function, what))
 
-    def _guarded(self, function: Callable[[], Result], what: str) -> Result | TrainerFailed:
+    def guarded(self, function: Callable[[], Result], what: str) -> Result | TrainerFailed:
         """Call a function. If it raises an exception, log it as a failure of the operation ``what``."""
         try:
             return function()
