@@ -12,12 +12,14 @@ import numpy as np
 from fedjob_client._forest import ForestTrainer
 from fedjob_client._pretrained.factory import pretrained_factory
 from fedjob_client._sgd import StepSize, needs_sgd
+from fedjob_client.cuda._groups import descent_on_gpu
 from fedjob_client.cuda.choice import TrainOnGpu, checked_gpu_training, choose_training
 from fedjob_client.data._sparse import is_sparse
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.data.parameters import read_parameters
 from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.models._family import Family
+from fedjob_client.models._group import DenseGroup
 from fedjob_client.models.cnn import Cnn
 from fedjob_client.models.linear import Gram, LinearRegression, gram_pays
 from fedjob_client.models.logistic import FusedGradient, LogisticRegression, kernel_pays
@@ -27,6 +29,7 @@ from fedjob_client.models.model import (
     Model,
     Shapes,
     Sums,
+    Validate,
     descend,
     epochs_of,
     optimizer_settings,
@@ -186,8 +189,8 @@ class BuiltinTrainer:
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train with mini-batches, or with full batches if the batch size is at least the number of examples."""
         self._check_shapes(params)
-        sizes = None if config.correction is None else dict.fromkeys(params, _step_size(config, len(self._train)))
-        validate = self._validate if self._validates and len(self._test) >= self._min_cell else None
+        sizes = None if config.correction is None else dict.fromkeys(params, self._step_size(config))
+        validate = self._validation
         with np.errstate(over="ignore", invalid="ignore", divide="ignore"):  # the result is checked as a whole
             if self._gpu is not None:
                 trained, metrics = self._gpu(params, config, validate)
@@ -206,6 +209,17 @@ class BuiltinTrainer:
         """Give up the GPU, if it was chosen."""
         if self._gpu is not None:
             self._choice = None, reason
+
+    def _group(self, params: Params, config: TrainConfig) -> DenseGroup:
+        """Implement `fedjob_client._vectorized.Vectorizable`."""
+        return DenseGroup(self._model, params, config, descent_on_gpu(self._model) if self._gpu else None)
+
+    def _step_size(self, config: TrainConfig) -> float:
+        return _step_size(config, len(self._train))
+
+    @property
+    def _validation(self) -> Validate | None:
+        return self._validate if self._validates and len(self._test) >= self._min_cell else None
 
     def _validate(self, params: Params) -> Metrics:
         return {f"validation_{name}": value for name, value in self.evaluate(params, EvalConfig(round=0)).items()}

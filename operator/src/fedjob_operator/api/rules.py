@@ -17,6 +17,7 @@ from fedjob_operator.api._federation_rules import federation_contradictions, una
 from fedjob_operator.api._pretrained_rules import built_in_optimizers, pretrained_problems
 from fedjob_operator.api._step_rules import local_steps_problems
 from fedjob_operator.api._torch_rules import torch_problems
+from fedjob_operator.api._vector_rules import vectorize_problems
 from fedjob_operator.api.privacy_rules import privacy_contradictions, privacy_problems
 from fedjob_operator.api.problems import UNKNOWN, Problem, field_names, not_built_in, path_of, problems_of, show
 from fedjob_operator.api.resolve import (
@@ -420,6 +421,7 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
         yield from table_problems(spec)
         yield from baseline_problems(spec)
         yield from local_steps_problems(spec)
+        yield from vectorize_problems(spec)
     external = [index for index, group in enumerate(spec.client_groups) if group.external is not None]
     if not has_on_demand_pods(spec):
         return

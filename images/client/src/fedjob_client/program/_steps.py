@@ -18,6 +18,7 @@ from fedjob_client.tasks._delivery.interface import Delivery, now
 from fedjob_client.tasks._delivery.replies import Replies
 from fedjob_client.tasks._delivery.uploads import PartialSums, SingleUploads, SumPace
 from fedjob_client.tasks._runner import Runner
+from fedjob_client.tasks._together import GroupWork, trains_together
 from fedjob_client.tasks._turns import Turns
 from fedjob_client.tasks._work import RoundWork, StatisticWork, Work
 from fedjob_client.tasks.metrics import MetricsRecorder
@@ -47,8 +48,8 @@ class Steps:
     site: Site = field(default_factory=Site)
     handshake: Handshake | None = None
     """Set if the job has secure sums."""
-    observe: Callable[[Loaded, EncodedUpdate], None] = lambda *_: None
-    """Called with a client's job and its update, in the trainers' thread."""
+    observe: Callable[[Loaded, EncodedUpdate | None], None] = lambda *_: None
+    """Called with a client's job and its update, in the trainers' thread; with ``None`` if a group computes that."""
     guard: MandateGuard | None = None
     """Set if the site has approved an analysis."""
     round: Runner | None = field(default=None, init=False)
@@ -171,6 +172,8 @@ class Steps:
     def _work(self, posted: StepTask) -> Work:
         if posted.destination is None:
             return StatisticWork(posted, self.site, self.recorder)
+        if trains_together(posted):
+            return GroupWork(posted, self.site, self.recorder, lambda job: self.observe(job, None))
         return RoundWork(posted, self.site, self.recorder, self.observe)
 
     def _delivery(self, posted: StepTask) -> Delivery:

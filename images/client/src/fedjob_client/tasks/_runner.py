@@ -13,6 +13,7 @@ from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress
 from fedjob_client.tasks import machine
 from fedjob_client.tasks._delivery.interface import Delivery, now
+from fedjob_client.tasks._together import compute_group, trains_together
 from fedjob_client.tasks._turns import Turns
 from fedjob_client.tasks._work import Work
 from fedjob_client.tasks.machine import TrainerFailed, failure_stands
@@ -123,6 +124,9 @@ class Runner:
         client, task, model, work = next(iter(self.delivery.missing)), self.posted, self._model, self.work
         work.progress = TrainingProgress()
         try:
+            if trains_together(task):
+                turns, clients, terms = self._turns, list(self.delivery.missing), self.delivery.terms
+                return await turns.worker.run(lambda: compute_group(turns, work, task, model, clients, terms))
             outcome = await self._turns.call(
                 client,
                 work.title,

@@ -7,22 +7,21 @@ from typing import Final, cast
 
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.meaning import check_adapter
-from fedjob_client._lifecycle.reports import with_state
 from fedjob_client._sgd import needs_sgd
-from fedjob_client._watched import unread_data
 from fedjob_client.differential.budget import Budget, Receipt
 from fedjob_client.differential.clients import clipped, zero_update
 from fedjob_client.differential.records import NoisyTrainer, NoisyUpdate
 from fedjob_client.differential.support import check_settings, loop_for
 from fedjob_client.differential.tables import check_preparation
 from fedjob_client.errors import NonFiniteError
-from fedjob_client.local._narrowing import narrow_tensors, narrowed
+from fedjob_client.local._narrowing import narrow_tensors
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, announced_examples, hardware, initial, train, trainer_backend
 from fedjob_client.tables.trainer import TableTrainer, prepare
+from fedjob_client.tasks._completion import completion
+from fedjob_client.tasks._training_checks import check_training, check_training_of_table
 from fedjob_client.trainer import Trainer, load_trainer
-from fedjob_protocol._report_privacy import disclosed
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.client_api import InitTask, TrainTask
 from fedjob_protocol.privacy.settings import Differential, PrivacyUnit
@@ -50,6 +49,7 @@ def admit(job: Loaded, *, may_create_ledger: bool) -> None:
 def check_support(job: Loaded) -> Differential | None:
     """Return the job's differential privacy, if any; raise `ClientError` if settings or trainer do not support it."""
     settings = _checked_settings(job)
+    check_training(job)
     if job.config.traits.needs_sgd and job.config.trainer:
         _check_steps_visible(load_trainer(job.config.trainer, job.config.trainer_path))
     # The trainer of a table exists only after the survey.
@@ -63,6 +63,7 @@ def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: 
     settings = _checked_settings(job)
     for preparation in (task.preparation, given.preparation if given else None):
         check_preparation(job.config, trainer, preparation)
+    trainer = check_training_of_table(job, trainer, given, task)
     update = initial(trainer, given, task)
     if job.config.trainer:  # a built-in model is exported with its whole base
         check_adapter(trainer)
@@ -77,14 +78,7 @@ def train_for(
     """Train as `fedjob_client.local.training.train` does. In a private job, the report tells nothing about the data."""
     names = narrow_tensors(trainer, base.params, task.config, job.config.traits)
     update, meaning = job.meaning.observed(trainer, lambda: _train(job, trainer, base, round_number, task, progress))
-    # Round after any noise or clipping. The update is clipped again when it is added, so the bound still holds.
-    update = narrowed(update, base.params, names, task.config)
-    report = with_state(update.report, job.keeper.summary())
-    report = report.model_copy(update={"meaning": meaning}) if meaning else report
-    report = job.provenance.added_to(report, round_number) if job.provenance else report
-    if update.examples and (unread := unread_data(job.config.data, job.context.data)):
-        report = report.model_copy(update={"unread": (*unread, *(report.unread or ()))})
-    return replace(update, report=disclosed(report, job.config.privacy))
+    return completion(job, base, round_number, task.config, names, meaning)(update)
 
 
 def _train(
