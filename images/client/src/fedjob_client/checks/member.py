@@ -22,6 +22,7 @@ from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.site import Site
 from fedjob_client.site._bases import tuned_data_set
+from fedjob_client.site._trees import grows_trees, risks_of_trees, sent_for_trees
 from fedjob_client.site._tuning import tuning_in_words
 from fedjob_client.site.records import record_demand
 from fedjob_client.tables._example_trainer import ExampleTrainer
@@ -81,7 +82,7 @@ def disclosures(
             demand, examples = record_demand(config), announced_examples(trainer) or 0
             plan = manifest if isinstance(manifest, Plan) else read_plan(manifest)
             lines += spending(plan, noise, examples, (demand, state()) if demand else None)
-        return [*lines, *code]
+        return [*lines, *code, *_of_trees(config)]
     if isinstance(trainer, BuiltinTrainer) and len(trainer.dataset.test):
         trainer.evaluate(trainer.init(config.seed), EvalConfig(round=0))
     summary = rehearse(trainer)
@@ -89,7 +90,15 @@ def disclosures(
         *(_survey(summary) if summary else [CSV_COLUMNS] if config.data.name == "csv" else ()),
         *_rounds(site, config, trainer),
         *code,
+        *_of_trees(config),
     ]
+
+
+def _of_trees(config: ClientConfig) -> Iterator[str]:
+    if grows_trees(config):
+        yield "sent for the trees:"
+        yield from (f"  {line}" for line in sent_for_trees())
+        yield from risks_of_trees(config)
 
 
 def _tuning(site: Site, config: ClientConfig, state: Callable[[], Path]) -> Iterator[str]:
@@ -174,6 +183,8 @@ def _figures(summary: SiteSummary) -> Iterator[str]:
         yield f"  {summary.label.name} (label): {_column(summary.label, summary.min_cell)}"
     if has_label and summary.design.positive is not None:
         yield f"  {summary.label.name} (as yes or no): {_column(summary.outcome, summary.min_cell)}"
+    if summary.label_guess:
+        yield f"  that its labels seem to be {'classes' if summary.design.outcome is Outcome.CLASSES else 'numbers'}"
     for column in filter(None, (summary.time, *summary.columns)):
         yield f"  {column.name}: {_column(column, summary.min_cell)}"
     yield from (f"  {key}: that patients have several rows" for key in summary.repeated or ())

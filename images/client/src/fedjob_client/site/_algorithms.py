@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.site._job_policy import demands_secure_sums
+from fedjob_client.site._trees import implied_algorithms
 from fedjob_client.site.policy import PLAIN_UPDATES, Site, algorithm_name
 from fedjob_protocol.builtin import TRAITS
 from fedjob_protocol.config import ClientConfig
@@ -23,7 +24,7 @@ def check_algorithm(site: Site, wanted: ClientConfig) -> None:
     name, traits = wanted.site_algorithm.name, wanted.traits
     if name in TRAITS and not traits.has_site_code:
         name = PLAIN_UPDATES
-    if name not in site.algorithms:
+    if name not in (*site.algorithms, *implied_algorithms(site)):
         meaning = ", which stands for all strategies that take plain updates," if name == PLAIN_UPDATES else ""
         hint = "list it in the site's policy" if site.is_complete else "start the client with --algorithm"
         raise RefusedError(f"algorithms: {name!r}{meaning} is not allowed here; {hint}")

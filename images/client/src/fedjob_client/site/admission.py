@@ -18,6 +18,7 @@ from fedjob_client.site._examples import ExampleOffer, class_names, example_para
 from fedjob_client.site._job_columns import check_named
 from fedjob_client.site._job_policy import JobPolicy, demands_secure_sums, need_of_agent
 from fedjob_client.site._studies import allows_site_estimates, check_study
+from fedjob_client.site._trees import check_trees
 from fedjob_client.site.offers import (
     CSV,
     EXAMPLES,
@@ -58,6 +59,7 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
         hint = "add spec.privacy.secureAggregation; if the manifest has it, the cluster's CRD or operator is too old"
         raise RefusedError(f"require.secureAggregation: the job has no secure sums; {hint}")
     check_study(site, wanted)
+    check_trees(site, wanted)
     check_algorithm(site, wanted)
     _check_baseline(site, wanted)
     trainer = wanted.trainer or f"{BUILT_IN}{wanted.model.name}"

@@ -325,7 +325,8 @@ class TableTrainer:
         self._check_combinations(train, preparation)
 
     def _check_combinations(self, train: Rows, preparation: Preparation) -> None:
-        if self._offer and self._offer.strict and self._study is None:
+        # It looks for weighted sums of columns. Trees form none, and need their own consent.
+        if self._offer and self._offer.strict and self._study is None and not preparation.is_raw:
             y, cell = train.outcome.values[train.numbers], self._offer.min_cell
             check_combinations(lambda rows: inputs(train.table, train.numbers[rows], preparation), y, cell)
 

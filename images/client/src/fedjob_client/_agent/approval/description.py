@@ -15,6 +15,7 @@ from fedjob_client.site._examples import TEXT_COLUMNS
 from fedjob_client.site._job_columns import column_filter, named_columns
 from fedjob_client.site._mandate import Mandate, differences
 from fedjob_client.site._studies import allows_site_estimates, in_words, received_study
+from fedjob_client.site._trees import grows_trees, risks_of_trees, sent_for_trees
 from fedjob_client.site._tuning import tuning_in_words
 from fedjob_client.site.offers import EXAMPLES, OUTCOME, declared_format, format_for, is_built_in
 from fedjob_client.site.policy import Allowance
@@ -89,6 +90,8 @@ def _computation(analysis: Analysis, policy: Site, terms: Mandate | None) -> Ite
         yield "It also describes these columns, as in Table 1 of a paper."
     elif config.traits.fits_regression:
         yield f"It fits a {config.model.name} regression{aim}, with the algorithm {config.site_algorithm.name}."
+    elif grows_trees(config):
+        yield f"It grows boosted decision trees{aim}. Each round adds one, or one for each of several classes."
     elif tuned_data_set(config):
         yield from tuning_in_words(config.model)
         yield from _origin_of_base(config, policy) if terms else ()
@@ -207,7 +210,9 @@ def _sent(analysis: Analysis, policy: Site) -> Iterator[str]:
         yield from (f"- {line}" for line in _of_study(study, policy))
     elif config.traits.trains:
         yield "- in each round: the change that this site's rows make to the model"
-    if not study and config.traits.has_site_code:
+    if grows_trees(config):
+        yield from (f"- {line}" for line in sent_for_trees())
+    elif not study and config.traits.has_site_code:
         yield f"- in each round: the sums that {algorithm} asks for"
     if analysis.evaluates or (config.traits.trains and not privacy.hides_clients):
         names = "all" if policy.report.metrics is None else ", ".join(policy.report.metrics) or "none"
@@ -269,6 +274,8 @@ def _protection(policy: Site, terms: Mandate) -> Iterator[str]:
         yield "No secure sums: the coordinator sees this site's own figures, and the report may show them."
         if not privacy.of_unit(PrivacyUnit.RECORD):
             yield "A dishonest coordinator can choose questions whose answers reveal single patients."
+    if grows_trees(terms.config):
+        yield from risks_of_trees(terms.config)
     if noise := privacy.differential:
         budget = f"epsilon at most {noise.max_epsilon:g}, delta {noise.delta:g}; smaller is safer"
         if noise.unit is PrivacyUnit.CLIENT:

@@ -16,6 +16,7 @@ from fedjob_client.site import Site
 from fedjob_client.site._columns import column_terms, offered_columns
 from fedjob_client.site._examples import class_names
 from fedjob_client.site._studies import allows_site_estimates
+from fedjob_client.site._trees import implied_algorithms
 from fedjob_client.site.offers import EXAMPLES, declared_format, is_built_in
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
 from fedjob_protocol.wire import WORD_PATTERN
@@ -45,7 +46,10 @@ def stated_offer(policy: Site, rows: Mapping[str, int]) -> SiteOffer:
             data={name: _data_set(policy, name, rows.get(name)) for name in policy.data if is_data_name(name)},
             trainers=policy.trainers,
             bases=tuple(base.stated for base in policy.bases) or None,
-            algorithms=policy.algorithms,
+            algorithms=(
+                *policy.algorithms,
+                *(name for name in implied_algorithms(policy) if name not in policy.algorithms),
+            ),
             approval=policy.approval or ApprovalMode.ASK,
             accepts_code=policy.code == "Ask",
             requires_secure_aggregation=rule is not None,

@@ -9,10 +9,11 @@ from fedjob_client._agent.offer.doubts import Doubts, in_policy_terms
 from fedjob_client._agent.offer.profiles import FileProfile
 from fedjob_client._agent.offer.row_counts import published_rows
 from fedjob_client.data.reading._terms import CONTENTS
-from fedjob_client.site import Site
+from fedjob_client.site import BUILT_IN, Site
 from fedjob_client.site._columns import column_terms
 from fedjob_client.site.offers import EXAMPLES
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, SiteOffer
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.tables.summary import Kind
 from fedjob_protocol.wire import printable
 
@@ -61,6 +62,9 @@ def _seen(offer: SiteOffer) -> Iterator[str]:
     yield f"code from the coordinator: {'runs after a person has approved it' if offer.accepts_code else 'never runs'}"
     exceptions = f", but with {' and '.join(offer.allow)}" if offer.allow else ""
     yield f"secure sums: {'required' if offer.requires_secure_aggregation else 'not required'}{exceptions}"
+    for name in offer.trainers:
+        if name.startswith(BUILT_IN) and model_traits(name.removeprefix(BUILT_IN)).is_forest:
+            yield f"jobs may get histograms for trees, which can show single rows ({name} in trainers)"
     yield from (f"jobs may {_CONSENTS[consent]} (statistics.{consent})" for consent in offer.consents)
 
 

@@ -46,6 +46,7 @@ require: {{}}
 data: {{}}
 
 # The models and methods that jobs may use. FedAvg stands for all that take plain updates.
+# Boosted trees need builtin:trees among the trainers. Their histograms can show single rows.
 trainers: []
 algorithms: [FedAvg, Newton, Study]
 
@@ -94,7 +95,10 @@ def draft_policy(
     models = [
         name
         for name, traits in MODEL_TRAITS.items()
-        if traits.outcome is not Outcome.NONE and not traits.data_set and (has_images or not traits.takes_images)
+        if traits.outcome is not Outcome.NONE
+        and not traits.data_set
+        and (has_images or not traits.takes_images)
+        and not traits.is_forest  # only the site's owner may list it
     ]
     models = [] if formats and formats <= {*EXAMPLES} else [*models, ORDINAL]
     document = _parsed(_TEMPLATE) | {
