@@ -15,15 +15,17 @@ from fedjob._api.arguments import StrPath
 from fedjob._api.display import heading, table
 from fedjob._errors import UsageError
 from fedjob._local.locations import local_path, location, written
-from fedjob._observer import option
+from fedjob._observer import observer, option
 from fedjob._results.adapter import adapter_bytes, is_adapter_file, write_config
 from fedjob._results.card import card_inputs, model_card, own_card
 from fedjob._results.models import as_tensors, check_has_model, choose_round, read_model, restored, write_model
 from fedjob._results.own_model import read_own_model, wanted_model
 from fedjob._results.pretrained import PRETRAINED, write_pretrained
 from fedjob._results.source import Source
+from fedjob._results.trees import xgboost_file
 from fedjob_operator.api._examples import pretrained_settings
 from fedjob_protocol._own_model import OwnModel
+from fedjob_protocol._xgboost import XGBOOST
 from fedjob_protocol.tensors import decode, sha256_of
 
 FORMATS: Final = {".safetensors": "safetensors", ".npz": "npz", ".pt": "pt", ".pth": "pt"}
@@ -94,16 +96,22 @@ class Model(Mapping[str, NDArray[Any]]):
 
         Args:
             file: A path, or the URL of an [object](../object-stores.md). Default: `JOB-round-N.FORMAT`.
-            format: `safetensors` (the checkpoint itself), `npz`, `pt`, or `pretrained` as for `save_pretrained`.
-                Default: by the ending, or safetensors.
+            format: `safetensors` (the checkpoint itself), `npz`, `pt`, `xgboost` for trees, or `pretrained` as for
+                `save_pretrained`. Default: by the ending, or safetensors.
             force: Replace an existing file.
         """
         kind = format or FORMATS.get(Path(file or "").suffix.lower(), "safetensors")
         if kind == PRETRAINED:
             return self.save_pretrained(file, force=force)
-        if kind not in FORMATS.values():
-            raise UsageError(f"there is no format {kind!r}; use safetensors, npz or pt, or pretrained for a folder")
-        path = location(file or f"{self._name}.{kind}")
+        if kind not in (*FORMATS.values(), XGBOOST):
+            others = "or pretrained for a folder, or xgboost for trees"
+            raise UsageError(f"there is no format {kind!r}; use safetensors, npz or pt, {others}")
+        exported = xgboost_file(self._job, self._data, self._records) if kind == XGBOOST else None
+        if exported and Path(file or "").suffix.lower() == ".ubj":
+            raise UsageError(
+                f"{file}: the file is JSON, and XGBoost goes by the ending; name it {Path(file or '').stem}.json"
+            )
+        path = location(file or f"{self._name}.{kind}{'.json' if exported else ''}")
         is_tuned = pretrained_settings(self._job) is not None
         if isinstance(path, Path) and (path.is_dir() or (is_tuned and os.fspath(file or "").endswith("/"))):
             other = f", or use {option('--format', 'pretrained')}" * is_tuned
@@ -112,8 +120,11 @@ class Model(Mapping[str, NDArray[Any]]):
         arrays = self._as(kind)
         description = self._records[0].description if self._records and kind == "safetensors" else None
         adapter = description if description and is_adapter_file(path, description) else None
+        content = adapter_bytes(self._data, arrays, adapter) if adapter else self._data
         with written(path, if_exists=None if force else refusal) as model:
-            write_model(model, kind, adapter_bytes(self._data, arrays, adapter) if adapter else self._data, arrays)
+            write_model(model, kind, exported.content if exported else content, arrays)
+        for note in exported.notes if exported else ():
+            observer().notify(f"note: {note}")
         if adapter:
             write_config(path, adapter, force=force)
         with written(location(f"{path}.json")) as card:

@@ -9,6 +9,7 @@ from fedjob._local.locations import Location
 from fedjob._results.models import check_has_model, choose_round, read_model
 from fedjob._results.pretrained import CARD, PRETRAINED
 from fedjob._results.source import Source
+from fedjob._results.trees import forest_summary
 from fedjob._results.verification import verification
 from fedjob_protocol.aggregator_api import PARENT_KEY, STATE_KEY, state_name
 
@@ -24,7 +25,7 @@ def show_model(source: Source) -> None:
     number = choose_round(job, "final")
     assert job.status.model is not None
     digest = job.status.model.digest
-    _, path, header = read_model(source, job, number, digest)
+    data, path, header = read_model(source, job, number, digest)
     metadata, tensors = dict(header.metadata), header.schema.tensors
     shapes = [{"name": item.name, "dtype": item.dtype, "shape": list(item.shape)} for item in tensors]
     lines = [
@@ -35,8 +36,10 @@ def show_model(source: Source) -> None:
     ]
     if STATE_KEY in metadata:
         lines.append(f"state: {metadata[STATE_KEY]} (state of the strategy, in {Path(state_name(number)).name})")
+    forest, described = forest_summary(data)
+    lines += described
     lines += [f"  {item.name}  {item.dtype}  {'x'.join(map(str, item.shape)) or 'scalar'}" for item in tensors]
-    answer({"round": number, "digest": digest, "path": path, "metadata": metadata, "tensors": shapes}, *lines)
+    answer({"round": number, "digest": digest, "path": path, "metadata": metadata, "tensors": shapes} | forest, *lines)
 
 
 def pull(source: Source, *, which: str, kind: str, file: Location | None, force: bool, **whose: Any) -> None:

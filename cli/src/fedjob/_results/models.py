@@ -12,6 +12,7 @@ from fedjob._observer import option
 from fedjob._results.source import Source
 from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol._xgboost import XGBOOST
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import Refusal
 from fedjob_protocol.state_dict import as_type, unpacked
@@ -83,7 +84,7 @@ def write_model(path: Path, kind: str, data: bytes, arrays: Mapping[str, Any]) -
     fresh = path.with_name(f"{path.name}.new")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        if kind == "safetensors":
+        if kind in ("safetensors", XGBOOST):
             fresh.write_bytes(data)
         elif kind == "npz":
             with fresh.open("wb") as file:

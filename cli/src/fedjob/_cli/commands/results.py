@@ -85,9 +85,10 @@ def model_show_command(target: str, cluster: "Cluster | None") -> None:
 @click.option(
     "--format",
     "kind",
-    type=click.Choice(["safetensors", "npz", "pt", "pretrained"]),
+    type=click.Choice(["safetensors", "npz", "pt", "pretrained", "xgboost"]),
     default="safetensors",
-    help="File format. pt requires PyTorch. pretrained writes a fine-tuned model as a folder for transformers.",
+    help="File format. pt requires PyTorch. pretrained writes a fine-tuned model as a folder for transformers, and "
+    "xgboost writes trees as JSON for XGBoost.",
 )
 @click.option(
     "--file",

@@ -137,7 +137,9 @@ def export(
     /,
     *,
     file: Annotated[Path, _TYPED],
-    kind: Annotated[Literal["safetensors", "pretrained"], Parameter(name="--format"), _TYPED] = "safetensors",
+    kind: Annotated[
+        Literal["safetensors", "pretrained", "xgboost"], Parameter(name="--format"), _TYPED
+    ] = "safetensors",
     alone: Annotated[bool, _TYPED] = False,
     force: Annotated[bool, _TYPED] = False,
     where: FolderOptions = FolderOptions(),
@@ -147,14 +149,19 @@ def export(
     Args:
         job: Its name, or the start of its id.
         file: File to write; for pretrained, a new folder.
-        kind: File format. pretrained writes a fine-tuned model as a folder for transformers.
+        kind: File format. pretrained writes a fine-tuned model as a folder for transformers. xgboost writes the
+            trees of a job as JSON for XGBoost, for the columns of this site's file.
         alone: Write the model that this site has trained alone instead.
         force: Replace an existing file.
         where: The site's folder.
     """
-    from fedjob_client._agent.export import export_own_model
+    from fedjob_client._agent.export import export_own_model, export_trees
 
     with _reporting():
+        if kind == "xgboost":
+            notes = export_trees(where.find(), job, file, is_alone=alone, force=force)
+            say(f"The trees are in {file}.", *(f"note: {note}" for note in notes))
+            return
         own = export_own_model(where.find(), job, file, is_alone=alone, as_folder=kind == "pretrained", force=force)
         say(f"The {own.title} is in {file}.")
 

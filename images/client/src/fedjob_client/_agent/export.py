@@ -2,18 +2,28 @@
 
 import tempfile
 from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
 
 from fedjob_client._agent.folder import AgentFolder
 from fedjob_client._agent.received import Received, received_by_agent, received_by_member
 from fedjob_client.checks._export import Request, export
-from fedjob_client.errors import SettingsError
+from fedjob_client.data.dataset import path_of
+from fedjob_client.data.downloads import local_data
+from fedjob_client.data.reading.reader import read_table
+from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.local.model_files import read_model_file
 from fedjob_client.site._bases import tuned_data_set
 from fedjob_client.site.policy import Site
+from fedjob_client.tables.preprocessing import wanted_by
+from fedjob_client.tables.site_table import table_settings
 from fedjob_protocol._durable import write_durably
 from fedjob_protocol._own_model import OwnModel
+from fedjob_protocol._trees.forest import Forest
+from fedjob_protocol._xgboost import FileColumn, as_xgboost
+from fedjob_protocol.config import DataConfig
 from fedjob_protocol.tables._keys import value_key
+from fedjob_protocol.tables.summary import TABLE
 
 
 def export_own_model(
@@ -29,6 +39,42 @@ def export_own_model(
     else:
         write_durably(path, blocks)
     return own
+
+
+def export_trees(folder: AgentFolder, job: str, path: Path, *, is_alone: bool, force: bool) -> tuple[str, ...]:
+    """Write the trees of a job for XGBoost, and return the notes for its user; raise `ClientError` or `OSError`."""
+    received = received_by_agent(folder, job)
+    config, model = received.config, read_model_file(str(received.model_file), None)
+    if is_alone or not (preparation := model.preparation) or not preparation.is_raw:
+        lacking = "that this site has grown alone; omit --alone" if is_alone else "for XGBoost; omit --format"
+        raise SettingsError(f"job {config.job_name} has no trees {lacking}")
+    if path.suffix.lower() != ".json":
+        raise SettingsError(f"{path}: the file is JSON, and XGBoost goes by the ending; name it {path.stem}.json")
+    _check_place(received, path, as_folder=False, force=force)
+    if (entry := folder.policy().data.get(config.data.name)) is None:
+        raise SettingsError(
+            f"the policy has no data {config.data.name}, whose file names the columns; offer them again"
+        )
+    data = local_data(DataConfig(name=TABLE, path=entry.path, parameters=entry.model_extra or {}))
+    settings, wanted = table_settings(data), wanted_by(preparation)
+    table = read_table(path_of(data), settings, replace(wanted, allows_idle_rules=True))
+    columns = [
+        FileColumn(
+            key=key,
+            name=each.name,
+            spellings=dict(zip(each.levels, each.spellings, strict=True)),
+            is_yes_or_no=each.is_worded,
+        )
+        for key, each in table.columns.items()
+    ]
+    spelt = {value_key(name): str(name) for name in config.data.parameters.get("classes") or ()}
+    try:
+        content, notes = as_xgboost(Forest.of(model.params), preparation, columns, spelt)
+    except ValueError as error:
+        raise DataError(f"{received.model_file}: {error}") from None
+    write_durably(path, [memoryview(content)])
+    rules = "the file lacks the rules of this site's policy for names, units and gaps; apply them to your table first"
+    return (*notes, rules) if settings.recode or settings.missing_values else notes
 
 
 def _check_place(received: Received, path: Path, *, as_folder: bool, force: bool) -> None:
