@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Siz
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import cached_property
 from itertools import chain
-from typing import Any, ClassVar, Final, Literal, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, TypeAlias, cast
 
 import torch
 
@@ -34,6 +34,9 @@ from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Par
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.training import Precision
+
+if TYPE_CHECKING:
+    from fedjob_client._vectorized import Group
 
 MODULE_BOOKKEEPING: Final = frozenset(vars(torch.nn.Module()))
 """PyTorch's own attributes of every module."""
@@ -300,6 +303,12 @@ class TorchTrainer:
             self.lacks_tensors = True
             _log.info("the job's model lacks %s, which the training changes", shortened(lost, 10))
         return Update(delta=delta, num_examples=count, metrics=metrics, step_sizes=sizes)
+
+    def _group(self, params: Params, config: TrainConfig) -> "Group":
+        """Return the group for ``training.vectorize``; raise `SettingsError` if only the loop can train this."""
+        from fedjob_client.torch._vectorized.group import TorchGroup  # noqa: PLC0415 - it imports this module
+
+        return TorchGroup(self, params, config)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Return loss and metrics over the held-out examples."""

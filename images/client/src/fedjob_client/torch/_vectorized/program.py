@@ -1,0 +1,128 @@
+"""A recorded step: operations on numbered blocks of memory, from a model and a batch to gradients and metrics."""
+
+import math
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+import torch
+
+
+@dataclass(frozen=True, slots=True)
+class Ref:
+    """A tensor as a window on a block. So views need no operations, and a write reaches all of them."""
+
+    slot: int
+    shape: tuple[int, ...]
+    strides: tuple[int, ...]
+    offset: int
+    dtype: Any
+    device: Any
+
+    @classmethod
+    def of(cls, slot: int, tensor: Any, offset: int = 0) -> "Ref":
+        """Describe a tensor that begins at ``offset`` in its block."""
+        return cls(slot, tuple(tensor.shape), tensor.stride(), offset, tensor.dtype, tensor.device)
+
+    @property
+    def span(self) -> int:
+        """The elements from its first to its last."""
+        return span_of(self.shape, self.strides)
+
+    @property
+    def is_contiguous(self) -> bool:
+        """True in C order."""
+        axes = enumerate(zip(self.shape, self.strides, strict=True))
+        return all(size < 2 or stride == math.prod(self.shape[axis + 1 :]) for axis, (size, stride) in axes)
+
+    def empty(self) -> Any:
+        """Create a tensor of this layout."""
+        return torch.empty_strided(self.shape, self.strides, dtype=self.dtype, device=self.device)
+
+
+class Call(NamedTuple):
+    """One operation. `Ref`s stand for the tensors among its arguments, and tuples for lists."""
+
+    op: Any
+    args: tuple[Any, ...]
+    named: Mapping[str, Any]
+    results: tuple[Ref | None, ...] = ()
+    """The blocks that it creates, by their position in its result."""
+    written: tuple[int, ...] = ()
+    """The blocks that it changes."""
+
+    @property
+    def refs(self) -> list[Ref]:
+        """Its tensors."""
+        return [item for item in leaves((self.args, tuple(self.named.values()))) if isinstance(item, Ref)]
+
+    def run(self, tensor_of: Callable[[Ref], Any]) -> Any:
+        """Call the operation with a tensor for each `Ref`."""
+        return self.op(*resolved(self.args, tensor_of), **{k: resolved(v, tensor_of) for k, v in self.named.items()})
+
+
+class Draw(NamedTuple):
+    """Random numbers that depend only on shapes. A client draws them in its turn, where the loop would."""
+
+    call: Call
+    ref: Ref
+
+    def run(self) -> Any:
+        """Draw from the global generator."""
+        return next(leaves(self.call.run(lambda ref: ref.empty().fill_(1))))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, eq=False)
+class Program:
+    """The step for one shape of batch. The model's tensors are its first blocks, in the order of `Layout.tensors`."""
+
+    key: bytes
+    """Equal for programs that compute the same from their inputs."""
+    calls: Sequence[Call]
+    inputs: Sequence[int]
+    """The blocks of the batch's tensors, the client's constants and the draws."""
+    literals: Mapping[int, Any]
+    """The blocks of tensors that the code spells out."""
+    draws: Sequence[Draw]
+    gradients: Mapping[int, Ref]
+    """By the block of the parameter, and in its layout."""
+    metrics: Mapping[str, Ref | float]
+    elements: int
+    """The size of all its blocks."""
+    is_skipped: bool = False
+    """True if BatchNorm refuses the batch, which has one row. Only the draws count then."""
+    replays: dict[Any, Any] = field(default_factory=dict)
+    """What `replay` has prepared."""
+
+
+def span_of(shape: Sequence[int], strides: Sequence[int]) -> int:
+    """Return the elements from the first of a tensor to its last."""
+    return 1 + sum((size - 1) * stride for size, stride in zip(shape, strides, strict=True)) if all(shape) else 0
+
+
+def block_of(tensor: Any) -> Any:
+    """Return a tensor's memory as a contiguous tensor."""
+    if tensor.is_contiguous():
+        return tensor
+    return tensor.as_strided((span_of(tensor.shape, tensor.stride()),), (1,))
+
+
+def storage_id(tensor: Any) -> int:
+    """Return a number for a tensor's memory. Empty tensors have no address."""
+    return int(tensor.untyped_storage()._cdata)  # noqa: SLF001 - has no public name
+
+
+def leaves(value: Any) -> Iterator[Any]:
+    """Yield the items of nested tuples and lists."""
+    if isinstance(value, tuple | list):
+        for item in value:
+            yield from leaves(item)
+    else:
+        yield value
+
+
+def resolved(value: Any, tensor_of: Callable[[Ref], Any]) -> Any:
+    """Replace the `Ref`s in an argument."""
+    if type(value) is tuple:
+        return tuple([resolved(item, tensor_of) for item in value])
+    return tensor_of(value) if type(value) is Ref else value

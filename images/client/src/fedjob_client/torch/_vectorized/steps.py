@@ -1,0 +1,150 @@
+"""The default loop of one client, as the steps that it would take. They are listed in that client's turn."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+import torch
+
+from fedjob_client.errors import DataError, TrainerError
+from fedjob_client.torch._loop import on_device
+from fedjob_client.torch._vectorized.batches import copied, described, indexed_epoch, is_indexed, watched_epoch
+from fedjob_client.torch._vectorized.layout import Layout
+from fedjob_client.torch._vectorized.program import Draw, Program, block_of
+from fedjob_client.torch._vectorized.recording import Library
+from fedjob_client.torch._vectorized.refusals import refusal
+from fedjob_client.torch.trainer import _NOTHING_TO_SHUFFLE
+from fedjob_client.trainer import TrainConfig
+
+
+class Batch(NamedTuple):
+    """A forward and a backward pass. Without gradient accumulation, the optimizer steps after it."""
+
+    program: Program
+    inputs: list[Any]
+    """In the order of `Program.inputs`."""
+    rows: int
+    epoch: int
+    """From 0."""
+
+
+class Flush(NamedTuple):
+    """With gradient accumulation: a step of the optimizer."""
+
+    slots: tuple[int, ...]
+    """The parameters with a gradient."""
+    rows: int
+
+
+class Steps:
+    """Mirrors `TorchTrainer.fit`. With ``copies``, the steps stay valid when the trainer changes its tensors."""
+
+    def __init__(self, trainer: Any, config: TrainConfig, layout: Layout, library: Library) -> None:
+        self._trainer, self._config, self._layout, self._library = trainer, config, layout, library
+        self.copies = True
+        self.examples = self.epochs = self.steps = 0
+        """Complete after the last step."""
+        self._count = self._skipped = 0
+        self._slots: tuple[int, ...] | None = None
+
+    def __iter__(self) -> Iterator[Batch | Flush]:
+        try:
+            yield from self._fit()
+        except ValueError as error:
+            if not str(error).endswith(_NOTHING_TO_SHUFFLE) or self._trainer.num_examples:
+                raise
+
+    def _fit(self) -> Iterator[Batch | Flush]:
+        trainer, config = self._trainer, self._config
+        state = self._layout.tensors(trainer.model)
+        versions = [item._version for item in state]  # noqa: SLF001 - has no public name
+        loader = trainer.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
+        size = trainer._epoch_size(loader) if config.local_steps else None  # noqa: SLF001 - as in fit
+        self._is_indexed = is_indexed(loader)
+        for epoch in range(config.local_steps or config.epochs):
+            before = self._count
+            batches = indexed_epoch(loader) if self._is_indexed else watched_epoch(loader, trainer.model)
+            yield from self._epoch(batches, epoch)
+            if before and not self._count:
+                raise DataError(
+                    f"training: epoch {epoch + 1} has no examples; make_loader has to return batches that repeat"
+                )
+            self.epochs += 1
+            if config.local_steps and size is None:
+                size = self._count + self._skipped + trainer._count_rest(batches, config)  # noqa: SLF001
+            if config.local_steps and (self.steps == config.local_steps or not self._count):
+                break
+        if versions != [item._version for item in self._layout.tensors(trainer.model)] and self._has_changed(state):  # noqa: SLF001
+            raise refusal("make_loader or its loader changes the module's tensors")
+        self.examples = (size or self._count + self._skipped) if self._count else 0
+
+    def _has_changed(self, state: Sequence[Any]) -> bool:
+        """Return whether the module differs from the round's model. A recording writes to it too, and undoes that."""
+        pairs = zip(state, self._layout.start, strict=True)
+        return not all(torch.equal(block_of(item.detach()).view(-1), start) for item, start in pairs)
+
+    def _epoch(self, batches: Iterator[Any], epoch: int) -> Iterator[Batch | Flush]:
+        config, group = self._config, self._config.gradient_accumulation or 1
+        self._trainer.model.train()
+        self._count = self._skipped = 0
+        sizes: list[int] = []
+        for number, batch in enumerate(batches):
+            # Any other loader runs the user's code, which may change what a step reads.
+            step = self._batch(batch, epoch, looks_again=not (number and self._is_indexed))
+            if step.program.is_skipped:
+                if self._skipped:
+                    raise TrainerError("BatchNorm cannot train on batches of one row; raise spec.training.batchSize")
+                self._skipped = 1
+                continue
+            self._count += step.rows
+            sizes.append(max(step.rows, 1))
+            yield step
+            if len(sizes) == group:
+                yield from self._end_step(sizes)
+                if self.steps == config.local_steps:
+                    return
+        if sizes:
+            yield from self._end_step(sizes)
+
+    def _end_step(self, sizes: list[int]) -> Iterator[Flush]:
+        self.steps += 1
+        if (self._config.gradient_accumulation or 1) > 1:
+            yield Flush(self._slots or (), sum(sizes))
+        sizes.clear()
+
+    def _batch(self, batch: Any, epoch: int, *, looks_again: bool) -> Batch:
+        trainer = self._trainer
+        self._config.check_cancelled()
+        rows = trainer.count(batch)
+        if not self._is_indexed:
+            batch = copied(on_device(trainer.device, batch))
+        elif trainer.device.type != "cpu":
+            batch = on_device(trainer.device, batch)
+        if looks_again:
+            self._reach = self._library.code.reach(trainer)
+            self._shelf, self._constants = self._library.shelf(self._reach), {}  # type: ignore[var-annotated]
+        tensors: list[Any] = []
+        description = described(batch, tensors), rows == 1
+        recording = self._shelf.get(description)
+        if recording is None or not recording.fits(self._reach):
+            recording = self._shelf[description] = self._library.record(trainer, self._layout, self._reach, batch, rows)
+        program = recording.program
+        if not program.is_skipped:
+            self._check_slots(tuple(program.gradients))
+        inputs = [*map(block_of, tensors), *map(self._constant, recording.constants), *map(_drawn, program.draws)]
+        return Batch(program, inputs, rows, epoch)
+
+    def _check_slots(self, slots: tuple[int, ...]) -> None:
+        if self._slots not in (None, slots):  # each parameter would need its own count of steps
+            raise refusal("the parameters that get a gradient differ between the batches of a client")
+        self._slots = slots
+
+    def _constant(self, number: int) -> Any:
+        if number not in self._constants:
+            block = block_of(self._reach.tensors[number].detach())
+            self._constants[number] = block.clone() if self.copies else block
+        return self._constants[number]
+
+
+def _drawn(draw: Draw) -> Any:
+    tensor = draw.run()
+    return block_of(tensor if tensor.stride() == draw.ref.strides else draw.ref.empty().copy_(tensor))
