@@ -39,7 +39,7 @@ class ForestTrainer:
     """Implements `fedjob_client.trainer.Trainer`.
 
     Raises:
-        ClientError: A parameter of the model is wrong, or the inputs were not prepared for trees.
+        ClientError: A parameter of the model is wrong, or the job has no table.
     """
 
     evaluation_sums: Mapping[str, float] | None = None
@@ -51,12 +51,16 @@ class ForestTrainer:
         self.dataset: Dataset = context.load_data()
         if context.preparation is None:
             raise SettingsError(f"model {name}: needs the data set table")
-        if not context.preparation.is_raw:
-            raise ArchitectureError(f"model.name is {name}, but the checkpoint has no trees; name its own model")
         self._preparation, self._threads = context.preparation, context.threads
         limits = context.disclosure if context.role is Role.TRAINER else None
         self._min_cell = limits.min_cell if limits else 1
         self._cache, self._client = context.once("forest", _Cache), (context.index, repr(context.data))
+
+    @property
+    def num_test_examples(self) -> int | None:
+        """Number of held-out rows, once they were evaluated."""
+        scored = self._cache.clients.get(self._client)
+        return None if scored is None else len(scored.examples)
 
     def init(self, seed: int) -> Params:  # noqa: ARG002 - nothing is random
         """Return a forest without trees."""

@@ -77,7 +77,7 @@ def site_flags(own: SiteSummary, pooled: Sequence[PooledColumn]) -> tuple[dict[s
             flags["coding"] = 1 << _CODING_BITS * CODINGS.index(part.coding)
         entries |= {f"{at}/{flag}": flags[flag] for flag in _flags_of(part) if flag in flags}
         here = dict.fromkeys([*flags, "varies"], THIS_SITE)
-        lines += [*_warnings.own_faults(name, own.design, here), *distance.values()]
+        lines += [*_warnings.own_faults(name, own, here), *distance.values()]
         lines += _warnings.differences(name, _values(total, THIS_SITE), here, 0)
     return entries, lines
 
@@ -142,7 +142,7 @@ def flagged(blank: SiteSummary, pooled: Sequence[PooledColumn], counts: Mapping[
         raised, name = {flag: count for flag in _flags_of(part) if (count := counts[f"{at}/{flag}"])}, repr(part.name)
         by_column[name] = raised
         meant += [name] * (raised.get("meant") == sites)
-        findings.warnings += _warnings.own_faults(name, design, dict.fromkeys(raised, SOME_SITE))
+        findings.warnings += _warnings.own_faults(name, blank, dict.fromkeys(raised, SOME_SITE))
         if counts["own_file"]:  # the parts of one file differ by design
             findings.warnings += _differences(name, total, raised)
     findings.warnings += _warnings.filled(by_column)

@@ -5,7 +5,7 @@ from typing import Final
 
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables._rules import are_coded_differently
-from fedjob_protocol.tables.summary import Design, Outcome, Sign
+from fedjob_protocol.tables.summary import Design, Outcome, Sign, SiteSummary
 
 SOME_SITE: Final = "at least one site"
 RECODE: Final = "data.parameters.recode"
@@ -20,10 +20,11 @@ def leave_out(design: Design) -> str:
     return "name the formula's terms without it" if design.has_formula else "list it in data.parameters.ignore"
 
 
-def own_faults(name: str, design: Design, sites: Mapping[str, str], *, keeps_gaps: bool = False) -> Iterator[str]:
+def own_faults(name: str, summary: SiteSummary, sites: Mapping[str, str]) -> Iterator[str]:
     """Describe what sites see in a column by themselves, given the sites by flag. Here and below, names are quoted."""
     if "sparse" in sites:
-        fills = design.outcome is not Outcome.NONE and not keeps_gaps
+        design = summary.design
+        fills = design.outcome is not Outcome.NONE and not summary.keeps_gaps
         remedy = f", and filling them can bias the model; {leave_out(design)}" if fills else ""
         yield f"{sites['sparse']}: column {name} is missing in most rows{remedy}"
     if Sign.MISSING_CODE in sites:

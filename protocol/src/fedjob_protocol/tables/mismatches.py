@@ -29,6 +29,7 @@ from fedjob_protocol.tables.summary import (
     Leak,
     Outcome,
     Sign,
+    SiteSummary,
     SurveyedSite,
 )
 
@@ -71,7 +72,7 @@ def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
             found.warnings.append(f"{holding}: the analysis lacks the rows that heldOut or testPath holds out")
         found.errors += _unmatched_positive(sites, design)
     elif design.outcome is Outcome.VALUES:
-        found.warnings += _flag_warnings(labels, design, _flags(sites, labels), are_apart=are_apart)
+        found.warnings += _flag_warnings(labels, sites[0].summary, _flags(sites, labels), are_apart=are_apart)
     elif problem := _label_problem(sites, labels, model, are_apart=are_apart):
         found.errors.append(f"the label {_name(labels)} has {_values(labels)}: {problem}")
     else:
@@ -92,8 +93,8 @@ def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
             found.errors.append(f"column {_name(column)} {error}")
         else:
             flags[_name(column)] = raised = _flags(sites, column)
-            found.warnings += _column_warnings(sites, column, keeps_gaps=is_forest)
-            found.warnings += _flag_warnings(column, design, raised, are_apart=are_apart, keeps_gaps=is_forest)
+            found.warnings += _column_warnings(sites, column)
+            found.warnings += _flag_warnings(column, sites[0].summary, raised, are_apart=are_apart)
     found.warnings += [*_warnings.filled(flags), *_table_warnings(sites, columns)]
     found.notes += _warnings.per_unit(flags, design)
     return found
@@ -278,13 +279,13 @@ def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design)
     return None
 
 
-def _column_warnings(sites: Sequence[SurveyedSite], column: BySite, *, keeps_gaps: bool) -> Iterator[str]:
+def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[str]:
     name, design = _name(column), sites[0].summary.design
     if telling := _sites(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
         remedy = f"if it is not known before the outcome, {leave_out(design)}"
         yield f"{telling}: column {name} gives the label away; {remedy}"
     gaps, rows = sum(part.missing for part in column.values()), sum(site.summary.rows for site in sites)
-    fills = design.outcome is not Outcome.NONE and not keeps_gaps and _rules.has_many_gaps(gaps, rows)
+    fills = design.outcome is not Outcome.NONE and not sites[0].summary.keeps_gaps and _rules.has_many_gaps(gaps, rows)
     if fills and (masked := _sites(column, lambda part: part.is_masked and part.counted + part.missing >= ENOUGH_ROWS)):
         yield f"{masked}: column {name} has numbers that are too rare to be told; the mean that fills gaps lacks them"
     if rare := _sites(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
@@ -309,17 +310,17 @@ def _flags(sites: Sequence[SurveyedSite], column: BySite) -> dict[str, list[str]
 
 
 def _flag_warnings(
-    column: BySite, design: Design, flags: Mapping[str, list[str]], *, are_apart: bool, keeps_gaps: bool = False
+    column: BySite, summary: SiteSummary, flags: Mapping[str, list[str]], *, are_apart: bool
 ) -> Iterator[str]:
     name, sites = _name(column), {flag: shortened(names, 5) for flag, names in flags.items()}
-    yield from _warnings.own_faults(name, design, sites, keeps_gaps=keeps_gaps)
+    yield from _warnings.own_faults(name, summary, sites)
     if not are_apart:
         return
     codings = {coding: [site for site, part in column.items() if part.coding == coding] for coding in CODINGS}
     if line := _warnings.other_codes(name, {coding: shortened(names, 5) for coding, names in codings.items() if names}):
         yield line
     elif Sign.MISSING_CODE not in flags:  # such a code moves mean and spread
-        yield from _far_numbers(column, design)
+        yield from _far_numbers(column, summary.design)
     values = _values({site: part for site, part in column.items() if part.levels}, MIN_CELL)
     yield from _warnings.differences(name, values, sites, len(flags.get("lacks", ())))
 

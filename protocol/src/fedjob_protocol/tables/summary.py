@@ -170,6 +170,8 @@ class SiteSummary(Answer):
     """Columns of identifiers by which enough patients have several rows that the model takes as independent."""
     unmatched: tuple[Key, ...] | None = Field(default=None, max_length=MAX_NOTES, exclude_if=is_absent)
     """The names in ``ignore`` that the file lacks."""
+    keeps_gaps: bool = Field(default=False, exclude_if=is_absent)
+    """True if the job's model takes gaps and categories as they are."""
     label_guess: Literal["Site", "Survey"] | None = Field(default=None, exclude_if=is_absent)
     """Who has chosen between classes and values, if neither the model nor the job says."""
     provenance: Provenance | None = Field(default=None, exclude_if=is_absent)

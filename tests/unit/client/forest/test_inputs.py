@@ -48,6 +48,12 @@ def test_inputs_keep_gaps_units_and_categories(tmp_path):
     assert Forest.of(sites[0].init(0)).fits(preparation)
 
 
+def test_no_warning_speaks_of_filled_gaps(tmp_path):
+    columns = {"x": NOISE * 2, "sparse": [row if row % 5 == 0 else None for row in range(120)], "label": [0, 1] * 60}
+    survey, _, _ = surveyed(tmp_path, columns)
+    assert survey.warnings == ("site-0: column 'sparse' is missing in most rows",)
+
+
 def test_members_do_not_name_rare_values(tmp_path):
     _, preparation, _ = surveyed(tmp_path, mixed(), limits=Disclosure(allow_small_groups=True))
     assert preparation.feature("ward").levels == ("a", "b", OTHER)

@@ -56,6 +56,7 @@ def blank_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> SiteSum
         design=design,
         rows=0,
         held_out=0,
+        keeps_gaps=site.keeps_gaps,
         width=None if table.has_header or site.settings.columns else len(table.keys),
         label=label,
         outcome=outcome,

@@ -88,6 +88,7 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         notes=tuple(dict.fromkeys([*train.table.notes, *test.table.notes]))[:MAX_NOTES],
         repeated=tuple(inspection.repeated())[:MAX_NOTES] or None,
         unmatched=tuple(site.unmatched[:MAX_NOTES]) or None,
+        keeps_gaps=site.keeps_gaps,
         label_guess=site.label_guess,
     )
     if len(site.features) > MAX_COLUMNS or len(summary.model_dump_json()) > MAX_SUMMARY_BYTES:

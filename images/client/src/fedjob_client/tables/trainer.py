@@ -212,6 +212,13 @@ class TableTrainer:
         """
         if preparation == self.preparation:
             return
+        if preparation.is_raw != model_traits(self.model_name).is_forest:  # the checks of a site differ for trees
+            found = (
+                "the checkpoint has trees, but the job"
+                if preparation.is_raw
+                else "the job has trees, but the checkpoint"
+            )
+            raise ArchitectureError(f"{found} has another model; use the model.name of the checkpoint")
         if self._declared and self.config.role is Role.TRAINER:
             self._check_declared(preparation)
         if self._guard and isinstance(self.site, StudyTable):
