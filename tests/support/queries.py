@@ -12,12 +12,15 @@ class Medians(Analysis):
 
     traits = Traits(trains=False, stops_itself=True, has_queries=True)
 
-    def __init__(self, columns: list[str]):
-        self.columns = columns
+    def __init__(self, columns: list[str], padding: int = 0):
+        self.columns, self.padding = columns, padding
 
     def queries(self, state):
         low, high = -(16**6), 16**6
         rows = yield Query((), about="the number of values")
+        if self.padding:
+            total = yield Query(self.padding, {"padding": 1}, about="multiples of the number of values")
+            assert np.array_equal(total, rows * np.arange(self.padding))
         while high - low > 1:
             edges = np.unique(np.linspace(low, high, 17).astype(int))
             counts = yield Query(len(edges), {"edges": edges}, about="values up to each edge")
@@ -31,6 +34,8 @@ class Medians(Analysis):
             values = site.table.numbers(column)
             site.cache[column] = np.sort(np.rint(values[~np.isnan(values)] * UNIT))
         values = site.cache[column]
+        if "padding" in query.arrays:
+            return len(values) * np.arange(self.padding)
         return np.searchsorted(values, query.arrays["edges"], side="right") if query.arrays else len(values)
 
     def ask(self, state):

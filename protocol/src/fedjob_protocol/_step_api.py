@@ -4,6 +4,7 @@ from typing import Annotated, Any, Final, Self
 
 from pydantic import Field, ValidationInfo, field_validator, model_validator
 
+from fedjob_protocol._query_api import QueryPlan
 from fedjob_protocol.aggregator_api import MAX_PARTICIPANTS, ModelReference, SumRule
 from fedjob_protocol.algorithms._known_statistics import STATISTICS
 from fedjob_protocol.algorithms._statistic import Inquiry
@@ -14,7 +15,7 @@ from fedjob_protocol.privacy.party_api import PartyView
 from fedjob_protocol.privacy.secure_api import Purpose, SumName
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.training import TrainingConfig
-from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, RoundNumber, ShortText, Url
+from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, RoundNumber, ShortText, Url, is_absent
 
 EACH_CLIENT: Final = "{client}"
 """Stands for the index of each client in the URLs of a destination."""
@@ -54,6 +55,8 @@ class StepTask(Message):
     """Absent: the round takes single updates only."""
     sum_url: Url | None = None
     """Target of a host's partial sums, or of a party's statement that it is ready."""
+    queries: QueryPlan | None = Field(default=None, exclude_if=is_absent)
+    """Set if the clients answer queries first."""
 
     @field_validator("question")
     @classmethod
@@ -84,7 +87,7 @@ class StepTask(Message):
 
     def _statistic_problem(self) -> str | None:
         """Tie a statistic to one round: under another number, a party would reveal a second sum of the same values."""
-        if self.destination is not None:
+        if self.destination is not None or self.queries is not None:
             return "a statistic has no destination"
         if STATISTICS[self.purpose].measures_model:
             return None if self.base and self.base.round == self.round else "the origin must be the model of the round"

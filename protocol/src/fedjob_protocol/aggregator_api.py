@@ -564,6 +564,8 @@ class RoundView(Answer):
     """While open, if the round takes partial sums or is a secure sum."""
     roster: Roster | None = Field(default=None, exclude_if=is_absent)
     """Of a secure sum, while masking and unmasking."""
+    restarted: ClientIndex | None = Field(default=None, exclude_if=is_absent)
+    """The party whose restart during the queries has ended the attempt. Nobody has failed, so another can follow."""
 
 
 class CheckpointInfo(Answer):

@@ -91,11 +91,13 @@ POINTS: Final[Mapping[str, Point]] = {
     "receive masked": Point(AGGREGATOR, "fedjob_aggregator.service:Service.upload_masked"),
     "seeds": Point(AGGREGATOR, "fedjob_aggregator.service:Service.unmask"),
     "unmask": Point(AGGREGATOR, "fedjob_aggregator.aggregation._totals:AttemptTotals.finalise"),
+    "next query": Point(AGGREGATOR, "fedjob_protocol.algorithms._step:RoundStep.next_query"),
     "answer": Point(AGGREGATOR, "starlette.responses:Response.__call__", flushes=True),
     # A client
     "fetch": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.fetch"),
     "survey": Point(CLIENT, "fedjob_client.tasks._answering_site:AnsweringSite.summary"),
     "train": Point(CLIENT, "fedjob_client.tasks.training:train"),
+    "query": Point(CLIENT, "fedjob_protocol.algorithms._step:RoundStep.answer_query"),
     "epoch": Point(CLIENT, "fedjob_client.local.training:TrainingProgress.on_epoch"),
     "upload": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.upload", flushes=True),
     "upload body": Point(CLIENT, "fedjob_client.tasks._session:UpdatePayload.write", flushes=True),

@@ -13,6 +13,7 @@ from cyclopts.types import Directory, ExistingFile, PositiveFloat
 from fedjob_aggregator.aggregation._own_class import import_own_class
 from fedjob_aggregator.aggregation.accumulator import KernelChoice
 from fedjob_aggregator.follower import Follower, ReplicaStore, open_replica
+from fedjob_aggregator.http._queries import query_routes
 from fedjob_aggregator.http.access import Access
 from fedjob_aggregator.http.clients import clients_routes, member_routes
 from fedjob_aggregator.http.status_page import health_routes, page_routes, roster_routes, training_routes
@@ -132,6 +133,7 @@ def create_app(settings: Settings, service: Service) -> Application:
     routers = [  # those with the most requests first
         *([member_routes(service, desk)] if settings.groups else []),
         v1_routes(service),
+        query_routes(service),
         clients_routes(service),
         health_routes(service),
         *([page_routes(service, desk)] if is_for_people else []),

@@ -28,6 +28,7 @@ from fedjob_aggregator.storage.disk import Sink, StagingArea
 from fedjob_aggregator.sum_uploads import MaskedVerifier, SumVerifier, check_digest
 from fedjob_protocol import sums
 from fedjob_protocol._narrow import DTYPES
+from fedjob_protocol._query_api import ANSWER_MEDIA_TYPE
 from fedjob_protocol.accumulator import Kernels, largest_value
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, Contribution, RoundSpec, TrainingReport
 from fedjob_protocol.algorithms._layout import Layout
@@ -547,6 +548,20 @@ class UploadReceiver:
         async with self._turn(party, incoming):
             _, staged = await self._verified(headers.digest, MaskedVerifier(), length, body, incoming)
         return MaskedUpload(staged=staged)
+
+    async def receive_answer(
+        self, party: int, headers: UploadHeaders, expected: int, body: RequestBody, incoming: Incoming
+    ) -> Sink:
+        """Receive a party's answer to a query, of which only length and digest can be verified.
+
+        Raises:
+            Refusal: A header or the length is wrong, or the upload was interrupted.
+        """
+        length, _ = _check_headers(headers, expected, ANSWER_MEDIA_TYPE)
+        if length != expected:
+            raise Refusal(ErrorCode.WRONG_SHAPE, f"the answer has {length} bytes, its query needs {expected}")
+        async with self._turn(party, incoming):
+            return (await self._verified(headers.digest, MaskedVerifier(), length, body, incoming))[1]
 
     @asynccontextmanager
     async def _turn(self, sender: int | range, incoming: Incoming) -> AsyncIterator[None]:

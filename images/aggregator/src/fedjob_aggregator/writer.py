@@ -17,6 +17,7 @@ import numpy as np
 from fedjob_aggregator.aggregation._agreement import agreed
 from fedjob_aggregator.aggregation._doubts import is_zero_total, negative_variances
 from fedjob_aggregator.aggregation._own_class import OwnClass
+from fedjob_aggregator.aggregation._query_totals import QueryTotal
 from fedjob_aggregator.aggregation._totals import AttemptTotals
 from fedjob_aggregator.aggregation.accumulator import SMALL_MODEL_BYTES, KernelChoice
 from fedjob_aggregator.aggregation.budget import ClientBudget
@@ -33,7 +34,7 @@ from fedjob_aggregator.storage.checkpoints import CheckpointStore, inheritable
 from fedjob_protocol._confounding import confounded
 from fedjob_protocol._provenance import Discrepancy
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
-from fedjob_protocol.algorithms import Algorithm, AlgorithmError
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query
 from fedjob_protocol.algorithms._averaging import Averaging, as_algorithm
 from fedjob_protocol.algorithms._step import NextCheckpoint, RoundStep
 from fedjob_protocol.description import description_of
@@ -139,6 +140,20 @@ class Writer:
             self._totals.add_masked(upload)
 
         return self._sum(add)
+
+    def next_query(self, last: QueryTotal | None) -> "asyncio.Future[Query | None]":
+        """Return the attempt's first query, or the one after a total; ``None`` at their end.
+
+        Raises:
+            AlgorithmError: The algorithm has failed.
+            OSError: The state cannot be read; the attempt is lost.
+        """
+
+        def ask() -> Query | None:
+            assert self._step is not None
+            return self._step.next_query(last.total() if last else None)
+
+        return self.perform(ask)
 
     def commit(self, attempt: Attempt, *, term: int | None = None) -> "asyncio.Future[RoundRecord]":
         """Write the next checkpoint and its record; ``term`` as for `CheckpointStore.commit`.

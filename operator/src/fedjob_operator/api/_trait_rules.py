@@ -11,6 +11,7 @@ from fedjob_operator.api.resolve import (
     built_in_model,
     clients_per_round,
     group_capacity,
+    has_on_demand_pods,
     is_secure,
     min_clients,
     min_reports,
@@ -127,6 +128,16 @@ TRAINING_RULES: Final = (
         "needs all clients in each step, up to maxReplicas, but this allows fewer; raise or remove the number",
     ),
     Rule(
+        lambda traits: bool(traits.has_queries),
+        _field("clientPods", has_on_demand_pods),
+        "puts queries to all clients at the same time, so they cannot take turns; remove it",
+    ),
+    Rule(
+        lambda traits: bool(traits.has_queries) and traits.trains,
+        _field("training.localBaseline", lambda spec: spec.training.local_baseline),
+        "puts queries to all clients, so no client can run it alone; remove it",
+    ),
+    Rule(
         lambda traits: not traits.trains,
         _field("model.exclude", lambda spec: spec.model.exclude),
         "trains no layers at the clients; remove it",
@@ -174,6 +185,7 @@ CONTRADICTIONS: Final = (
     {"has_site_code": False, "trains": False},
     {"has_site_code": False, "keeps_memory": True},
     {"has_site_code": False, "needs_sgd": True},
+    {"has_site_code": False, "has_queries": True},
     {"trains": False, "needs_sgd": True},
 )
 """Values that no algorithm can have together."""

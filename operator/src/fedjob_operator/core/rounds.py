@@ -51,7 +51,7 @@ from fedjob_operator.core.convergence import concluded
 from fedjob_operator.core.csv_columns import intended_columns, with_columns
 from fedjob_operator.core.divergence import describe_divergence, recovered
 from fedjob_operator.core.evaluation import evaluate
-from fedjob_operator.core.hosts import announced, api_of, by_pod, countings, countings_ahead, has_hosts
+from fedjob_operator.core.hosts import announced, api_of, by_pod, countings, countings_ahead, has_hosts, is_host
 from fedjob_operator.core.inventory import UNREACHABLE_AFTER, permanent_reason
 from fedjob_operator.core.leadership import await_standbys
 from fedjob_operator.core.observed import MAX_MESSAGE, PodRole, PodView, after
@@ -62,6 +62,7 @@ from fedjob_operator.core.secure_totals import described
 from fedjob_operator.core.selection import draw, init_seed, training_seed
 from fedjob_operator.core.startup import await_model_url, initial_model, model_origin
 from fedjob_operator.core.survey import conduct, intended_survey, pooled
+from fedjob_protocol._query_api import QueryPlan
 from fedjob_protocol._step_api import EACH_CLIENT, StepTask
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
@@ -87,6 +88,7 @@ from fedjob_protocol.routes import (
     INITIAL,
     MASKED_PATH,
     PARTY_READY_PATH,
+    QUERIES_PATH,
     SUM_PATH,
     UPDATE_PATH,
     model_path,
@@ -254,6 +256,8 @@ def _survey(context: Context, current: CurrentRound) -> Step | None:
 
 
 def _abandoned(context: Context, current: CurrentRound, view: RoundView) -> Step:
+    if view.restarted is not None and not view.failed:
+        return Step(status=_repeat_attempt(context, context.status, current))
     if disagreeing := reported_disagreement(context, view.failed):
         return disagreeing
     if has_formula(context.spec) and (cause := study_failure(context.job, view.failed)):
@@ -464,6 +468,8 @@ def _assign(context: Context, step: Step, current: CurrentRound, clients: Sequen
         return step
     if current.number == 0 and (search := await_model_url(context, current.attempt, step)):
         return search
+    if current.number and traits(context.spec).has_queries and _identities(context, current) == {}:
+        return step
     task = start_task(context, current, client=pod, view=view, participants=clients)
     failure = context.seen.failures.get(task.key)
     # A member may just have been restarted.
@@ -738,7 +744,27 @@ def _training_work(
         "seeds": {index: training_seed(seed=job.spec.seed, round_number=number, index=index) for index in clients},
         "sum_url": root + sum_path,
         "masked_attempt": current.attempt if is_masked else None,
+        "queries": _query_plan(context, current, pod) if traits(job.spec).has_queries else None,
     }
+
+
+def _query_plan(context: Context, current: CurrentRound, pod: PodView) -> QueryPlan:
+    clients = range_name(pod_clients(context.job, pod.index)) if is_host(context, pod) else pod.index
+    path = QUERIES_PATH.format(round_number=current.number, clients=clients)
+    return QueryPlan(url=(context.leader.url or "") + path, identities=_identities(context, current))
+
+
+def _identities(context: Context, current: CurrentRound) -> dict[int, str] | None:
+    """Return the keys that the parties have told; none while one is not known, and ``None`` without secure sums."""
+    if not is_secure(context.spec):
+        return None
+    identities = {}
+    for pod in map(context.pods.clients.get, current.selected):
+        info = context.seen.infos.get(pod.incarnation) if pod else None
+        if pod is None or info is None or info.identity is None:
+            return {}
+        identities[pod.index] = info.identity
+    return identities
 
 
 def _destination(

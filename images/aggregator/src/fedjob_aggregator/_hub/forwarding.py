@@ -30,7 +30,7 @@ MAX_OPEN_REQUESTS: Final = 64
 _WORD: Final = "[A-Za-z0-9_-]{1,64}"
 _ROUTES: Final = {
     "POST": [routes.REGISTER_PATH],
-    "GET": [routes.MODEL_PATH, routes.MODEL_STATE_PATH],
+    "GET": [routes.MODEL_PATH, routes.MODEL_STATE_PATH, routes.QUERY_PATH],
     "PUT": [
         routes.CLIENTS_PATH + r"(?:\?wait=[0-9.]{1,16})?",
         routes.ANSWER_PATH,
@@ -38,6 +38,7 @@ _ROUTES: Final = {
         routes.FAILURE_PATH,
         routes.PARTY_READY_PATH,
         routes.MASKED_PATH,
+        routes.QUERY_PATH,
     ],
 }
 _ROOT: Final = MEMBERS_ROOT.format(job="([A-Za-z0-9_][A-Za-z0-9._-]{0,62})")

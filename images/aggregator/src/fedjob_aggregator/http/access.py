@@ -25,6 +25,8 @@ RIGHTS: Final = MappingProxyType(
         ("PUT", routes.UPDATE_PATH): (_OWN_CLIENT,),
         ("PUT", routes.FAILURE_PATH): (_OWN_CLIENT,),
         ("PUT", routes.SUM_PATH): ("client/{clients}",),
+        ("PUT", routes.QUERY_PATH): ("client/{clients}",),
+        ("GET", routes.QUERY_PATH): ("client/{clients}",),
         ("PUT", routes.PARTY_READY_PATH): (_OWN_CLIENT,),
         ("PUT", routes.MASKED_PATH): (_OWN_CLIENT,),
         ("PUT", routes.SEEDS_PATH): (),

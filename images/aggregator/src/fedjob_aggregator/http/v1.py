@@ -138,7 +138,8 @@ def parse_headers(headers: Headers) -> UploadHeaders:
         raise Refusal(ErrorCode.BAD_REQUEST, describe(error)) from None
 
 
-def _body_of(request: Request) -> RequestBody:
+def body_of(request: Request) -> RequestBody:
+    """Return the ways to receive the body of an upload."""
     large = request.scope.get("extensions", {}).get(BODY_EXTENSION)
     return RequestBody(read=partial(read_body, request), move=None if large is None else large["body"].into)
 
@@ -197,7 +198,7 @@ def _add_client_routes(router: APIRouter, service: Service, pieces: PiecewiseUpl
     async def upload(request: Request) -> Response:
         """Upload a delta in float32, or in round 0 the initial model. The same bytes again change nothing."""
         take = partial(_take_update, service, round_of(request), client_of(request))
-        return await pieces.serve(request, parse_headers(request.headers), _body_of(request), take)
+        return await pieces.serve(request, parse_headers(request.headers), body_of(request), take)
 
     hosted = parameter("clients", "path", "First and last client of the host, such as `250-499`.", kind="string")
 
@@ -208,7 +209,7 @@ def _add_client_routes(router: APIRouter, service: Service, pieces: PiecewiseUpl
         if clients is None:
             raise Refusal(ErrorCode.BAD_REQUEST, "the clients must be a range such as 250-499")
         headers = parse_headers(request.headers)
-        return answer(await service.upload_sum(round_of(request), clients, headers, _body_of(request)))
+        return answer(await service.upload_sum(round_of(request), clients, headers, body_of(request)))
 
     @router.put(routes.FAILURE_PATH, **described(RoundView, takes=FailureReport, parameters=[ROUND, CLIENT]))
     async def report_failure(request: Request) -> Response:
@@ -238,7 +239,7 @@ def _add_secure_routes(router: APIRouter, service: Service, pieces: PiecewiseUpl
     async def upload_masked(request: Request) -> Response:
         """Upload a party's masked input. The same bytes again change nothing."""
         take = partial(_take_masked, service, round_of(request), client_of(request))
-        return await pieces.serve(request, parse_headers(request.headers), _body_of(request), take)
+        return await pieces.serve(request, parse_headers(request.headers), body_of(request), take)
 
     @router.put(routes.SEEDS_PATH, **described(RoundView, takes=Seeds, parameters=[ROUND]))
     async def unmask(request: Request) -> Response:

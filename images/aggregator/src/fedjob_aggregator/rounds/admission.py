@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from fedjob_aggregator.rounds.parties import Parties
+from fedjob_aggregator.rounds.queries import Queries
 from fedjob_aggregator.rounds.state import Attempt, State
 from fedjob_protocol.aggregator_api import (
     Contribution,
@@ -20,6 +21,22 @@ class TaskReference:
     term: int
     attempt: int
     boot_id: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sender:
+    """The party behind a request about queries."""
+
+    round: int
+    reference: TaskReference
+    clients: range
+    """Those of its credential."""
+    session: str
+
+    @property
+    def party(self) -> int:
+        """Its index."""
+        return self.clients[0]
 
 
 def admit(
@@ -102,8 +119,47 @@ def masking_parties(current: Attempt, party: int) -> Parties:
     return parties
 
 
+def open_queries(state: State, sender: Sender) -> tuple[Attempt, Queries]:
+    """Return the attempt that a request about queries belongs to. Raises as `admit` does."""
+    check_job(state, sender.reference.job_uid)
+    current = check_reference(state, sender.round, None, sender.reference)
+    if current.queries is None:
+        raise Refusal(ErrorCode.BAD_REQUEST, f"round {sender.round} has no queries")
+    if not current.accepts:
+        raise closed_refusal(current)
+    return current, current.queries
+
+
+def check_respondent(state: State, sender: Sender) -> tuple[Attempt, Queries]:
+    """Return `open_queries` if the sender is the process that has joined."""
+    current, queries = open_queries(state, sender)
+    if (joined := queries.parties.get(sender.party)) is None or joined.session != sender.session:
+        raise Refusal(ErrorCode.NOT_A_PARTICIPANT, f"this process has not joined the queries as party {sender.party}")
+    return current, queries
+
+
+def admit_answer(state: State, sender: Sender, number: int) -> int | None:
+    """Return the length that an answer must have; ``None`` if the party has answered that query."""
+    current, queries = check_respondent(state, sender)
+    if number < queries.number or (number == queries.number and sender.party in queries.answered):
+        return None
+    if number > queries.number or queries.have_ended:
+        raise Refusal(ErrorCode.ROUND_CONFLICT, f"query {number} of round {sender.round} has not been asked")
+    return queries.answer_bytes(is_masked=current.parties is not None)
+
+
+def check_queried(current: Attempt) -> None:
+    """Refuse a closing answer before the end of the queries."""
+    if current.queries is not None and not current.queries.have_ended:
+        if not current.accepts:
+            raise closed_refusal(current)
+        found = f"round {current.round} has queries, which come before this upload"
+        raise Refusal(ErrorCode.ROUND_CONFLICT, f"{found}; use the same version for operator and clients")
+
+
 def check_plain(current: Attempt) -> None:
-    """Refuse an input without masks if the attempt is a secure sum."""
+    """Refuse an input without masks if the attempt is a secure sum, and any before the end of its queries."""
+    check_queried(current)
     if current.parties is not None:
         raise Refusal(ErrorCode.FORBIDDEN, f"round {current.round} is a secure sum, and takes masked inputs only")
 

@@ -4,7 +4,9 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TypeAlias
 
+from fedjob_aggregator.rounds.admission import Sender
 from fedjob_aggregator.rounds.state import Attempt
+from fedjob_protocol._query_api import Joining
 from fedjob_protocol.aggregator_api import (
     Contribution,
     EvaluationReport,
@@ -14,7 +16,7 @@ from fedjob_protocol.aggregator_api import (
     RoundSpec,
     SumRule,
 )
-from fedjob_protocol.privacy.secure_api import ReadyReport, Seeds
+from fedjob_protocol.privacy.secure_api import ReadyReport, Roster, Seeds
 from fedjob_protocol.reasons import Reason
 
 # Requests. They may be refused, and then change nothing.
@@ -37,6 +39,7 @@ class Open:
     now: float
     at: datetime
     sum_rule: SumRule | None = None
+    has_queries: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,6 +105,22 @@ class Unmask:
     seeds: Seeds
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Join:
+    """A party is ready for the queries; its signature, if any, is valid."""
+
+    sender: Sender
+    joining: Joining
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OfferAnswer:
+    """A party's answer to a query has arrived whole."""
+
+    sender: Sender
+    number: int
+
+
 # Facts. They are never refused; stale ones are ignored.
 
 
@@ -132,6 +151,25 @@ class MaskedAdded:
     round: int
     attempt: int
     party: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QueryPosed:
+    """The algorithm has its next query."""
+
+    round: int
+    attempt: int
+    values: int | None
+    """In an answer; ``None``: its queries have ended."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QueriesFailed:
+    """The algorithm has no next query, and would fail again with the same totals."""
+
+    round: int
+    attempt: int
+    message: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -188,9 +226,9 @@ class RecordClosed:
 
 Fact: TypeAlias = Folded | SumAdded | MaskedAdded | SumsLost | UploadRefused | DeadlinePassed | CommitFailed
 Offered: TypeAlias = Offer | OfferSum | OfferMasked
-Event: TypeAlias = (
-    Claim | Open | ReportFailure | Evaluate | Offered | OfferReady | Unmask | Fact | Committed | RecordClosed
-)
+QueryEvent: TypeAlias = Join | OfferAnswer | QueryPosed | QueriesFailed
+Request: TypeAlias = Claim | Open | ReportFailure | Evaluate | Offered | OfferReady | Unmask
+Event: TypeAlias = Request | QueryEvent | Fact | Committed | RecordClosed
 
 
 # Commands, performed in order.
@@ -234,6 +272,25 @@ class AddMasked:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class AddAnswer:
+    """Add an answer to the total of the current query; if that fails, report `SumsLost`."""
+
+    round: int
+    attempt: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NextQuery:
+    """Give the algorithm the last total, then report `QueryPosed`, `QueriesFailed` or `SumsLost`."""
+
+    round: int
+    attempt: int
+    number: int
+    roster: Roster | None = None
+    """To send with it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StartPhase:
     """Start the timer of the deadline anew."""
 
@@ -263,4 +320,5 @@ class KeepRecord:
     record: RoundRecord
 
 
-Command: TypeAlias = StartAttempt | StartPhase | Fold | AddSum | AddMasked | StopUploads | WriteCheckpoint | KeepRecord
+Adding: TypeAlias = Fold | AddSum | AddMasked | AddAnswer
+Command: TypeAlias = StartAttempt | StartPhase | Adding | NextQuery | StopUploads | WriteCheckpoint | KeepRecord

@@ -7,6 +7,7 @@ has no clock: ``now`` is monotonic, in seconds, ``at`` is wall-clock time.
 Exactly once: a round is opened only on top of the last committed one, an update gets into the sums only through `Offer`
 or `OfferSum` of the open attempt, once per client, and `Committed` advances by one round. Everything else is refused.
 A secure sum takes `OfferMasked` instead, once from each party of its roster, and commits only with all of them.
+If the algorithm has queries, none of these counts before every participant has answered each query once.
 """
 
 from collections.abc import Iterable
@@ -16,17 +17,21 @@ from typing import Final, assert_never
 from fedjob_aggregator.rounds.admission import (
     TaskReference,
     admit,
+    admit_answer,
     admit_masked,
     admit_sum,
     check_job,
     check_participant,
     check_plain,
+    check_queried,
     check_reference,
     closed_refusal,
     masking_parties,
+    open_queries,
     reported_update,
 )
 from fedjob_aggregator.rounds.events import (
+    AddAnswer,
     AddMasked,
     AddSum,
     Claim,
@@ -39,14 +44,19 @@ from fedjob_aggregator.rounds.events import (
     Fact,
     Fold,
     Folded,
+    Join,
     KeepRecord,
     MaskedAdded,
+    NextQuery,
     Offer,
+    OfferAnswer,
     Offered,
     OfferMasked,
     OfferReady,
     OfferSum,
     Open,
+    QueriesFailed,
+    QueryPosed,
     RecordClosed,
     ReportFailure,
     StartAttempt,
@@ -59,6 +69,7 @@ from fedjob_aggregator.rounds.events import (
     WriteCheckpoint,
 )
 from fedjob_aggregator.rounds.parties import Parties, announced
+from fedjob_aggregator.rounds.queries import Queries, Respondent
 from fedjob_aggregator.rounds.state import Attempt, CloseReason, LastRound, State, restored, weight
 from fedjob_protocol.aggregator_api import (
     FailedClient,
@@ -163,6 +174,12 @@ def step(state: State, event: Event) -> Step:  # noqa: C901, PLR0912 - one case 
             return _offer_masked(state, event)
         case Unmask():
             return _unmask(state, event)
+        case Join():
+            return _join(state, event)
+        case OfferAnswer():
+            return _offer_answer(state, event)
+        case QueryPosed() | QueriesFailed():
+            return _asked(state, event)
         case Committed():
             return _committed(state, event)
         case RecordClosed():
@@ -223,6 +240,7 @@ def _open(state: State, event: Open) -> Step:
         started_at=event.at,
         sum_rule=event.sum_rule,
         parties=Parties(least=secure.min_parties) if secure else None,
+        queries=Queries() if event.has_queries else None,
     )
     commands = (StopUploads(detail="a new attempt was opened"), StartAttempt(attempt=attempt))
     return Step(state=replace(state, current=attempt), commands=commands)
@@ -343,6 +361,74 @@ def _report_failure(state: State, event: ReportFailure) -> Step:
     return _close_if_due(state, _with_failed(current, [event.client], report.reason, report.message))
 
 
+# Queries
+
+
+def _join(state: State, event: Join) -> Step:
+    sender, ready, clients = event.sender, event.joining.ready, frozenset(event.joining.clients)
+    current, queries = open_queries(state, sender)
+    if (known := queries.parties.get(sender.party)) is not None:
+        if known.session == sender.session:
+            return Step(state=state)
+        if queries.number or queries.is_computing:  # its rows may be others now, and its key is
+            return _abandon(state, replace(current, queries=replace(queries, restarted=sender.party)))
+    others = {party: each for party, each in queries.parties.items() if party != sender.party}
+    is_own = clients == {client for client in sender.clients if client in current.participants}
+    if not is_own or any(not clients.isdisjoint(each.clients) for each in others.values()):
+        raise Refusal(ErrorCode.BAD_REQUEST, f"party {sender.party} must join with all its participants, and no others")
+    is_stated = ready is not None and (ready.party, set(ready.examples)) == (sender.party, clients)
+    if not (is_stated if current.parties else ready is None):
+        raise Refusal(ErrorCode.BAD_REQUEST, "a party joins with its own signed key if, and only if, the job has masks")
+    parties = {**others, sender.party: Respondent(clients=clients, session=sender.session, ready=ready)}
+    queries = replace(queries, parties=parties, answered=queries.answered | {sender.party})
+    is_complete = sum(len(each.clients) for each in parties.values()) == len(current.participants)
+    return _ask_if(state, current, queries, is_complete=is_complete)
+
+
+def _offer_answer(state: State, event: OfferAnswer) -> Step:
+    if admit_answer(state, event.sender, event.number) is None:
+        return Step(state=state)
+    current, queries = open_queries(state, event.sender)
+    queries = replace(queries, answered=queries.answered | {event.sender.party})
+    following = _ask_if(state, current, queries, is_complete=len(queries.answered) == len(queries.parties))
+    add = AddAnswer(round=current.round, attempt=current.spec.attempt)
+    return replace(following, commands=(add, *following.commands))
+
+
+def _ask_if(state: State, current: Attempt, queries: Queries, *, is_complete: bool) -> Step:
+    state = replace(state, current=replace(current, queries=replace(queries, is_computing=is_complete)))
+    if not is_complete:
+        return Step(state=state)
+    roster = None if queries.number else queries.roster or None
+    ask = NextQuery(round=current.round, attempt=current.spec.attempt, number=queries.number + 1, roster=roster)
+    return Step(state=state, commands=(ask,))
+
+
+def _asked(state: State, event: QueryPosed | QueriesFailed) -> Step:
+    current = state.current
+    if current is None or (current.round, current.spec.attempt) != (event.round, event.attempt):
+        return Step(state=state)
+    if current.state is not RoundState.OPEN or current.queries is None:
+        return Step(state=state)
+    if isinstance(event, QueriesFailed):
+        message = event.message[:MAX_MESSAGE]
+        return _abandon(state, _with_failed(current, current.participants, Reason.STRATEGY_FAILED, message))
+    queries = Queries(parties=current.queries.parties, number=current.queries.number + 1, values=event.values)
+    return Step(state=replace(state, current=replace(current, queries=queries)))
+
+
+def _end_queries_if_due(state: State, current: Attempt, queries: Queries) -> Step:
+    """Every query needs every client. Those that only wait for another one have not failed."""
+    if current.closing is CloseReason.DEADLINE:
+        within, waiting = f"within the round's {current.spec.deadline_seconds:g} s", queries.waiting_clients
+        if queries.is_computing:
+            message, waiting = f"the aggregator has not computed query {queries.number + 1} {within}", set()
+        else:
+            message = f"no answer to query {queries.number} {within}" if queries.number else f"not ready {within}"
+        current = _with_failed(current, current.participants.keys() - waiting, Reason.DEADLINE_EXCEEDED, message)
+    return _abandon(state, current) if current.failed else Step(state=replace(state, current=current))
+
+
 # Secure sums
 
 
@@ -355,6 +441,7 @@ def _offer_ready(state: State, event: OfferReady) -> Step:
     current = check_reference(state, event.round, None, reference)
     if (parties := current.parties) is None:
         raise Refusal(ErrorCode.BAD_REQUEST, f"round {event.round} is not a secure sum")
+    check_queried(current)
     if parties.ready.get(ready.party) == ready:
         return Step(state=state)
     for client in ready.examples:
@@ -487,6 +574,8 @@ def _with_failed(current: Attempt, clients: Iterable[int], reason: str, message:
 
 def _close_if_due(state: State, current: Attempt) -> Step:
     """Close the round if it is time; wait for folds in progress, so that every accepted update counts."""
+    if current.queries is not None and not current.queries.have_ended:
+        return _end_queries_if_due(state, current, current.queries)
     if not current.folding:
         if len(current.folded) >= current.spec.clients_per_round:
             return _close(state, replace(current, closing=CloseReason.CLIENTS_PER_ROUND))

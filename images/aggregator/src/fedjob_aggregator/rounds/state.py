@@ -6,6 +6,7 @@ from datetime import datetime
 from enum import StrEnum
 
 from fedjob_aggregator.rounds.parties import Parties
+from fedjob_aggregator.rounds.queries import Queries
 from fedjob_protocol.aggregator_api import (
     CheckpointInfo,
     Contribution,
@@ -56,6 +57,8 @@ class Attempt:
     """Set if the attempt takes partial sums, or is a secure sum."""
     parties: Parties | None = None
     """Set if it is a secure sum. Then `folded` has the clients that are ready."""
+    queries: Queries | None = None
+    """Set if the algorithm has queries."""
 
     @property
     def deadline(self) -> float:

@@ -47,6 +47,7 @@ def current_view(state: State, attempt: Attempt, now: float) -> RoundView:
         storage=attempt.storage,
         sum_rule=attempt.sum_rule if is_open else None,
         roster=attempt.parties.roster if attempt.parties and attempt.state in WITH_ROSTER else None,
+        restarted=attempt.queries.restarted if attempt.queries else None,
     )
 
 

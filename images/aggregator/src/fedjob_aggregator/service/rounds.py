@@ -16,6 +16,7 @@ from fedjob_aggregator.aggregation.strategy_loader import load_for_round, sum_ru
 from fedjob_aggregator.members.registry import Registrations
 from fedjob_aggregator.metrics import MetricsRecorder
 from fedjob_aggregator.replica import Replica
+from fedjob_aggregator.rounds.events import AddAnswer, NextQuery
 from fedjob_aggregator.rounds.machine import (
     AddMasked,
     AddSum,
@@ -55,6 +56,7 @@ from fedjob_aggregator.rounds.machine import (
     step,
 )
 from fedjob_aggregator.rounds.views import committed_view, current_view, overview
+from fedjob_aggregator.service._queries import QueryDesk
 from fedjob_aggregator.storage.checkpoints import CheckpointStore
 from fedjob_aggregator.storage.disk import Sink
 from fedjob_aggregator.uploads import Incoming, RequestBody, UploadHeaders, UploadReceiver
@@ -120,6 +122,7 @@ class RoundService:
         """Lets all waiting requests check their conditions."""
         self.state = State(boot_id=boot_id, job_uid=store.manifest.job_uid, term=store.manifest.term)
         """State of the machine; changed by this class alone."""
+        self.queries = QueryDesk(lambda: self.state, self._apply, writer, receiver, metrics)
         self._resume(store.record)
         metrics.committed_round.set(self.state.committed)
         metrics.watch_disk(store.folder)
@@ -235,7 +238,14 @@ class RoundService:
                 self._step = self._writer.next_step(spec, strategy)
                 rule = sum_rule(spec, strategy, self._step.layout if self._step else None)
                 self._writer.budget.check(spec, round_number)
-            event = Open(round=round_number, spec=spec, now=time.monotonic(), at=self._wall_clock(), sum_rule=rule)
+            event = Open(
+                round=round_number,
+                spec=spec,
+                now=time.monotonic(),
+                at=self._wall_clock(),
+                sum_rule=rule,
+                has_queries=bool(self._step and self._step.algorithm.traits.has_queries),
+            )
             await self._await_steps(self._apply(event))
             program_fields["round"] = round_number
             last = self.state.last
@@ -426,6 +436,7 @@ class RoundService:
     def stop(self) -> None:
         """Stop all work; what is not durable is lost."""
         self._stopping = True
+        self.queries.stop()
         self.registrations.relay.stop()
         if self._replica is not None:
             self._replica.follower.stop()
@@ -464,6 +475,7 @@ class RoundService:
         is_closed = record is not None and record.round <= self.store.log.last_round
         self.state = restored(self.state, record, is_closed=is_closed, best=self.store.manifest.best)
         self._changed.set()
+        self.queries.wake()
 
     def _apply(self, event: Event) -> "list[asyncio.Future[Any]]":
         """Apply an event and return the steps that it started."""
@@ -505,6 +517,10 @@ class RoundService:
                 assert isinstance(self._offered, MaskedUpload)
                 folding = self._writer.add_masked(self._offered)
                 return asyncio.create_task(self._finish_fold(command, self._offered.staged, folding))
+            case AddAnswer():
+                self.queries.add(command)
+            case NextQuery():
+                self.queries.ask(command)
             case StartPhase():
                 self._start_timer(command.attempt)
             case WriteCheckpoint():
@@ -513,6 +529,7 @@ class RoundService:
                 return self._keep(command.record)
             case StopUploads():
                 self._receiver.stop_all(Refusal(ErrorCode.ROUND_CLOSED, command.detail))
+                self.queries.wake()
             case _:
                 assert_never(command)
         return None

@@ -73,8 +73,12 @@ class ClientSite:
 
         def respond(query: Query) -> Array:
             vars(self).pop("memory", None)  # only the changes of `contribute` count
-            with _as_client_errors():
-                return step.answer_query(query, self)
+            try:
+                with _as_client_errors():
+                    return step.answer_query(query, self)
+            except BaseException:
+                self.cache.clear()  # it may be half updated
+                raise
 
         return respond
 

@@ -38,7 +38,7 @@ def task_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
         fields = {"question"}
         yield from _statistic_problems(mandate, task)
     elif task.round:
-        fields = {"destination", "config", "seeds", "sum_rule", "sum_url"}
+        fields = {"destination", "config", "seeds", "sum_rule", "sum_url", "queries"}
         yield from _round_problems(mandate, task)
     else:
         fields = {"destination", "seed", "preparation"}

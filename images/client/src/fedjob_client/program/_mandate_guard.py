@@ -18,7 +18,7 @@ from fedjob_client.site import Site, permitted
 from fedjob_client.site._job_code import code_files, write_files
 from fedjob_client.site._mandate import Mandate
 from fedjob_client.tables.trainer import TableTrainer
-from fedjob_client.tasks._work import Work
+from fedjob_client.tasks._work import Respondent, Work
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._step_api import StepTask
 from fedjob_protocol.config import ClientConfig
@@ -116,6 +116,11 @@ class GuardedWork(Work):
         self._guard.check_model(job.trainer, task, model)
         self._work.progress = self.progress
         return self._work.compute(job, task, model)
+
+    @override
+    def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:
+        self._guard.check_model(job.trainer, task, model)
+        return self._work.respondent(job, task, model)
 
 
 def _refuse(problems: Iterable[str]) -> None:

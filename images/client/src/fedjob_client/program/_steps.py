@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from fedjob_client._lifecycle.loaded import Loaded
@@ -10,6 +11,7 @@ from fedjob_client.program._mandate_guard import GuardedWork, MandateGuard
 from fedjob_client.secure._handshake import Handshake
 from fedjob_client.secure._masked_reply import MaskedReply
 from fedjob_client.secure._masked_upload import MaskedUpload
+from fedjob_client.secure._query_masks import QueryMasks
 from fedjob_client.secure.party import Session
 from fedjob_client.site import Site
 from fedjob_client.site._outgoing import training_in
@@ -106,8 +108,7 @@ class Steps:
     async def mask(self, task: RosterTask) -> PartyView:
         """Mask the input to a secure sum for its roster. Raises `Refusal`."""
         self.check(task.job_uid)
-        if self.guard is not None:
-            self.guard.check_roster(task)
+        self._check_roster(task)
         return await self._party().accept(task, self._upload_masked)
 
     async def reveal(self, task: RevealTask) -> PartyView:
@@ -118,6 +119,10 @@ class Steps:
     async def close(self) -> None:
         """Cancel everything. A training stops at its next check."""
         await cancel_all([each for runner in (self.round, self.statistic) if runner for each in runner.cancel()])
+
+    def _check_roster(self, task: RosterTask) -> None:
+        if self.guard is not None:
+            self.guard.check_roster(task)
 
     def _party(self) -> Handshake:
         if self.handshake is None:
@@ -137,6 +142,9 @@ class Steps:
     def _check_round(self, posted: StepTask) -> None:
         if self.config.role is not Role.TRAINER:
             raise Refusal(ErrorCode.FORBIDDEN, f"{self.config.name} does not train: its role is {self.config.role}")
+        if (posted.queries is not None) != bool(posted.round and self.config.traits.has_queries):
+            found = "the task and the job's algorithm disagree on whether this round has queries"
+            raise Refusal(ErrorCode.BAD_REQUEST, f"{found}; use the same version for operator and clients")
         if posted.round == 0:
             self.check_init()
         elif (base := posted.base) and posted.round <= base.round:
@@ -165,7 +173,8 @@ class Steps:
             if runner is not None:
                 runner.cancel()
             work = GuardedWork(self._work(posted), self.guard) if self.guard else self._work(posted)
-            runner = Runner(task, work, self._delivery(posted), self.turns, self.transfer)
+            masking = partial(QueryMasks, self.handshake, self._check_roster) if self.handshake else None
+            runner = Runner(task, work, self._delivery(posted), self.turns, self.transfer, make_masking=masking)
         runner.redirect(following)
         return runner
 

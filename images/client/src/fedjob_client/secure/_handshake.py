@@ -31,11 +31,11 @@ class Handshake:
         self.old_aggregator: str | None = None
         """Boot id of an aggregator that has refused the reports of trainings."""
         self._compared_code: dict[str, list[str]] = {}
-        self._worker = Worker()  # unlike a lock, it stays in order when a caller is cancelled
+        self.worker = Worker()  # unlike a lock, it stays in order when a caller is cancelled
 
     async def ready(self, name: SumName, given: Input) -> Ready:
         """Begin an attempt, and return the signed statement."""
-        return await self._worker.run(partial(self.job.party.ready, name, given))
+        return await self.worker.run(partial(self.job.party.ready, name, given))
 
     async def accept(self, task: RosterTask, upload: Callable[[Session, Destination], None]) -> PartyView:
         """Check a roster. With a destination, call ``upload``; otherwise the masked input is in the answer."""
@@ -71,7 +71,7 @@ class Handshake:
     async def _step(self, name: SumName, step: Callable[[], Session]) -> Session | PartyView:
         """Return the session after a step of the party, or the view with its refusal."""
         try:
-            return await self._worker.run(step)
+            return await self.worker.run(step)
         except ClientError as error:
             _log.error("round %d: %s: %s", name.round, error.reason, error)
             return PartyView(sum=name, reason=error.reason, message=str(error)[:MAX_MESSAGE])

@@ -15,7 +15,6 @@ from fedjob_client.errors import ClientError, SettingsError
 from fedjob_client.secure.inputs import Input
 from fedjob_protocol._durable import write_durably
 from fedjob_protocol.aggregator_api import TrainingReport
-from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.privacy.settings import Spending
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.wire import Message
@@ -71,13 +70,13 @@ class PartyFolder:
     def __init__(self, path: Path, update_file: Path) -> None:
         self._seals_file, self._update_file = path / "seals", update_file
 
-    def check_seal(self, purpose: Purpose, number: int, seal: str) -> None:
+    def check_seal(self, purpose: str, number: int, seal: str) -> None:
         """Raise `SealError` if this party has revealed under another seal."""
         if self._seals.get(f"{purpose} {number}", seal) != seal:
             found = f"this party has revealed for round {number} ({purpose}) with other parties or inputs"
             raise SealError(f"{found}; the difference of two sums would expose one of them")
 
-    def keep_seal(self, purpose: Purpose, number: int, seal: str) -> None:
+    def keep_seal(self, purpose: str, number: int, seal: str) -> None:
         """Make a seal durable; raise `SealError` if there is another."""
         self.check_seal(purpose, number, seal)
         name = f"{purpose} {number}"

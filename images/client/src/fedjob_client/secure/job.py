@@ -17,7 +17,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import IDENTITY_VARIABLE
 from fedjob_protocol.csv_columns import hashed
 from fedjob_protocol.privacy.identities import IdentityKey
-from fedjob_protocol.privacy.secure_api import Purpose, digest_of
+from fedjob_protocol.privacy.secure_api import digest_of
 from fedjob_protocol.privacy.settings import secure_aggregation
 from fedjob_protocol.seeds import training_seed
 
@@ -40,7 +40,7 @@ class SecureJob:
         """The party's clients."""
         return range(self.config.index, self.config.index + (self.config.hosts or 1))
 
-    def context(self, purpose: Purpose, number: int, *task: object) -> str:
+    def context(self, purpose: str, number: int, *task: object) -> str:
         """Return the digest of all that the parties of a sum must agree on."""
         config = self.config
         job = config.job_uid, config.seed, config.model, config.algorithm or config.newton, config.privacy

@@ -14,6 +14,7 @@ from fedjob_client.secure.folder import PartyFolder, SealError
 from fedjob_client.secure.inputs import Input
 from fedjob_client.secure.rosters import check_roster, check_rule, compare_code, signed_code
 from fedjob_client.site.policy import SecureRule
+from fedjob_protocol.aggregator_api import SumRule
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.privacy.identities import IdentityKey
 from fedjob_protocol.privacy.masks import Masks, party_masks
@@ -97,18 +98,26 @@ class Party:
             return session
         if any(each.identity == self.identity.public and each.key != session.ready.key for each in roster):
             raise Refusal(ErrorCode.NOT_FOUND, "the roster has a key of this party from before its restart")
-        check_roster(roster, session.ready, self._least)
-        peers = check_rule(roster, session.ready, self._rule, session.input.weights) if self._rule else []
+        peers = self.check(roster, session.ready, session.input.weights)
         self.folder.check_seal(name.purpose, name.round, seal_of(roster))
-        try:
-            masks = party_masks(self._index, session.key, session.seed, roster)
-        except ValueError:
-            raise RefusedError("secureAggregation: the roster is refused: it has a key that is not valid") from None
+        masks = self.masks(session.key, session.seed, roster)
         if name.purpose is Purpose.UPDATE:
             self.folder.keep_update(session.input)
             session.code = compare_code(roster, session.ready, self._rule) if self._rule else {}
         session.roster, session.masks, session.peers = roster, masks, peers
         return session
+
+    def check(self, roster: Roster, own: Ready, weights: SumRule | None) -> list[str]:
+        """Return the names of the site's peers in a roster; raise `RefusedError` unless it may be masked for."""
+        check_roster(roster, own, self._least)
+        return check_rule(roster, own, self._rule, weights) if self._rule else []
+
+    def masks(self, key: X25519PrivateKey, seed: bytes, roster: Roster) -> Masks:
+        """Return its masks for a checked roster. Raises `RefusedError`."""
+        try:
+            return party_masks(self._index, key, seed, roster)
+        except ValueError:
+            raise RefusedError("secureAggregation: the roster is refused: it has a key that is not valid") from None
 
     def reveal(self, name: SumName, seal: str) -> Session:
         """Store the seal; then the session's seed may be sent.

@@ -22,6 +22,7 @@ TaskKind: TypeAlias = Literal[
     "train",
     "newton",
     "analyse",
+    "query",
     "evaluate",
     "reveal",
     "status",

@@ -6,6 +6,7 @@ import math
 import time
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Final
 
 from fedjob_client.errors import one_line
@@ -13,6 +14,7 @@ from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress
 from fedjob_client.tasks import machine
 from fedjob_client.tasks._delivery.interface import Delivery, now
+from fedjob_client.tasks._queries import MakeMasking, QueryFailedError, QuerySession
 from fedjob_client.tasks._together import compute_group, trains_together
 from fedjob_client.tasks._turns import Turns
 from fedjob_client.tasks._work import Work
@@ -32,9 +34,20 @@ _log = logging.getLogger(__name__)
 class Runner:
     """Runs one piece of work. One coroutine computes answers, across attempts; another takes the machine's steps."""
 
-    def __init__(self, task: machine.Task, work: Work, delivery: Delivery, turns: Turns, transfer: Transfer) -> None:
+    def __init__(
+        self,
+        task: machine.Task,
+        work: Work,
+        delivery: Delivery,
+        turns: Turns,
+        transfer: Transfer,
+        *,
+        make_masking: MakeMasking | None = None,
+    ) -> None:
         self.task, self.work, self.delivery = task, work, delivery
         self._turns, self._transfer = turns, transfer
+        self._make_masking = make_masking
+        self._queries: QuerySession | None = None
         self._model: LoadedModel | None = None
         self._computed: set[int] = set()
         self._attempt, self._is_directed, self._last_call = task.attempt, False, math.inf
@@ -104,6 +117,8 @@ class Runner:
             each.cancel()
         # A cancelled coroutine refers to this runner, so keeping it would leave the answers to the garbage collector.
         self.work.progress.is_cancelled, self._stepping, self._computing = True, None, None
+        if self._queries is not None:
+            self._queries.is_cancelled = True
         self._changed.set()
         return running
 
@@ -117,7 +132,8 @@ class Runner:
 
     def _can_compute(self) -> bool:
         has_model = self.task.has_model or self.posted.origin is None
-        return self._is_directed and has_model and bool(self.delivery.missing) and not self.delivery.is_full
+        is_ready = self._is_directed and has_model and not self._has_open_queries()
+        return is_ready and bool(self.delivery.missing) and not self.delivery.is_full
 
     async def _compute_next(self) -> Mapping[int, tuple[Any, str | None] | TrainerFailed]:
         """Make one call of the trainers; return the outcome for each client that it has served."""
@@ -188,6 +204,8 @@ class Runner:
                 )
                 return machine.Done()
             case TaskState.TRAINING:
+                if self._has_open_queries() and (failure := await self._answer_queries()):
+                    return failure
                 await self._await_message()
             case TaskState.UPLOADING:
                 await self._send_next(seconds)
@@ -198,6 +216,33 @@ class Runner:
             # A failure that another attempt would not repeat stands for all.
             return min(delivery.failures.values(), key=lambda each: failure_stands(each.reason, is_same_attempt=False))
         return machine.Done(has_more=bool(delivery.missing or delivery.unreported) or delivery.due_at < math.inf)
+
+    def _has_open_queries(self) -> bool:
+        session, posted = self._queries, self.posted
+        return posted.queries is not None and not (session and session.has_ended and session.belongs_to(posted))
+
+    async def _answer_queries(self) -> TrainerFailed | None:
+        """Answer the queries of the attempt. If a client fails, report it alone: that ends the attempt for all."""
+        session, posted, model = self._queries, self.posted, self._model
+        assert model is not None
+        if session is None or not session.belongs_to(posted):
+            if session is not None:
+                session.is_cancelled = True
+            session = self._queries = QuerySession(posted, self.work, self._turns, self._transfer, self._make_masking)
+        before = session.number
+        try:
+            await session.run(posted, model, self.task.gives_up_at)
+        except QueryFailedError as error:
+            await self._report(error.client, error.failure)
+            self.delivery.unsettled.clear()
+            self.delivery.count_failures(1)
+            return error.failure
+        except TransferError:
+            if session.number > before:  # the failures were not consecutive
+                self.task = replace(self.task, failures=0)
+            raise
+        self._changed.set()
+        return None
 
     async def _direct(self) -> None:
         """Tell the delivery of the last request."""

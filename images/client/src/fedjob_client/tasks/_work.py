@@ -2,25 +2,41 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
 
+import numpy as np
 from typing_extensions import override
 
 from fedjob_client._baseline.training import train_alone
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client.errors import RefusedError
+from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.errors import DataError, RefusedError
+from fedjob_client.local._site import ClientSite
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.local.training import TrainingProgress, trainer_backend
+from fedjob_client.local.training import TrainingProgress, announced_examples, trainer_backend
 from fedjob_client.site import Site, check_epochs, check_steps
+from fedjob_client.tables.site_table import Rows
+from fedjob_client.tables.trainer import TableTrainer, prepare
 from fedjob_client.tasks._answering_site import AnsweringSite
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.training import initial_for, train_for
+from fedjob_client.trainer import Array
 from fedjob_protocol._step_api import StepTask
-from fedjob_protocol.algorithms import DisclosureError
+from fedjob_protocol.algorithms import DisclosureError, Query
+from fedjob_protocol.algorithms._averaging import as_algorithm
 from fedjob_protocol.algorithms._known_statistics import STATISTICS
+from fedjob_protocol.algorithms._loading import load
 from fedjob_protocol.client_api import InitTask, TrainTask
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Respondent:
+    """One client, ready for the queries of a round."""
+
+    answer: Callable[[Query], Array]
+    has_rows: bool
 
 
 class Work(ABC):
@@ -41,6 +57,10 @@ class Work(ABC):
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Any:
         """Return the answer of one client."""
 
+    def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:
+        """Prepare one client for queries, which only a round has."""
+        raise NotImplementedError
+
 
 class RoundWork(Work):
     """Computes updates; in round 0 the initial model. ``observe`` is called with a client's job and its update."""
@@ -51,6 +71,34 @@ class RoundWork(Work):
         super().__init__(site, recorder)
         self.title, self.step, self.needs_state = f"round {task.round}: training", (task.round, 0), task.round > 0
         self._observe = observe
+        self._queried: dict[int, Rows] = {}
+        """By client: the rows that have answered queries."""
+
+    @override
+    def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:
+        trainer, context = job.trainer, job.context
+        prepare(trainer, model.preparation)
+        self._check_rows(job, task)
+        site = ClientSite(
+            trainer,
+            model,
+            None,
+            index=job.config.index,
+            folder=context.state_folder,
+            limits=context.disclosure or Disclosure(),
+            cache=job.site_cache,
+            threads=context.threads,
+        )
+        answer = site.respondent(as_algorithm(load(job.config.site_algorithm)), task.round)
+        count = len(site.table) if isinstance(trainer, TableTrainer) else announced_examples(trainer)
+        return Respondent(answer=answer, has_rows=count != 0)
+
+    def _check_rows(self, job: Loaded, task: StepTask) -> None:
+        """Refuse to answer one round from two versions of a table, as a trainer that replaces a failed one would."""
+        if task.queries and isinstance(job.trainer, TableTrainer):
+            rows = job.trainer.site.train
+            if not _are_equal(rows, self._queried.setdefault(job.config.index, rows)):
+                raise DataError(f"the table has changed during round {task.round}; restore it, or start a new job")
 
     @override
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
@@ -69,6 +117,7 @@ class RoundWork(Work):
     def _train(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
         assert task.config is not None
         assert model is not None
+        self._check_rows(job, task)
         check_epochs(self._site, task.config.epochs, job.config)
         if job.context.is_member:
             check_steps(self._site, task.config.local_steps, job.config)
@@ -79,6 +128,16 @@ class RoundWork(Work):
             # Before the upload, after which the pod may be gone.
             train_alone(job, model, task.round, own, self.progress.check_cancelled)
         return update
+
+
+def _are_equal(first: Rows, second: Rows) -> bool:
+    one, other = first.table.columns, second.table.columns
+    return first is second or (
+        np.array_equal(first.numbers, second.numbers)
+        and one.keys() == other.keys()
+        and all(one[key].levels == other[key].levels for key in one)
+        and all(np.array_equal(one[key].values, other[key].values, equal_nan=True) for key in one)
+    )
 
 
 def _initial(job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:

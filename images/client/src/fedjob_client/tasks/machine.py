@@ -195,6 +195,8 @@ def _redirected(task: Task, new: Task) -> Next:
         return task, None
     stands = new.clients <= task.clients and failure_stands(task.reason, is_same_attempt=new.attempt == task.attempt)
     task = replace(task, posted=new.posted, deadline=new.deadline, clients=new.clients, failures=0)
+    if getattr(new.posted, "queries", None) and (task.state is TaskState.TRAINING or task.has_update):
+        return _fetch_or_train(task)  # a kept answer counts only after the queries of this attempt
     if task.state is TaskState.TRAINING:
         return task, None
     if task.has_update:

@@ -6,6 +6,7 @@ import secrets
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
+from http import HTTPStatus
 
 import aiohttp
 import tenacity
@@ -14,13 +15,16 @@ from pydantic import ValidationError
 from fedjob_client.local.encoding import EncodedUpdate, encoded_bytes, evenly_spaced
 from fedjob_client.local.model_files import LoadedModel, decoded
 from fedjob_client.site._outgoing import OTHER, Outgoing
-from fedjob_client.tasks._connection import Connection
+from fedjob_client.tasks._connection import SILENCE_SECONDS, Connection
 from fedjob_client.tasks._download import Download
 from fedjob_client.tasks._responses import TransferError, read_bounded
 from fedjob_client.tasks._session import open_session
 from fedjob_client.tasks.machine import pause_seconds
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_protocol import routes
+from fedjob_protocol._query_api import ANSWER_MEDIA_TYPE, HOLD_SECONDS, SESSION_HEADER
+from fedjob_protocol._query_format import MAX_QUERY_BYTES
+from fedjob_protocol._step_api import StepTask
 from fedjob_protocol.aggregator_api import STATE_KEY, FailureReport, TrainingReport
 from fedjob_protocol.algorithms._checkpoint import SHARED_KEY
 from fedjob_protocol.client_api import Destination, ModelOrigin
@@ -28,6 +32,7 @@ from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.partial_sums import SUM_MEDIA_TYPE, SumReceipt
 from fedjob_protocol.privacy.secure_api import MASKED_MEDIA_TYPE, ReadyReport
 from fedjob_protocol.reasons import Reason
+from fedjob_protocol.tensors import xxh3_of
 
 __all__ = ["Transfer", "TransferError", "open_session", "training_header"]
 
@@ -187,17 +192,50 @@ class Transfer(Connection):
         await self._put(target.upload_url, headers, body, seconds=seconds, about=about)
         self._recorder.sent_bytes.inc(body.size)
 
-    def _upload_headers(self, target: Destination, update: EncodedUpdate, media_type: str) -> dict[str, str]:
+    async def send_answer(
+        self, task: StepTask, session: str, number: int, body: EncodedUpdate, *, seconds: float, about: Outgoing
+    ) -> bytes | None:
+        """Send a party's message about the queries of a round; return the next query, if it is there soon."""
+        url, headers = self._about_query(task, session, number)
+        media_type = ANSWER_MEDIA_TYPE if number else "application/json"
+        headers |= {"Content-Type": media_type, routes.DIGEST_HEADER: body.digest, routes.EXAMPLES_HEADER: "0"}
+        query, seconds = None, max(seconds, 0) + 2 * HOLD_SECONDS  # a party that waits does not miss the deadline
+        if self.piece_bytes is not None and body.size > self.piece_bytes:
+            await self._put(url, headers, body, seconds=seconds, about=about)
+        else:
+            async with self._request("PUT", self._url(url), headers, body, seconds=seconds, about=about) as response:
+                query = await _query_in(response)
+        self._recorder.sent_bytes.inc(body.size)
+        return query
+
+    async def await_query(self, task: StepTask, session: str, number: int) -> bytes | None:
+        """Return the query that follows a party's message; ``None`` if there is none yet."""
+        url, headers = self._about_query(task, session, number)
+        async with self._request("GET", self._url(url), headers, seconds=SILENCE_SECONDS) as response:
+            return await _query_in(response)
+
+    def _about_query(self, task: StepTask, session: str, number: int) -> tuple[str, dict[str, str]]:
+        assert task.queries is not None
+        assert task.destination is not None
+        headers = {SESSION_HEADER: session, "Accept-Encoding": "identity", **self._reference(task.destination)}
+        return f"{task.queries.url}/{number}", headers
+
+    def _reference(self, target: Destination) -> dict[str, str]:
         return {
-            "Content-Type": media_type,
             routes.JOB_HEADER: self.job_uid,
             routes.TERM_HEADER: str(target.term),
             routes.ATTEMPT_HEADER: str(target.attempt),
             routes.BOOT_HEADER: target.boot_id,
+            **self._authority(),
+        }
+
+    def _upload_headers(self, target: Destination, update: EncodedUpdate, media_type: str) -> dict[str, str]:
+        return {
+            "Content-Type": media_type,
             routes.EXAMPLES_HEADER: str(update.examples),
             routes.DIGEST_HEADER: update.digest,
             routes.TRAINING_HEADER: training_header(update.report),
-            **self._authority(),
+            **self._reference(target),
         }
 
     async def report_failure(
@@ -227,6 +265,16 @@ class Transfer(Connection):
         except TransferError as error:
             error.retryable |= error.code is None  # a proxy has refused it, so the aggregator still waits
             raise
+
+
+async def _query_in(response: aiohttp.ClientResponse) -> bytes | None:
+    if response.status == HTTPStatus.NO_CONTENT:
+        return None
+    data = await read_bounded(response, MAX_QUERY_BYTES)
+    if xxh3_of(data) != response.headers.get(routes.DIGEST_HEADER):
+        message = f"{response.url} answers with a damaged query"
+        raise TransferError(message, retryable=True, code=ErrorCode.DIGEST_MISMATCH)
+    return data
 
 
 def training_header(report: TrainingReport) -> str:

@@ -1,0 +1,162 @@
+"""Put the queries of the current attempt to its parties, as the round machine directs. On the event loop."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from fedjob_aggregator.aggregation._query_totals import QueryTotal
+from fedjob_aggregator.metrics import MetricsRecorder
+from fedjob_aggregator.rounds.admission import Sender, admit_answer, check_respondent
+from fedjob_aggregator.rounds.events import (
+    AddAnswer,
+    Event,
+    Join,
+    NextQuery,
+    OfferAnswer,
+    QueriesFailed,
+    QueryPosed,
+    SumsLost,
+)
+from fedjob_aggregator.rounds.state import State
+from fedjob_aggregator.storage.disk import Sink
+from fedjob_aggregator.uploads import Incoming, RequestBody, UploadHeaders, UploadReceiver
+from fedjob_aggregator.writer import Writer
+from fedjob_protocol._query_api import Joining
+from fedjob_protocol._query_format import count_of, encode_query
+from fedjob_protocol.algorithms import AlgorithmError, Query
+from fedjob_protocol.concurrency import wait_while
+from fedjob_protocol.errors import ErrorCode, Refusal
+from fedjob_protocol.privacy.identities import is_signed
+from fedjob_protocol.tensors import xxh3_of
+
+INLINE_BYTES: Final = 4 << 20
+"""Answers up to this are added on the event loop: faster than the switch to a thread."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class EncodedQuery:
+    """A query, or the end of the queries, as every party gets it."""
+
+    data: bytes
+    digest: str
+
+
+class QueryDesk:
+    """Holds the current query and its total. Methods for requests raise `Refusal`.
+
+    Args:
+        state: Returns the machine's state.
+        apply: Gives the machine an event.
+        writer: Runs the algorithm.
+        receiver: Receives the answers.
+        metrics: Counts their bytes.
+    """
+
+    def __init__(
+        self,
+        state: Callable[[], State],
+        apply: Callable[[Event], object],
+        writer: Writer,
+        receiver: UploadReceiver,
+        metrics: MetricsRecorder,
+    ) -> None:
+        self._state, self._apply, self._writer, self._receiver, self._metrics = state, apply, writer, receiver, metrics
+        self._query = EncodedQuery(b"", "")
+        self._total: QueryTotal | None = None
+        self._offered: Sink | None = None
+        self._changed, self._is_stopping = asyncio.Event(), False
+
+    def join(self, sender: Sender, joining: Joining) -> None:
+        """Take a party's first message."""
+        if joining.ready and not is_signed(joining.ready):
+            raise Refusal(ErrorCode.BAD_REQUEST, f"the signature of party {joining.ready.party} is not valid")
+        self._apply(Join(sender=sender, joining=joining))
+
+    async def answer(self, sender: Sender, number: int, headers: UploadHeaders, body: RequestBody) -> None:
+        """Receive and add a party's answer, unless it has arrived before."""
+        if (length := admit_answer(self._state(), sender, number)) is None:
+            return
+        incoming = Incoming()
+        try:
+            self._offered = await self._receiver.receive_answer(sender.party, headers, length, body, incoming)
+            self._apply(OfferAnswer(sender=sender, number=number))
+        finally:
+            self._metrics.received_bytes.inc(incoming.received_bytes)
+            if self._offered is not None:
+                self._offered.close()
+                self._offered = None
+
+    async def following(self, sender: Sender, number: int, seconds: float) -> EncodedQuery | None:
+        """Return the query after a party's message; ``None`` if there is none within some seconds."""
+
+        def is_pending() -> bool:
+            _, queries = check_respondent(self._state(), sender)
+            if queries.number == number and sender.party in queries.answered:
+                return True
+            if queries.number != number + 1:
+                raise Refusal(ErrorCode.ROUND_CONFLICT, f"query {queries.number} is open, and has no such answer")
+            return False
+
+        await wait_while(lambda: is_pending() and not self._is_stopping, self._changed, seconds)
+        if self._is_stopping:
+            raise Refusal(ErrorCode.UNAVAILABLE, "the aggregator is stopping")
+        return None if is_pending() else self._query
+
+    def wake(self) -> None:
+        """Let the waiting parties see that the attempt has changed."""
+        self._changed.set()
+
+    def stop(self) -> None:
+        """End all waits."""
+        self._is_stopping = True
+        self.wake()
+
+    # Commands of the machine
+
+    def add(self, command: AddAnswer) -> None:
+        """Add the answer that was offered. The writer keeps the order, so it is added before the total is read."""
+        answer, total, self._offered = self._offered, self._total, None
+        assert answer is not None
+        assert total is not None
+        if answer.total_bytes <= INLINE_BYTES:
+            added: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+            try:
+                total.add(answer)
+                added.set_result(None)
+            except (OSError, MemoryError) as error:
+                added.set_exception(error)
+        else:
+            added = self._writer.perform(partial(total.add, answer))
+        added.add_done_callback(partial(self._added, command, answer))
+
+    def _added(self, command: AddAnswer, answer: Sink, added: "asyncio.Future[None]") -> None:
+        answer.close()
+        if not added.cancelled() and (error := added.exception()):
+            self._apply(SumsLost(round=command.round, attempt=command.attempt, message=f"the sums are lost: {error!r}"))
+
+    def ask(self, command: NextQuery) -> None:
+        """Let the algorithm compute the next query."""
+        total, self._total = self._total if command.number > 1 else None, None
+        self._writer.next_query(total).add_done_callback(partial(self._asked, command))
+
+    def _asked(self, command: NextQuery, asked: "asyncio.Future[Query | None]") -> None:
+        current, key = self._state().current, {"round": command.round, "attempt": command.attempt}
+        if asked.cancelled():
+            return
+        if error := asked.exception():
+            _log.error("round %d has no query %d", command.round, command.number, exc_info=error)
+            if isinstance(error, AlgorithmError):
+                self._apply(QueriesFailed(**key, message=str(error)))
+            else:
+                self._apply(SumsLost(**key, message=f"the queries are lost: {error!r}"))
+        elif current is not None and (current.round, current.spec.attempt) == (command.round, command.attempt):
+            query = asked.result()
+            data = encode_query(command.number, query, command.roster)
+            self._query, self._total = EncodedQuery(data, xxh3_of(data)), QueryTotal(query) if query else None
+            self._apply(QueryPosed(**key, values=count_of(query) if query else None))
+            self.wake()
