@@ -181,7 +181,8 @@ def _strategy(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
 
 def _for_records(spec: FederatedJobSpec) -> Iterator[Problem]:
     model = MODEL_TRAITS.get(spec.model.name)
-    if model and not model.has_example_gradients and any(group.trainer is None for group in spec.client_groups):
+    is_trained = model and not model.algorithm and any(group.trainer is None for group in spec.client_groups)
+    if model and is_trained and not model.has_example_gradients:
         remedy = "use mlp, or a TorchTrainer" if model.takes_images else "use unit Client, or secure sums alone"
         message = f"{spec.model.name} has no gradients per example, which differential privacy for records clips"
         yield Problem("spec.model.name", f"{message}; {remedy}")
