@@ -100,6 +100,12 @@ class Report:
         return Records(rows, None, self._content.warnings)
 
     @property
+    def importance(self) -> Records[dict[str, Any]]:
+        """Of trees: a record for each column, from the highest gain down. `details` also has settings and curve."""
+        found = self._content.trees
+        return Records(map(_record, found.importance if found else ()), self.to_dict().get("trees", {}))
+
+    @property
     def local_baseline(self) -> Records[dict[str, Any]]:
         """With `training.localBaseline`: a record for each site and metric. `details` also has matrices and curves."""
         found = self._content.local_baseline

@@ -6,6 +6,7 @@ from fedjob._results.source import Source
 from fedjob_operator._report.study import Study
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.conditions import TERMINAL
+from fedjob_operator.core.stopping import resulting_model
 
 
 def read_study(source: Source) -> Study:
@@ -23,5 +24,6 @@ def read_study(source: Source) -> Study:
     records = source.rounds(job)[: status.model.round + 1]
     if not records or records[-1].digest != status.model.digest:
         raise ResultError(f"the round log of job {name} lacks its final model; see fedjob verify {source.target}")
-    model = read_model(source, job, status.model.round, status.model.digest)[0] if records[0].survey else None
+    final = resulting_model(job) or status.model
+    model = read_model(source, job, final.round, final.digest)[0] if records[0].survey else None
     return Study.of(job, records, model)

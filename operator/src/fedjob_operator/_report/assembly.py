@@ -14,7 +14,7 @@ from fedjob_operator._report.characteristics import (
     without_row_counts,
 )
 from fedjob_operator._report.coefficients import coefficients
-from fedjob_operator._report.document import Coefficient, Metrics, Report, Row, Variable
+from fedjob_operator._report.document import Coefficient, Metrics, Report, Row, Trees, Variable
 from fedjob_operator._report.fine_tuning import example_tables, fine_tuning, history
 from fedjob_operator._report.local_baseline import local_baseline
 from fedjob_operator._report.methods import caveats, methods, title
@@ -23,6 +23,7 @@ from fedjob_operator._report.performance import auc_interval, curves, overall_fi
 from fedjob_operator._report.privacy import privacy_document
 from fedjob_operator._report.protection import omissions
 from fedjob_operator._report.study import Study
+from fedjob_operator._report.trees import trees
 from fedjob_operator.core._federation.sites import site_indices
 from fedjob_operator.core._regression import regression_warnings
 from fedjob_operator.core.clients import client_name
@@ -51,6 +52,7 @@ def report_of(study: Study) -> Report:
     if study.regression and study.preparation:
         estimates = coefficients(sites, study.preparation, final.fit, study.tensors)
     rows, table1 = _description(study)
+    boosted = trees(study, overall)
     report = Report(
         job=study.job.metadata.name,
         title=title(study),
@@ -74,15 +76,16 @@ def report_of(study: Study) -> Report:
         ),
         roc=roc,
         calibration=calibration,
-        warnings=(*_warnings(study), *files.warnings),
+        warnings=(*_warnings(study), *_tree_warnings(boosted), *files.warnings),
         notes=without_row_counts(files.notes),
-        methods=methods(study, overall),
+        methods=methods(study, overall, boosted),
         titles=_titles(study) or None,
         site_count=study.site_count,
         privacy=privacy_document(study.job),
         omissions=tuple(omissions(study)) or None,
         history=history(study, overall) if study.has_examples else None,
         fine_tuning=fine_tuning(study),
+        trees=boosted,
         local_baseline=local_baseline(study, partial(_name, study), by_site),
         unit=study.unit,
     )
@@ -141,6 +144,12 @@ def _warnings(study: Study) -> Iterator[str]:
     ):
         if clients:
             yield f"{shortened([_name(study, client) for client in sorted(clients)], 10)}: {text}"
+
+
+def _tree_warnings(found: Trees | None) -> Iterator[str]:
+    if found and not found.used:
+        remedy = "add rows, or lower model.parameters.minLeafRows"
+        yield f"no tree has a split, so the model predicts the same for every row; {remedy}"
 
 
 def _private_warnings(study: Study) -> Iterator[str]:

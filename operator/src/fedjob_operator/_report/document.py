@@ -219,6 +219,44 @@ class RoundMetrics(Answer):
     metrics: dict[str, float]
 
 
+class TreeMetrics(Answer):
+    """The overall metrics of a model's first rounds."""
+
+    rounds: int
+    metrics: dict[str, float]
+
+
+class ColumnImportance(Answer):
+    """What the splits of one column add to boosted trees."""
+
+    column: str
+    gain: float
+    """The sum over its splits, which XGBoost calls total_gain."""
+    percent: float
+    """Of the gain of all columns."""
+    splits: int
+
+
+class Trees(Answer):
+    """Boosted trees. Rounds include those of an earlier model."""
+
+    rounds: int
+    """Of the model that the report describes."""
+    rounds_built: int
+    trees_per_round: int
+    settings: dict[str, int | float]
+    objective: str | None
+    """The metric that chose the model."""
+    curve: tuple[TreeMetrics, ...]
+    importance: tuple[ColumnImportance, ...]
+    """From the highest gain down."""
+
+    @property
+    def used(self) -> list[ColumnImportance]:
+        """The columns that have a split."""
+        return [each for each in self.importance if each.splits]
+
+
 class ComparedFigure(Answer):
     """A metric of both models at one site, with 95 % intervals where they can be computed."""
 
@@ -311,6 +349,7 @@ class Report(Answer):
     history: tuple[RoundMetrics, ...] | None = Field(default=None, exclude_if=is_absent)
     """Only for pictures and texts."""
     fine_tuning: FineTuning | None = Field(default=None, exclude_if=is_absent)
+    trees: Trees | None = Field(default=None, exclude_if=is_absent)
     local_baseline: LocalBaseline | None = Field(default=None, exclude_if=is_absent)
     unit: str = Field(default="rows", exclude=True)
     """The word for the examples."""

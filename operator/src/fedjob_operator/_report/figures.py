@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from fedjob_operator._report.document import Coefficient, CurvePoint, GroupSurvival, Report
+from fedjob_operator._report.document import Coefficient, CurvePoint, GroupSurvival, Report, Trees
 from fedjob_operator._report.flowchart import flowchart
 from fedjob_operator._report.forest import axis_for
 from fedjob_operator._report.numerals import METRIC_TITLES
@@ -15,6 +15,8 @@ from fedjob_protocol.algorithms import Curve
 
 _PLOT: Final = (500, 260)
 """Width and height of the survival curves."""
+MAX_BARS: Final = 20
+"""Columns in the figure of their importance."""
 _NOT_XML: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 
 
@@ -52,10 +54,24 @@ def _drawn(report: Report, draw: Any) -> Iterator[tuple[str, str]]:
             label = name.capitalize()
             line = Curve(title=f"{label} by round", x_label="Round", y_label=label, lines={"All sites": points})
             yield f"rounds-{name}", draw.curve(line, _whole(scale_of(line, 0)), scale_of(line, 1))
+    yield from _of_trees(report.trees, draw) if report.trees else ()
     yield from _of_baseline(report, draw)
     for number, result in enumerate(report.results or (), 1):
         if isinstance(result, Curve):
             yield f"result-{number}", draw.curve(result, scale_of(result, 0), scale_of(result, 1))
+
+
+def _of_trees(trees: Trees, draw: Any) -> Iterator[tuple[str, str]]:
+    shown = trees.curve[-1].metrics if trees.curve else {}
+    name = next((name for name in (trees.objective, "loss", *METRIC_TITLES) if name and name in shown), "")
+    if len(points := [(each.rounds, each.metrics[name]) for each in trees.curve if name in each.metrics]) > 1:
+        label = METRIC_TITLES.get(name, name)
+        lines = {"All sites": points, "The model of this report": [at for at in points if at[0] == trees.rounds]}
+        unit = "Trees" if trees.trees_per_round == 1 else "Trees for each class"
+        curve = Curve(title=f"{label} by the number of trees", x_label=unit, y_label=label, lines=lines)
+        yield "trees", draw.curve(curve, _whole(scale_of(curve, 0)), scale_of(curve, 1), named=1)
+    if trees.used:
+        yield "importance", draw.importance(trees.used[:MAX_BARS])
 
 
 def _of_baseline(report: Report, draw: Any) -> Iterator[tuple[str, str]]:

@@ -4,10 +4,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from fedjob_operator._report.characteristics import name_of, row_counts, spelling
+from fedjob_operator._report.document import Trees
 from fedjob_operator._report.fine_tuning import example_methods
 from fedjob_operator._report.performance import auc_interval, overall_figures
 from fedjob_operator._report.protection import protection
 from fedjob_operator._report.study import Study
+from fedjob_operator._report.trees import tree_methods
 from fedjob_operator.api.resolve import built_in_parameter
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.columns import BySite, by_column, spread
@@ -27,8 +29,11 @@ def title(study: Study) -> str:
     return f"{_model(study)} of {_outcome(study)}" if study.survey.sites and not study.has_examples else _model(study)
 
 
-def methods(study: Study, metrics: Mapping[str, float]) -> str:
+def methods(study: Study, metrics: Mapping[str, float], trees: Trees | None = None) -> str:
     """Return the methods paragraph; ``metrics`` are those that the report shows."""
+    if trees and study.preparation:
+        data = [*_data(study), *_as_they_are(study, study.preparation)]
+        return " ".join([*data, *tree_methods(study, trees), *protection(study), *_evaluation(study, metrics)])
     if study.has_examples:
         examples = example_methods(study, _tool(study))
         return " ".join([*examples, *_training(study), *protection(study), *_evaluation(study, metrics)])
@@ -179,6 +184,15 @@ def _columns(study: Study, preparation: Preparation) -> Iterator[str]:
         given = ", ".join(f"{name}: {weight:g}" for name, weight in pairs)
         how = "inversely to their frequency" if preparation.design.is_balanced else f"({given})"
         yield f"Classes were weighted {how}, so the predicted probabilities are not risks."
+
+
+def _as_they_are(study: Study, preparation: Preparation) -> Iterator[str]:
+    """Describe the inputs of a model that needs them neither filled, nor standardised, nor as indicators."""
+    if study.survey.basis is not None:
+        yield "Columns and categories were declared in the manifest."
+    if preparation.design.drops_missing:
+        yield "Only rows without missing values were used."
+    yield from _rare_values(study, preparation.inputs)
 
 
 def _whole_tables(study: Study, preparation: Preparation) -> Iterator[str]:

@@ -7,6 +7,7 @@ from typing import Final
 
 from fedjob_operator.api._examples import examples_kind
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.stopping import resulting_model
 from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol.aggregator_api import RoundLog, RoundRecord
 from fedjob_protocol.routes import ROUNDS_PATH, model_path
@@ -22,11 +23,11 @@ async def result_files(job: FederatedJob, get: Callable[[str], Awaitable[bytes]]
     Raises:
         ValueError: There can be no report; trying again does not help.
     """
-    final = job.status.model
-    if final is None:
+    last, final = job.status.model, resulting_model(job)
+    if last is None or final is None:
         raise ValueError("the job has no model")
-    records = await _records(get, final.round)
-    if not records or records[-1].digest != final.digest:
+    records = await _records(get, last.round)
+    if not records or records[-1].digest != last.digest:
         raise ValueError("the round log lacks the final model")
     # A fine-tuned model may have gigabytes, and its report needs none of them.
     model = await get(model_path(final.round)) if records[0].survey and not examples_kind(job) else None

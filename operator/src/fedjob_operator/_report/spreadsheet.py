@@ -69,6 +69,13 @@ def _figures(report: Report) -> Iterator[Line]:
 def _training(report: Report) -> Iterator[Line]:
     for each in report.history or ():
         yield from (("history", str(each.round), "", "", *metric) for metric in each.metrics.items())
+    if trees := report.trees:
+        yield from _fields(trees, "trees", report.job)
+        yield from (("settings", report.job, "", "", *setting) for setting in trees.settings.items())
+        for point in trees.curve:
+            yield from (("treeCurve", str(point.rounds), "", "", *metric) for metric in point.metrics.items())
+        for item in trees.importance:
+            yield from _fields(item, "importance", item.column)
     if tuning := report.fine_tuning:
         yield from _fields(tuning, "fineTuning", report.job)
         yield from (("settings", report.job, "", "", *setting) for setting in tuning.settings.items())
@@ -101,7 +108,7 @@ def _of_model(site: SiteBaseline, model: str, classes: Sequence[str]) -> Iterato
 
 def _fields(item: Answer, section: str, name: str, level: str = "", site: str = "") -> Iterator[Line]:
     """Yield the single figures and texts of a part, without its name."""
-    for measure, value in item.model_dump(by_alias=True, exclude={"term", "name", "group"}).items():
+    for measure, value in item.model_dump(by_alias=True, exclude={"term", "name", "group", "column"}).items():
         if isinstance(value, str | int | float):
             yield section, name, level, site, measure, value
 

@@ -5,10 +5,11 @@ from dataclasses import dataclass
 from typing import Any, Self
 
 from fedjob_operator.api._examples import examples_kind
-from fedjob_operator.api.resolve import client_privacy, evaluation_modes, traits
+from fedjob_operator.api.resolve import client_privacy, evaluation_modes, has_trees, traits
 from fedjob_operator.api.types import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
+from fedjob_operator.core.stopping import resulting_model
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.builtin import STRATEGIES
@@ -51,16 +52,20 @@ class Study:
     preparation: Preparation | None
     tensors: Mapping[str, Any]
     """Of the final model; empty without tables."""
+    later: Sequence[RoundRecord] = ()
+    """The rounds whose trees the final model leaves out."""
 
     @classmethod
     def of(cls, job: FederatedJob, records: Sequence[RoundRecord], model: bytes | None) -> Self:
-        """Return the facts; ``model`` is the file of the final model, if the job has tables."""
+        """Return the facts; ``model`` is the file of the `resulting_model`, if the job has tables."""
         if model is None:
             survey = records[0].survey if examples_kind(job) else None  # it has all their preparation: the classes
             preparation = pool(survey.sites, None)[1] if survey else None
             return cls(job=job, records=records, preparation=preparation, tensors={})
         tensors, metadata = decode(model)
-        return cls(job=job, records=records, preparation=preparation_of(metadata), tensors=tensors)
+        end = final.round + 1 if has_trees(job.spec) and (final := resulting_model(job)) else len(records)
+        preparation = preparation_of(metadata)
+        return cls(job=job, records=records[:end], later=records[end:], preparation=preparation, tensors=tensors)
 
     @property
     def final(self) -> RoundRecord:
@@ -76,6 +81,11 @@ class Study:
     def has_examples(self) -> bool:
         """True for pictures and texts."""
         return examples_kind(self.job) is not None
+
+    @property
+    def has_trees(self) -> bool:
+        """True for boosted trees."""
+        return has_trees(self.job.spec)
 
     @property
     def unit(self) -> str:
@@ -108,7 +118,7 @@ class Study:
     @property
     def is_analysis(self) -> bool:
         """True if the job has neither trained nor fitted a model."""
-        return not traits(self.job.spec).trains and self.final.fit is None
+        return not (traits(self.job.spec).trains or self.has_trees) and self.final.fit is None
 
     @property
     def regression(self) -> ModelTraits | None:
@@ -124,7 +134,8 @@ class Study:
     @property
     def is_binary(self) -> bool:
         """True if the model is known to have two classes."""
-        return "yes" in (self.final.sums or {}) or self.model.is_binary
+        has_two = self.has_trees and self.preparation is not None and len(self.preparation.classes) == 2
+        return "yes" in (self.final.sums or {}) or self.model.is_binary or has_two
 
     @property
     def is_apparent(self) -> bool:

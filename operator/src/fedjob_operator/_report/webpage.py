@@ -5,7 +5,7 @@ from itertools import count
 from typing import Final
 
 from fedjob_operator._report.document import Report, Row
-from fedjob_operator._report.figures import figures
+from fedjob_operator._report.figures import MAX_BARS, figures
 from fedjob_operator._report.numerals import METRIC_TITLES, number_text
 from fedjob_operator._report.templating import templates
 
@@ -27,6 +27,7 @@ def as_html(report: Report) -> str:
             next_table=count(1).__next__,
             next_figure=count(1).__next__,
             across=SITES_ACROSS,
+            bars=MAX_BARS,
             span=_span,
             data_url=_data_url,
             figures=figures(report),

@@ -22,6 +22,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build._key_ids import has_ed25519
 from fedjob_operator.core.actions import Announce, HubCall, ListSites, ShareCode, ShareReport
 from fedjob_operator.core.observed import SharedReport
+from fedjob_operator.core.stopping import resulting_model
 from fedjob_operator.ports import Answer, CallError
 from fedjob_protocol import routes
 from fedjob_protocol._federation.admin_api import Announcement, FederationView, HubAccess, JobView, Upstream
@@ -106,7 +107,7 @@ class HttpHub:
         )
 
     def _announcement(self, job: FederatedJob, action: Announce) -> Announcement:
-        key, url, last = aggregator_key(self.job_key), action.aggregator, job.status.model
+        key, url, last = aggregator_key(self.job_key), action.aggregator, resulting_model(job)
         upstream = model = None
         if url and action.state is JobState.ACTIVE:
             tokens = {site: site_token(key, site) for site in action.analysis.sites}

@@ -2,13 +2,15 @@
 
 from collections.abc import Mapping
 
-from fedjob_operator.api.resolve import traits
+from fedjob_operator.api.resolve import has_trees, traits
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import (
     BestModel,
+    CommittedModel,
     FederatedJobStatus,
 )
 from fedjob_operator.api.types import ObjectiveMode
+from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.budget import exhaustion
 from fedjob_operator.core.observed import Direction
 from fedjob_protocol.metric_names import foremost
@@ -27,6 +29,11 @@ def improves(
         return True
     gain = value - best.value if spec.objective.mode is ObjectiveMode.MAX else best.value - value
     return gain > min_delta
+
+
+def resulting_model(job: FederatedJob) -> BestModel | CommittedModel | None:
+    """Return the model that the report describes: the newest, but without the trees that have made it worse."""
+    return (job.status.best if has_trees(job.spec) else None) or job.status.model
 
 
 def usable_metrics(spec: FederatedJobSpec, metrics: Mapping[str, float]) -> dict[str, float]:

@@ -15,6 +15,7 @@ from fedjob_operator.core.conditions import is_suspended
 from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.inventory import newest_aggregator
 from fedjob_operator.core.observed import MAX_MESSAGE, PodPhase, PodView, after
+from fedjob_operator.core.stopping import resulting_model
 from fedjob_protocol._federation.admin_api import JobView
 from fedjob_protocol._federation.jobs import JobFile, JobState
 from fedjob_protocol.errors import ErrorCode
@@ -110,7 +111,7 @@ def _obstacle(context: Context) -> str | None:
 
 def _publication(context: Context, known: JobFederation) -> tuple[dict[str, object], tuple[Action, ...]]:
     """Return the progress to record in the status, or else the calls that lead to it."""
-    status, model, report = context.status, context.status.model, context.seen.hub.report
+    status, model, report = context.status, resulting_model(context.job), context.seen.hub.report
     if model is None or not status.holds(ConditionType.COMPLETE):
         # The job's message may have the errors of other sites.
         reason = Reason(status.reason or "") if status.reason in frozenset(Reason) else None
