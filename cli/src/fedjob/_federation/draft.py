@@ -18,8 +18,9 @@ from fedjob._manifest.tables import (
     label_document,
     stated_model,
 )
+from fedjob._manifest.trees import state_values, stopping_notes
 from fedjob._observer import option
-from fedjob_operator.api.resolve import is_secure, study_parameters, traits
+from fedjob_operator.api.resolve import has_trees, is_secure, study_parameters, traits
 from fedjob_operator.api.rules import builtin_problems
 from fedjob_protocol._federation.units import OUTCOME, Columns, listed_keys, offered_columns, used_columns
 from fedjob_protocol._formula.tree import FormulaError
@@ -27,7 +28,8 @@ from fedjob_protocol._models import model_traits
 from fedjob_protocol._study.outcome import outcome_of
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.privacy.settings import MIN_PARTIES
-from fedjob_protocol.tables._keys import key_among, name_key, near_names, value_key
+from fedjob_protocol.tables._keys import is_number, key_among, name_key, near_names, value_key
+from fedjob_protocol.tables._open_label import UNSTATED, are_classes
 from fedjob_protocol.tables.columns import in_order
 from fedjob_protocol.tables.summary import IMAGES, NO, TABLE, TEXTS, UNUSABLE, YES, Outcome
 
@@ -83,6 +85,7 @@ def draft_for(name: str, offers: Offers, request: Request, *, data: str | None, 
     fit.check_columns()
     _check_label(fit)
     notes += _outcome_notes(fit)
+    notes += stopping_notes(document["spec"]) if has_trees(fit.job.spec) else ()
     if is_secure(fit.job.spec):
         notes += _for_secure_sums(document["spec"], fit)
     warnings = Fit(check_document(document), offers).check(is_draft=True)
@@ -261,10 +264,29 @@ def _for_secure_sums(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
         yield "privacy.columns lists the columns and values of the catalogue; add rare values that you know of"
     given = spec["data"].get("parameters", {})
     given |= {name: str(given[name]) for name in OUTCOME if name in given}
-    if model_traits(fit.config.model.name).outcome is Outcome.CLASSES and not given.keys() & {"positive", "classes"}:
-        if len(classes := united(_columns(fit).get(name_key(given.get("label", "")), {}))) < 2:
-            raise DataError("the catalogue lacks the classes of the label; list them in classes, or set positive")
+    if model_traits(fit.config.model.name).outcome is not Outcome.CLASSES or given.keys() & {"positive", "classes"}:
+        return
+    label = name_key(given.get("label", ""))
+    if has_trees(fit.job.spec) and _has_values(fit, label):
+        state_values(spec)
+        yield "the label is listed in numeric, so the trees predict a number; for classes, list them in classes instead"
+    elif len(classes := united(_columns(fit).get(label, {}))) < 2:
+        raise DataError("the catalogue lacks the classes of the label; list them in classes, or set positive")
+    else:
         given["classes"] = classes
+
+
+def _has_values(fit: Fit, label: str) -> bool:
+    """Decide for a model that takes classes or values, as its survey would if the sites told their labels."""
+    parts = _columns(fit).get(label, {})
+    if label in listed_keys(fit.config, "numeric"):
+        return True
+    if label in listed_keys(fit.config, "categorical") or any(map(has_words, parts.values())):
+        return False
+    if not any(part.kind for part in parts.values()):
+        raise UsageError(f"the catalogue does not tell the kind of the label; {UNSTATED}")
+    numbers = [float(key) for key in spellings(united(parts)) if is_number(key)]
+    return 2 * sum(bool(part.categories) for part in parts.values()) < len(parts) or not are_classes(numbers)
 
 
 def _declared(fit: Fit) -> Iterator[Mapping[str, Any]]:

@@ -24,6 +24,8 @@ def declare(spec: dict[str, Any], found: Rehearsal) -> list[str]:
             declared.append({"name": part.name, "categories": values})
             if any(each.has_unknown for each in column.values()):
                 notes.append(f"column {part.name!r} has rare values; add them to its categories in privacy.columns")
+            if found.preparation and found.preparation.is_raw:  # only for trees do sites name all their values
+                notes += _rare_values(part.name, column)
     spec["privacy"]["columns"] = declared
     design, parameters = sites[0].summary.design, spec["data"]["parameters"]
     if design.outcome is Outcome.CLASSES and not (design.positive or design.classes):
@@ -54,14 +56,18 @@ def declare_for_formula(spec: dict[str, Any], found: Rehearsal) -> list[str]:
         if Kind.CATEGORY not in kinds:
             declared.append({"name": name})
             continue
-        if not (rows := level_rows(column.values())):
+        if not level_rows(column.values()):
             raise DataError(f"column {name!r} has no value in the rows that are analysed; leave it out of the study")
         declared.append({"name": name, "categories": _values(column)})
-        if min(rows.values()) < MIN_CELL:
-            rare = f"privacy.columns names values of {name!r} that fewer than {MIN_CELL} rows have"
-            notes.append(f"{rare}, and every site gets that list; to hide them, join them with recode")
+        notes += _rare_values(name, column)
     spec["privacy"]["columns"] = declared
     return notes
+
+
+def _rare_values(name: str, column: BySite) -> list[str]:
+    rare = f"privacy.columns names values of {name!r} that fewer than {MIN_CELL} rows have"
+    note = f"{rare}, and every site gets that list; to hide them, join them with recode"
+    return [note] if min(level_rows(column.values()).values()) < MIN_CELL else []
 
 
 def _values(column: BySite) -> list[str]:

@@ -20,9 +20,10 @@ from fedjob._manifest.formula import census_notes, has_ordered_outcome, has_sing
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.rehearsal import Rehearsal, rehearse, with_parties
+from fedjob._manifest.trees import early_stopping, fitted_to_tables, state_values, tree_fields, without_early_stopping
 from fedjob._observer import option
 from fedjob_operator.api.privacy_rules import privacy_problems
-from fedjob_operator.api.resolve import client_privacy, study_parameters
+from fedjob_operator.api.resolve import client_privacy, has_trees, study_parameters
 from fedjob_operator.api.rules import builtin_problems, local_problems
 from fedjob_operator.api.table_rules import table_problems
 from fedjob_operator.api.types import as_object
@@ -151,14 +152,19 @@ def _for_label(request: Request) -> Draft:
             f"omitInestimable is set, as these columns {obstacle}: {found.fit.message}. Terms that cannot be estimated "
             f"get no number; to choose among them, leave some out with {option('--ignore')}"
         )
-    privacy = client_privacy(check_document(document).spec)
+    spec = check_document(document).spec
+    privacy, is_forest = client_privacy(spec), has_trees(spec)
+    choices += fitted_to_tables(document["spec"], found) if is_forest else ()
     if privacy and not found.survey.errors:
         if not privacy.columns and not privacy.differential:  # figures from the data would escape its accounting
             choices += declare(document["spec"], found)
+        if is_forest and found.preparation and not found.preparation.classes:
+            state_values(document["spec"])
         check_privacy(document)
-    choices.append(
-        f"this job builds a model to predict; {option('--formula')} estimates effects from all complete rows"
-    )
+    if not is_forest:
+        choices.append(
+            f"this job builds a model to predict; {option('--formula')} estimates effects from all complete rows"
+        )
     return Draft(document, found, tuple(choices), is_private=privacy is not None)
 
 
@@ -215,6 +221,10 @@ def check_outcome(request: Request) -> None:
     elif not request.study and outcome not in ({"label"}, {"time", "event"}):
         problem = f"give a model such as {formula} 'outcome ~ arm + age'; to predict, "
         problem += f"name the outcome either with {label} COLUMN, or with {time} COLUMN and {event} COLUMN"
+    elif model_traits(request.model).is_forest and "label" not in outcome:
+        found = "have no formula" if request.study else "predict no time until an event"
+        remedy = f"name the column to predict with {label} COLUMN, or remove {option('--model')}"
+        problem = f"{request.model} {found}; {remedy}"
     elif not request.study and request.model == ORDINAL:
         problem = f"the model ordinal needs a formula; write one such as {formula} 'grade ~ arm + age', without {label}"
     if problem:
@@ -247,7 +257,11 @@ def stated_model(request: Request) -> tuple[str, str] | None:
 
 def label_document(request: Request, model: str) -> dict[str, Any]:
     """Return the manifest for a model to predict, as far as it needs no data."""
-    return _document(request, model, _strategy(request, model))
+    document = _document(request, model, _strategy(request, model))
+    spec = check_document(document).spec
+    if has_trees(spec) and (problems := [*builtin_problems(spec), *table_problems(spec)]):
+        raise ManifestError(problems)
+    return document
 
 
 def _chosen(request: Request) -> tuple[str, str, Rehearsal]:
@@ -284,6 +298,8 @@ def _has_many_labels(site: SiteSummary) -> bool:
 
 
 def _strategy(request: Request, model: str) -> dict[str, Any]:
+    if model_traits(model).algorithm:
+        return {}
     privacy = as_object(_document(request, model, {"name": "FedAvg"})["spec"].get("privacy"))
     if noise := as_object(privacy.get("differential")):
         return {"name": "FedAvg"} | ({"weighting": "Uniform"} if noise.get("unit") == "Client" else {})
@@ -317,14 +333,20 @@ def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[st
             group.setdefault("data", {})["parameters"] = dict(own)
     rounds = STUDY_ROUNDS if request.study else MAX_STEPS if "parameters" in strategy else ROUNDS
     spec: dict[str, Any] = {"rounds": rounds, "model": {"name": model}, "strategy": strategy}
-    if not request.study and strategy["name"] != NEWTON:
+    if is_forest := model_traits(model).is_forest:
+        spec = tree_fields(model)
+    elif not request.study and strategy["name"] != NEWTON:
         spec["training"] = {"epochs": 2, "batchSize": 32, "learningRate": model_traits(model).learning_rate}
     data |= {"parameters": dict(request.parameters)} if request.parameters else {}
     spec |= {"data": data, "clientGroups": groups}
     if not request.study:
         protects_clients = "weighting" in strategy  # then they must not send metrics
         spec["evaluation"] = {"modes": [] if protects_clients else ["Clients"]}
+    spec |= early_stopping() if is_forest else {}
     if request.privacy is not None:
         spec["privacy"] = merged({}, request.privacy, Privacy)
     document: dict[str, Any] = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "study"}, "spec": spec}
-    return apply_overrides(document, request.overrides)
+    document = apply_overrides(document, request.overrides)
+    if is_forest and as_object(as_object(document.get("spec")).get("evaluation")).get("modes") == []:
+        without_early_stopping(document["spec"])
+    return document

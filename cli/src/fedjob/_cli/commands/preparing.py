@@ -155,7 +155,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     metavar="[SITE:]COLUMN=RULES",
     help="Rules for a column, such as 'south:crp={from: CRP_mgdl, factor: 10}'. Can be repeated.",
 )
-@click.option("--model", metavar="NAME", help="Model, such as linear or poisson.  [default: chosen by the outcome]")
+@click.option("--model", metavar="NAME", help="Model, such as trees or poisson.  [default: chosen by the outcome]")
 @click.option(
     "--secure-aggregation/--no-secure-aggregation",
     default=None,
