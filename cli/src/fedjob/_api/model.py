@@ -39,7 +39,7 @@ class Model(Mapping[str, NDArray[Any]]):
     digest: str
     """SHA-256 of its checkpoint; for a client's own model, of the file that `save` writes as safetensors."""
 
-    def __init__(self, source: Source, which: str) -> None:
+    def __init__(self, source: Source, which: str | None) -> None:
         self._job = source.load()
         check_has_model(source, self._job)
         if which == "best" and self._job.status.volume and not self._job.status.best:  # its objective may be unknown

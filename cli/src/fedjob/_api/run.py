@@ -142,7 +142,7 @@ class Run:
 
     def model(
         self,
-        checkpoint: str | int = "final",
+        checkpoint: str | int | None = None,
         *,
         client: str | int | None = None,
         alone: bool = False,
@@ -151,7 +151,7 @@ class Run:
         """Read and verify a model: `"final"`, `"best"`, or the number of a round whose model is kept.
 
         Args:
-            checkpoint: The round.
+            checkpoint: The round. Default: the final one; of trees, the best one if the job has an objective.
             client: Name or index of a client, for its [personal model](../personal-models.md).
             alone: With `client`: the model that it has trained alone instead.
             state_dir: With `client`: its state directory, such as a copy of its claim. Default: that of a local run.
@@ -159,7 +159,7 @@ class Run:
         if client is None and (alone or state_dir is not None):
             given = option("--alone" if alone else "--state-dir")
             raise UsageError(f"{given} is for the model of one client; name it with {option('--client')}")
-        model = Model(self._source, str(checkpoint))
+        model = Model(self._source, None if checkpoint is None else str(checkpoint))
         if client is not None:
             model._become_own(
                 self._source, client, None if state_dir is None else local_path(state_dir), is_alone=alone
@@ -192,7 +192,7 @@ class Run:
             image_size: Input size of the model, such as `28x28`.
             invert: Invert the images.
             samples: Without other inputs: number of held-out examples of a local run.
-            checkpoint: As for `model`. Default: that of the job's model servers, or else the final one.
+            checkpoint: As for `model`. If the job has model servers, theirs is the default.
             model: Instead of a checkpoint: a result of `model`, such as a client's own, or its file of safetensors.
             trainer_path: Folder of your trainer, for a run from `open`. Its code is executed on this machine.
         """

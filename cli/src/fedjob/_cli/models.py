@@ -42,7 +42,7 @@ def show_model(source: Source) -> None:
     answer({"round": number, "digest": digest, "path": path, "metadata": metadata, "tensors": shapes} | forest, *lines)
 
 
-def pull(source: Source, *, which: str, kind: str, file: Location | None, force: bool, **whose: Any) -> None:
+def pull(source: Source, *, which: str | None, kind: str, file: Location | None, force: bool, **whose: Any) -> None:
     """Write a model and its card; see `Run.model`, which takes ``whose``, and `Model.save`."""
     model = Run(source).model(which, **whose)
     path, number = model.save(file, format=kind, force=force), model.round

@@ -14,12 +14,15 @@ from fedjob._local.folder import RunFolder
 from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import prediction
 from fedjob._results.source import Source, results_of
+from fedjob_operator.api.resolve import has_trees
 from fedjob_protocol.wire import printable
 
 TITLE_LENGTH: Final = 80
 
 
-def predict(path: Path, inputs: Inputs, *, which: str, trainer_path: Path | None, model: Path | None = None) -> None:
+def predict(
+    path: Path, inputs: Inputs, *, which: str | None, trainer_path: Path | None, model: Path | None = None
+) -> None:
     """Predict with a model of a run, and print the result."""
     _predict(RunFolder(path), inputs, which, trainer_path, model)
 
@@ -29,7 +32,7 @@ def predict_on_cluster(
     name: str,
     inputs: Inputs,
     *,
-    which: str = "final",
+    which: str | None = None,
     trainer_path: Path | None = None,
     model: Path | None = None,
 ) -> None:
@@ -37,9 +40,11 @@ def predict_on_cluster(
     _predict(results_of(name, cluster), inputs, which, trainer_path, model)
 
 
-def _predict(source: Source, inputs: Inputs, which: str, trainer_path: Path | None, model: Path | None) -> None:
+def _predict(source: Source, inputs: Inputs, which: str | None, trainer_path: Path | None, model: Path | None) -> None:
     code = Code(trainer_path.resolve()) if trainer_path else None
-    _show(*prediction(source, inputs, which=None if which == "final" else which, code=code, model=model))
+    if which == "final" and not has_trees(source.load().spec):  # as released: model servers or a file may answer
+        which = None
+    _show(*prediction(source, inputs, which=which, code=code, model=model))
 
 
 def _show(found: dict[str, Any], names: Mapping[str, str]) -> None:

@@ -12,6 +12,7 @@ from fedjob._observer import option
 from fedjob._results.source import Source
 from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.stopping import resulting_model
 from fedjob_protocol._xgboost import XGBOOST
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import Refusal
@@ -34,8 +35,8 @@ def manifest_folder(job: FederatedJob) -> Path:
     return home if home.is_dir() else Path()
 
 
-def choose_round(job: FederatedJob, which: str) -> int:
-    """Return the round of the model that ``best``, ``final`` or a number selects.
+def choose_round(job: FederatedJob, which: str | None) -> int:
+    """Return the round of the model that ``best``, ``final`` or a number selects; by default, the report's.
 
     Raises:
         FedjobError: If there is no such model.
@@ -44,6 +45,8 @@ def choose_round(job: FederatedJob, which: str) -> int:
     name = job.metadata.name
     if status.model is None:
         raise ResultError(f"job {name} has no model yet: it is {status.phase}")
+    if which is None:
+        return (resulting_model(job) or status.model).round
     if which == "final":
         return status.model.round
     if which == "best":

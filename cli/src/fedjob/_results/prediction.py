@@ -44,7 +44,7 @@ def prediction(
     Args:
         source: The job.
         inputs: The inputs.
-        which: ``final``, ``best`` or the number of a round; ``None`` for the served model, or else the final one.
+        which: ``final``, ``best`` or the number of a round; ``None`` for the served model, or else the report's.
         code: The job's own trainer. It is never read from the job, because it is executed here.
         model: A pulled or exported file of this job, or its content, instead of ``which``.
     """
@@ -58,7 +58,7 @@ def prediction(
             raise UsageError(f"use {option('--inputs')} or {other}; only local runs have held-out examples")
         if job.spec.serve.replicas and which is None and model is None:
             return _served(ClusterJob(source.cluster, source.name), job, inputs)
-    return _here(source, job, inputs, choose_round(job, which or "final") if model is None else model, code)
+    return _here(source, job, inputs, choose_round(job, which) if model is None else model, code)
 
 
 def _here(source: Source, job: FederatedJob, inputs: Inputs, model: int | Path | bytes, code: Code | None) -> Predicted:

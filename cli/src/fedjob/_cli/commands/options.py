@@ -69,9 +69,8 @@ TARGET = click.argument("target", metavar="TARGET")
 CHECKPOINT = click.option(
     "--checkpoint",
     "which",
-    default="final",
     metavar="best|final|N",
-    help="Model to use: the best, the newest, or that of round N.",
+    help="Model to use: the best, the newest, or that of round N.  [default: final; of trees, the best]",
 )
 
 Function = TypeVar("Function", bound=Callable[..., None])

@@ -158,7 +158,12 @@ def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -
 )
 @ON_CLUSTER
 def predict_command(
-    target: str, which: str, cluster: "Cluster | None", trainer_path: Path | None, model: Path | None, **options: Any
+    target: str,
+    which: str | None,
+    cluster: "Cluster | None",
+    trainer_path: Path | None,
+    model: Path | None,
+    **options: Any,
 ) -> None:
     """Predict with a model of a run or job. A job with model servers uses these."""
     from fedjob._cli.predict import predict, predict_on_cluster
