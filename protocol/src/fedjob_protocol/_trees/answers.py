@@ -12,6 +12,7 @@ from fedjob_protocol._trees import questions
 from fedjob_protocol._trees.edges import count_parts, sorted_keys
 from fedjob_protocol._trees.forest import Array, Forest
 from fedjob_protocol._trees.gradients import Gradients, count_magnitudes, gradients_of, sum_labels
+from fedjob_protocol._trees.histograms import Histogrammer
 from fedjob_protocol._trees.inputs import bins_of, column_of, labels_of
 from fedjob_protocol._trees.parameters import TreeParameters
 from fedjob_protocol._trees.partition import Partition
@@ -42,6 +43,7 @@ class Respondent:
         self._weights = np.array(self._preparation.class_weights or [1.0] * len(self._preparation.classes))
         self._keys: dict[int, Array] = {}
         self._partition: Partition | None = None
+        self._histogrammer: Histogrammer | None = None
         self._margins = np.empty((self._forest.outputs, len(self._labels)))
         self._summed: Forest | None = None
         """The forest whose margins these are."""
@@ -93,14 +95,16 @@ class Respondent:
         is_bound = not units.classes or units.magnitude == weights_magnitude(self._preparation)
         questions.require(is_bound, "its unit is not that of the classes' weights")
         self._keys.clear()
-        if self._partition is None or not self._partition.bins.equals(bins):
+        if self._partition is None or self._histogrammer is None or not self._partition.bins.equals(bins):
             by_column = bins_of(self._table, self._preparation, bins, self._threads)
             self._partition = Partition(bins, by_column, self._forest.outputs)
+            self._histogrammer = Histogrammer(bins, by_column)
         self._sum_margins(question.base_margin)
         gradients = self._rounded(units)
         self._partition.follow(question.splits, self._threads)
-        out = np.zeros((len(question.nodes) * bins.cells + 1, 2), np.int64)
-        self._partition.histograms(question.nodes, gradients.pairs, out[:-1].reshape(-1, bins.cells, 2), self._threads)
+        nodes = [(gradients.pairs[place[0]], self._partition.rows_of(place)) for place in question.nodes]
+        out = np.empty((len(nodes) * bins.cells + 1, 2), np.int64)
+        self._histogrammer.fill(nodes, out[:-1].reshape(-1, bins.cells, 2), self._threads)
         out[-1] = len(self._labels), gradients.excess
         return out
 

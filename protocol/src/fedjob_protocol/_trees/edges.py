@@ -98,5 +98,5 @@ def _keys(values: Array) -> Array:
 
 
 def _values(keys: Array) -> Array:
-    keys = np.clip(keys, *_keys(np.array([LOWEST, -LOWEST])).tolist()).astype(np.uint32)
+    keys = np.clip(keys, *_keys(np.array([LOWEST, -LOWEST], np.float32)).tolist()).astype(np.uint32)
     return np.where(keys >= _SIGN, keys ^ _SIGN, ~keys).view(np.float32)

@@ -10,6 +10,8 @@ from fedjob_protocol._trees.running import compiled, each, shares, worthwhile
 from fedjob_protocol._trees.units import MAGNITUDES, Units
 
 _LIMB_BITS: Final = 31
+_PIECE: Final = 1 << 16
+"""Margins whose powers stay in the processor's cache."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,13 +35,31 @@ def gradients_of(
     factors = np.array([1 / units.gradient, 1 / units.curvature, 2.0**units.magnitude, to_loss])
 
     def compute(rows: slice) -> tuple[int, int, int]:
-        common = (margins, labels, rows.start, rows.stop, factors, units.row_bits, out)
         if units.classes > 2:
-            return tuple(kernels.softmax(*common, weights, np.empty((len(margins) + 3, kernels.BLOCK))))
+            return _softmax(margins[:, rows], labels[rows], weights, factors, units.row_bits, out[:, rows])
+        common = (margins[0, rows], labels[rows], factors, units.row_bits, out[0, rows].reshape(-1))
         return tuple(kernels.logistic(*common, weights) if units.classes else kernels.squared_error(*common))
 
-    excess, high, low = map(sum, zip(*each(compute, shares(len(labels), threads), threads), strict=True))
+    pieces = shares(len(labels), max(threads, margins.size // _PIECE if units.classes > 2 else 1))
+    excess, high, low = map(sum, zip(*each(compute, pieces, threads), strict=True))
     return Gradients(units, out, excess, (high, low))
+
+
+def _softmax(
+    margins: Array, labels: Array, weights: Array, factors: Array, row_bits: int, out: Array
+) -> tuple[int, int, int]:
+    kernels, classes = compiled(), labels.astype(np.intp)
+    tops, powers, totals, weights = (
+        margins.max(axis=0),
+        np.empty(margins.shape),
+        np.zeros(len(labels)),
+        weights[classes],
+    )
+    for own, power in zip(margins, powers, strict=True):
+        kernels.add_powers(own, tops, power, totals)
+    for output, power in enumerate(powers):
+        kernels.softmax(power, totals, labels, weights, output, factors, row_bits, out[output].reshape(-1))
+    return tuple(kernels.softmax_loss(totals, tops - margins[classes, np.arange(len(labels))], weights, factors[3]))
 
 
 def count_magnitudes(errors: Array) -> Array:

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from fedjob_protocol._trees.bins import Bins, Split
+from fedjob_protocol._trees.bins import Split, bins_of_forest
 from fedjob_protocol._trees.forest import NODE_FIELDS, Array, Forest
 from fedjob_protocol._trees.parameters import TreeParameters
 from fedjob_protocol._trees.questions import MAX_ASKED, MAX_VALUES, Histograms, Place
@@ -56,7 +56,7 @@ class _Growth:
 
     def __init__(self, forest: Forest, units: Units, parameters: TreeParameters) -> None:
         self._forest, self._units, self._parameters = forest, units, parameters
-        self._bins = Bins(forest.levels, forest.edge_counts, forest.edges)
+        self._bins = bins_of_forest(forest)
         self._splitter = Splitter(self._bins, units, parameters)
         self._sums: dict[Place, Sums] = {}
         self._found: dict[Place, Found] = {}

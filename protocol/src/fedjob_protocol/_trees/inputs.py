@@ -1,5 +1,7 @@
 """At a site: its table as the numbers that trees read."""
 
+from typing import Final
+
 import numpy as np
 
 from fedjob_protocol._trees.bins import LOWEST, Bins
@@ -8,6 +10,9 @@ from fedjob_protocol._trees.running import compiled, each, worthwhile
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.algorithms._site import Rows
 from fedjob_protocol.tables.preparation import Feature, Preparation
+
+_HEAP: Final = np.concatenate([[0], *(np.arange((1 << level) - 1, 255, 2 << level) for level in range(7, -1, -1))])
+"""The order of 255 edges in which the middle one is at 1, and those that halve its halves are at 2n and 2n + 1."""
 
 
 def column_of(table: Rows, feature: Feature) -> Array:
@@ -28,7 +33,7 @@ def labels_of(table: Rows, preparation: Preparation) -> Array:
     classes = len(preparation.classes)
     if np.isnan(labels).any() or (classes and not np.isin(labels, range(classes)).all()):
         raise AlgorithmError("a training row has no label, or one that the survey lacks; start a new job")
-    if (np.abs(labels) > -float(LOWEST)).any():
+    if (np.abs(labels) > -LOWEST).any():
         raise _too_large("the label")
     return labels
 
@@ -45,7 +50,7 @@ def bins_of(table: Rows, preparation: Preparation, bins: Bins, threads: int) -> 
         else:
             edges = np.full(255, np.inf, np.float32)
             edges[: gap - 1] = bins.edges_of(column)
-            kernels.find_bins(values, edges, gap, out[column])
+            kernels.find_bins(values, edges[_HEAP], gap, out[column])
 
     each(fill, range(len(features)), worthwhile(threads, len(table)))
     return out

@@ -21,7 +21,13 @@ AHEAD: Final = 16
 """The rows by which a fetch precedes the use."""
 BLOCK: Final = 256
 """Rows whose intermediate values stay in the first-level cache."""
-LIMB: Final = float(1 << 26)
+STRIDE: Final = 260
+"""Cells from one column to the next. With 256, the first cells of all would compete for one set of the cache."""
+ROUNDER: Final = 1.5 * 2.0**52
+"""A sum with it has the other term, rounded, in its last bits."""
+LIMB_BITS: Final = 25
+LIMB_MASK: Final = (1 << LIMB_BITS) - 1
+LOSS_STEPS: Final = 4.0**LIMB_BITS
 LN2: Final = 0.6931471805599453
 EXP_TERMS: Final = tuple(1 / math.factorial(power) for power in range(10, -1, -1))
 LOG_TERMS: Final = tuple(2 / power for power in range(17, 0, -2))
@@ -31,17 +37,21 @@ helper = numba.njit(error_model="numpy", no_cpython_wrapper=True, no_cfunc_wrapp
 
 
 @intrinsic
-def _add_pair(_: Any, cells: Any, at: Any, first: Any, second: Any) -> Any:  # noqa: ARG001 - Numba passes their types
-    """Add two numbers to ``cells[at]`` with one instruction, which LLVM does not find by itself."""
+def _add_four(_: Any, cells: Any, cell: Any, slots: Any, slot: Any, first: Any, second: Any) -> Any:  # noqa: ARG001 - Numba passes their types
+    """Add a pair to the cells of four columns, each with one vector instruction, which LLVM does not find by itself."""
 
     def generate(context: Any, builder: Any, signature: Any, values: Any) -> None:
-        pair, lane = ir.VectorType(ir.IntType(64), 2), ir.IntType(32)
-        data = context.make_array(signature.args[0])(context, builder, values[0]).data
-        place = builder.gep(builder.bitcast(data, pair.as_pointer()), [values[1]])
-        both = builder.insert_element(builder.insert_element(pair(None), values[2], lane(0)), values[3], lane(1))
-        builder.store(builder.add(builder.load(place, align=8), both), place, align=8)
+        whole, lane = ir.IntType(64), ir.IntType(32)
+        pair = ir.VectorType(whole, 2)
+        to, source = (context.make_array(signature.args[at])(context, builder, values[at]).data for at in (0, 2))
+        to, source = builder.gep(builder.bitcast(to, pair.as_pointer()), [values[1]]), builder.gep(source, [values[3]])
+        both = builder.insert_element(builder.insert_element(pair(None), values[4], lane(0)), values[5], lane(1))
+        for column in range(4):
+            own = builder.zext(builder.load(builder.gep(source, [whole(column)])), whole)
+            place = builder.gep(builder.gep(to, [own]), [whole(column * STRIDE)])
+            builder.store(builder.add(builder.load(place, align=8), both), place, align=8)
 
-    return types.void(cells, types.int64, types.int64, types.int64), generate
+    return types.void(cells, types.int64, slots, types.int64, types.int64, types.int64), generate
 
 
 @intrinsic
@@ -58,145 +68,146 @@ def _prefetch(_: Any, array: Any, at: Any) -> Any:  # noqa: ARG001 - as above
     return types.void(array, types.int64), generate
 
 
+@intrinsic
+def _polynomial(_: Any, value: Any, terms: Any) -> Any:  # noqa: ARG001 - as above
+    """Apply Horner's rule to a tuple, without the loop that would keep the caller's from using vectors."""
+
+    def generate(_: Any, builder: Any, __: Any, values: Any) -> Any:
+        total = builder.extract_value(values[1], 0)
+        for at in range(1, len(terms)):
+            total = builder.fadd(builder.fmul(total, values[0]), builder.extract_value(values[1], at))
+        return total
+
+    return types.float64(types.float64, terms), generate
+
+
+@intrinsic
+def _same_bits(_: Any, value: Any) -> Any:
+    """Read a float64 as int64, or the reverse."""
+    result = types.int64 if value == types.float64 else types.float64
+    return result(value), lambda context, builder, _, values: builder.bitcast(values[0], context.get_value_type(result))
+
+
 @helper
-def _exp(value: float) -> float:
+def _exp(value: float) -> Any:
     """For values up to 0, with a relative error below 1e-12."""
     value = value if value > -700.0 else -700.0  # noqa: FURB136 - also replaces NaN
-    power = np.floor(value * (1 / LN2) + 0.5)
-    rest, total = value - power * LN2, 0.0
-    for term in EXP_TERMS:
-        total = total * rest + term
-    return total * np.int64((np.int64(power) + 1023) << 52).view(np.float64)  # type: ignore[no-any-return]
+    shifted = value * (1 / LN2) + ROUNDER
+    rest = value - (shifted - ROUNDER) * LN2
+    return _polynomial(rest, EXP_TERMS) * _same_bits((_same_bits(shifted) + 1023) << 52)
 
 
 @helper
-def _log(value: float) -> float:
+def _log(value: float) -> Any:
     """For values from 1, with an error below 1e-9."""
-    bits = np.float64(value).view(np.int64)
-    fraction = np.int64(bits & ((1 << 52) - 1) | (1023 << 52)).view(np.float64)
-    ratio, total = (fraction - 1.0) / (fraction + 1.0), 0.0
-    for term in LOG_TERMS:
-        total = total * (ratio * ratio) + term
-    return total * ratio + ((bits >> 52) - 1023) * LN2  # type: ignore[no-any-return]
+    bits = _same_bits(value)
+    fraction = _same_bits(bits & ((1 << 52) - 1) | (1023 << 52))
+    ratio = (fraction - 1.0) / (fraction + 1.0)
+    return _polynomial(ratio * ratio, LOG_TERMS) * ratio + ((bits >> 52) - 1023) * LN2
 
 
 @helper
-def _limbs(share: float) -> tuple[Any, Any]:
-    """Return the first and the second 26 bits of a number from 0 to 1."""
-    scaled = (share if share < 1.0 else 1.0) * LIMB  # noqa: FURB136 - also replaces NaN
-    high = np.floor(scaled)
-    return np.int32(high), np.int32((scaled - high) * LIMB)
-
-
-@helper
-def _packed(curvature: float, row_bits: int) -> Any:
-    """Return a row's curvature above its count. It is at least one unit, so that no sum of curvatures is 0."""
-    return (np.int64(np.rint(curvature if curvature > 1.0 else 1.0)) << row_bits) + 1  # noqa: FURB136
+def _whole(value: float) -> Any:
+    """Round a number below 2^51. Unlike a conversion, this has vector instructions on every processor."""
+    return _same_bits(value + ROUNDER) - _same_bits(ROUNDER)
 
 
 @kernel
-def squared_error(
-    margins: Array, labels: Array, begin: int, end: int, factors: Array, row_bits: int, out: Array
-) -> tuple[int, int, int]:
-    """Write the gradients of some rows; return the number that exceed the limit, and the two limbs of the loss."""
+def squared_error(margins: Array, labels: Array, factors: Array, row_bits: int, out: Array) -> tuple[int, int, int]:
+    """Write the pairs of some rows; return the number that exceed the limit, and the two limbs of the loss."""
     to_gradient, limit, to_loss = factors[0], factors[2], factors[3]
     excess = high = low = 0
-    for row in range(u64(begin), u64(end)):
-        error = margins[0, row] - labels[row]
+    for row in range(len(labels)):
+        error = margins[row] - labels[row]
         fits = abs(error) <= limit
-        out[0, row, 0] = np.int64(np.rint((error if fits else 0.0) * to_gradient))
-        out[0, row, 1] = (1 << row_bits) + 1
-        first, second = _limbs((error * to_loss) * (error * to_loss))
-        excess, high, low = excess + (not fits), high + first, low + second
+        out[2 * row] = _whole((error if fits else 0.0) * to_gradient)
+        out[2 * row + 1] = (1 << row_bits) + 1
+        loss = _whole(min((error * to_loss) * (error * to_loss), 1.0) * LOSS_STEPS)
+        excess, high, low = excess + (not fits), high + (loss >> LIMB_BITS), low + (loss & LIMB_MASK)
     return excess, high, low
 
 
 @kernel
 def logistic(
-    margins: Array, labels: Array, begin: int, end: int, factors: Array, row_bits: int, out: Array, weights: Array
+    margins: Array, labels: Array, factors: Array, row_bits: int, out: Array, weights: Array
 ) -> tuple[int, int, int]:
-    """As `squared_error`, for two classes."""
+    """As `squared_error`, for two classes. A curvature is at least one unit, so that no sum of them is 0."""
     to_gradient, to_curvature, to_loss, of_no, of_yes = factors[0], factors[1], factors[3], weights[0], weights[1]
     high = low = 0
-    for row in range(u64(begin), u64(end)):
-        is_yes = labels[row] > 0.5
-        against, weight = (-margins[0, row], of_yes) if is_yes else (margins[0, row], of_no)
+    for row in range(len(labels)):
+        sign = 1.0 - 2.0 * labels[row]
+        against, weight = sign * margins[row], of_no if sign > 0.0 else of_yes
         power = _exp(-abs(against))
         likelier = 1.0 / (1.0 + power)
-        wrong = (likelier if against > 0.0 else power * likelier) * weight
-        out[0, row, 0] = np.int64(np.rint((-wrong if is_yes else wrong) * to_gradient))
-        out[0, row, 1] = _packed(power * likelier * likelier * weight * to_curvature, row_bits)
-        first, second = _limbs((_log(1.0 + power) + (against if against > 0.0 else 0.0)) * weight * to_loss)  # noqa: FURB136
-        high, low = high + first, low + second
+        out[2 * row] = _whole(sign * (likelier if against > 0.0 else power * likelier) * weight * to_gradient)
+        out[2 * row + 1] = (max(_whole(power * likelier * likelier * weight * to_curvature), 1) << row_bits) + 1
+        loss = _whole(min((_log(1.0 + power) + max(against, 0.0)) * weight * to_loss, 1.0) * LOSS_STEPS)
+        high, low = high + (loss >> LIMB_BITS), low + (loss & LIMB_MASK)
     return 0, high, low
 
 
 @kernel
-def softmax(  # noqa: PLR0913, PLR0917 - a kernel takes no objects
-    margins: Array,
-    labels: Array,
-    begin: int,
-    end: int,
-    factors: Array,
-    row_bits: int,
-    out: Array,
-    weights: Array,
-    scratch: Array,
-) -> tuple[int, int, int]:
-    """As `squared_error`, for more classes. ``scratch`` has `BLOCK` columns, and three rows more than ``margins``."""
-    to_gradient, to_curvature, to_loss, classes = factors[0], factors[1], factors[3], len(margins)
-    top, total, weight = u64(classes), u64(classes + 1), u64(classes + 2)
+def add_powers(margins: Array, tops: Array, powers: Array, totals: Array) -> None:
+    """The first step of `softmax`, for one class."""
+    for row in range(len(margins)):
+        powers[row] = _exp(margins[row] - tops[row])
+        totals[row] += powers[row]
+
+
+@kernel
+def softmax(
+    powers: Array, totals: Array, labels: Array, weights: Array, output: int, factors: Array, row_bits: int, out: Array
+) -> None:
+    """Write the pairs of some rows for one of several classes, with a weight for each row."""
+    to_gradient, to_curvature = factors[0], 2.0 * factors[1]  # XGBoost's factor
+    for row in range(len(labels)):
+        share = powers[row] / totals[row]
+        out[2 * row] = _whole((share - (labels[row] == output)) * weights[row] * to_gradient)
+        out[2 * row + 1] = (max(_whole(share * (1.0 - share) * weights[row] * to_curvature), 1) << row_bits) + 1
+
+
+@kernel
+def softmax_loss(totals: Array, shortfalls: Array, weights: Array, to_loss: float) -> tuple[int, int, int]:
+    """Return as `squared_error`, given how far the margin of each row's class is below its highest."""
     high = low = 0
-    for first_row in range(begin, end, BLOCK):
-        first, size = u64(first_row), u64(min(BLOCK, end - first_row))
-        for at in range(size):
-            scratch[top, at], scratch[total, at] = -np.inf, 0.0
-        for output in range(u64(classes)):
-            for at in range(size):
-                scratch[top, at] = max(scratch[top, at], margins[output, first + at])
-        for output in range(u64(classes)):
-            for at in range(size):
-                scratch[output, at] = _exp(margins[output, first + at] - scratch[top, at])
-                scratch[total, at] += scratch[output, at]
-        for at in range(size):
-            label = u64(labels[first + at])
-            scratch[weight, at] = weights[label]
-            loss = _log(scratch[total, at]) + (scratch[top, at] - margins[label, first + at])
-            upper, lower = _limbs(loss * weights[label] * to_loss)
-            high, low = high + upper, low + lower
-        for output in range(u64(classes)):
-            for at in range(size):
-                share = scratch[output, at] / scratch[total, at]
-                error = share - 1.0 if labels[first + at] == output else share
-                out[output, first + at, 0] = np.int64(np.rint(error * scratch[weight, at] * to_gradient))
-                curvature = 2.0 * share * (1.0 - share) * scratch[weight, at]  # XGBoost's factor
-                out[output, first + at, 1] = _packed(curvature * to_curvature, row_bits)
+    for row in range(len(totals)):
+        loss = _whole(min((_log(totals[row]) + shortfalls[row]) * weights[row] * to_loss, 1.0) * LOSS_STEPS)
+        high, low = high + (loss >> LIMB_BITS), low + (loss & LIMB_MASK)
     return 0, high, low
 
 
 @kernel
 def find_bins(values: Array, edges: Array, gap: int, out: Array) -> None:
-    """Write how many of 255 edges are at most each value. The search has no branch to mispredict."""
-    for row in range(u64(len(values))):
-        value, found = values[row], 0
-        for step in (128, 64, 32, 16, 8, 4, 2, 1):
-            found += step * (edges[u64(found + step - 1)] <= value)
-        out[row] = gap if math.isnan(value) else found
+    """Write how many of 255 edges are at most each value. They form a heap, whose search needs no branch."""
+    for row in range(len(values)):
+        value, node = values[row], 1
+        for _ in range(8):
+            node = 2 * node + (edges[u64(node)] <= value)
+        out[row] = gap if math.isnan(value) else node - 256
 
 
 @kernel
-def add_rows(bins: Array, gradients: Array, rows: Array, starts: Array, cells: Array) -> None:
-    """Add the gradients of some rows to the cells of their bins."""
-    count, width = len(rows), bins.shape[1]
+def add_rows(slots: Array, pairs: Array, rows: Array, table: Array, places: Array, out: Array) -> None:
+    """Add the pairs of some rows to a table of zeros, and move some places of it to ``out``.
+
+    A row and column have the place ``column * STRIDE + slots[row, column]``. A constant stride is part of the
+    instruction, which saves a quarter of the time.
+    """
+    count, width = len(rows), slots.shape[1]
     for at in range(count):
         later = np.int64(rows[u64(min(at + AHEAD, count - 1))])
-        _prefetch(bins, later * width)
-        _prefetch(bins, later * width + width - 1)
-        _prefetch(gradients, 2 * later)
-        row = rows[u64(at)]
-        first, second = gradients[row, 0], gradients[row, 1]
-        for column in range(u64(width)):
-            _add_pair(cells, starts[column] + bins[row, column], first, second)
+        _prefetch(slots, later * width)
+        _prefetch(slots, later * width + width - 1)
+        _prefetch(pairs, 2 * later)
+        row, column = rows[u64(at)], 0
+        first, second = pairs[row, 0], pairs[row, 1]
+        while column < width:
+            _add_four(table, column * STRIDE, slots, row * width + column, first, second)
+            column += 4
+    for cell in range(len(places)):
+        place = u64(places[cell])
+        out[cell, 0], out[cell, 1] = table[place, 0], table[place, 1]
+        table[place, 0] = table[place, 1] = 0
 
 
 @kernel
@@ -214,10 +225,12 @@ def divide(rows: Array, bins: Array, goes_left: Array, scratch: Array) -> int:
 
 
 @kernel
-def add_by_bin(rows: Array, bins: Array, values: Array, margins: Array) -> None:
-    """Add the value of its bin to the margin of each of some rows."""
-    for at in range(u64(len(rows))):
-        margins[rows[at]] += values[bins[rows[at]]]
+def add_leaves(rows: Array, bins: Array, goes_left: Array, left: float, right: float, margins: Array) -> None:
+    """Add the value of its side to the margin of each of some rows."""
+    mask = _same_bits(left) ^ _same_bits(right)
+    for at in range(len(rows)):
+        row = rows[at]
+        margins[row] += _same_bits(_same_bits(right) ^ (mask * goes_left[bins[row]]))  # without a branch
 
 
 @kernel
@@ -246,29 +259,36 @@ def best_split(
 
 
 @kernel
-def walk(
-    x: Array, links: Array, thresholds: Array, values: Array, sets: Array, roots: Array, out: Array, at: Array
+def walk(  # noqa: PLR0913, PLR0917 - a kernel takes no objects
+    x: Array,
+    links: Array,
+    thresholds: Array,
+    values: Array,
+    sets: Array,
+    roots: Array,
+    depths: Array,
+    out: Array,
+    at: Array,
 ) -> None:
-    """Add the leaves of some trees to the margins. See `walk.Links`; ``at`` has `BLOCK` entries.
+    """Add the leaves of some trees to the margins. See `walk.Links`; ``at`` is unsigned, and has `BLOCK` entries.
 
     The rows of a block descend together, so that their loads overlap.
     """
     for first in range(0, len(x), BLOCK):
-        size = u64(min(BLOCK, len(x) - first))
+        begin, size = u64(first), u64(min(BLOCK, len(x) - first))
         for tree in range(len(roots)):
             for row in range(size):
                 at[row] = roots[tree]
-            is_moving = True
-            while is_moving:
-                is_moving = False
+            for _ in range(depths[tree]):
                 for row in range(size):
-                    node = u64(at[row])
-                    value, levels = x[u64(first) + row, u64(links[node, 1])], links[node, 3]
-                    step = np.int64(value >= thresholds[node]) | (np.int64(math.isnan(value)) & links[node, 2])
-                    if levels and 0 <= value < levels:
-                        step = sets[u64(links[node, 4] + (np.int64(value) >> 5))] >> (np.int64(value) & 31) & 1
+                    node = at[row]
+                    value = x[begin + row, links[node, 1]]
+                    step = np.int64(value >= thresholds[node])
+                    if math.isnan(value):
+                        step = np.int64(links[node, 2])
+                    elif links[node, 3] and 0 <= value < links[node, 3]:
+                        step = sets[links[node, 4] + (np.int64(value) >> 5)] >> (np.int64(value) & 31) & 1
                     at[row] = links[node, 0] + step
-                    is_moving |= links[u64(at[row]), 0] != at[row]
             output = u64(tree % out.shape[1])
             for row in range(size):
-                out[u64(first) + row, output] += values[u64(at[row])]
+                out[begin + row, output] += values[at[row]]

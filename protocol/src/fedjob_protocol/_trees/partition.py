@@ -8,7 +8,7 @@ import numpy as np
 from fedjob_protocol._trees.bins import Bins, Split
 from fedjob_protocol._trees.forest import Array, Forest
 from fedjob_protocol._trees.questions import Place
-from fedjob_protocol._trees.running import compiled, each, shares, worthwhile
+from fedjob_protocol._trees.running import compiled, each, worthwhile
 
 
 class Partition:
@@ -16,8 +16,6 @@ class Partition:
 
     def __init__(self, bins: Bins, by_column: Array, outputs: int) -> None:
         self.bins, self._by_column = bins, by_column
-        self._by_row = np.ascontiguousarray(by_column.T)
-        """A histogram reads all bins of few rows, a split one bin of many."""
         self._all = np.arange(by_column.shape[1], dtype=np.uint32)
         self._rows = np.empty((outputs, len(self._all)), np.uint32)
         self._scratch = np.empty_like(self._rows)
@@ -40,29 +38,13 @@ class Partition:
         def apply(place: Place) -> None:
             (output, node), split, (begin, end) = place, splits[place], self._spans[place]
             column, scratch = self._by_column[split.column], self._scratch[output, begin:end]
-            middle = begin + divide(self._rows_of(place), column, self.bins.goes_left(split), scratch)
+            middle = begin + divide(self.rows_of(place), column, self.bins.goes_left(split), scratch)
             self._spans[output, 2 * node], self._spans[output, 2 * node + 1] = (begin, middle), (middle, end)
             self._splits[place] = split
 
         for _, level in groupby(sorted(splits.keys() - self._splits.keys(), key=_level), _level):
             places = list(level)
             each(apply, places, min(len(places), worthwhile(threads, self._count(places) // 8)))
-
-    def histograms(self, nodes: list[Place], pairs: Array, out: Array, threads: int) -> None:
-        """Add the pairs of each node's rows to ``out``, which has the shape ``(nodes, cells, 2)``."""
-        add_rows, total = compiled().add_rows, self._count(nodes)
-        threads = worthwhile(threads, total)
-        pieces, extras = [], []
-        for place, cells in zip(nodes, out, strict=True):
-            rows = self._rows_of(place)
-            for number, share in enumerate(shares(len(rows), max(1, -(-len(rows) * threads // max(total, 1))))):
-                own = np.zeros_like(cells) if number else cells  # no two threads add to one cell
-                pieces.append((pairs[place[0]], rows[share], self.bins.starts, own))
-                extras += [(cells, own)] if number else []
-        pieces.sort(key=lambda piece: -len(piece[1]))
-        each(lambda piece: add_rows(self._by_row, *piece), pieces, threads)
-        for cells, own in extras:
-            np.add(cells, own, out=cells)
 
     def add_last_round(self, forest: Forest, margins: Array, threads: int) -> bool:
         """Add the leaves of the forest's last trees to margins of the shape ``(outputs, rows)``, and begin new trees.
@@ -73,19 +55,19 @@ class Partition:
         if (found := self._last_round(forest)) is None:
             return False
         splits, leaves = found
-        # The last splits need not move rows: each bin of their column has a value.
+        # The last splits need not move rows.
         twigs = {(output, node // 2) for output, node in leaves if node > 1 and (output, node ^ 1) in leaves}
         self.follow({place: split for place, split in splits.items() if place not in twigs}, threads)
-        add_by_bin = compiled().add_by_bin
+        add_leaves = compiled().add_leaves
 
         def add(place: Place) -> None:
             output, node = place
             if split := splits.get(place):
-                sides = np.array([leaves[output, 2 * node + 1], leaves[output, 2 * node]])
-                column, values = split.column, sides[self.bins.goes_left(split)]
+                sides = (leaves[output, 2 * node], leaves[output, 2 * node + 1])
             else:
-                column, values = 0, np.full(self.bins.sizes[0], leaves[place])
-            add_by_bin(self._rows_of(place), self._by_column[column], values, margins[output])
+                split, sides = Split(0, 0, gaps_go_left=False), (leaves[place], leaves[place])
+            column = self._by_column[split.column]
+            add_leaves(self.rows_of(place), column, self.bins.goes_left(split), *sides, margins[output])
 
         single = [(output, node) for output, node in leaves if (output, node // 2) not in twigs]
         each(add, [*twigs, *single], worthwhile(threads, margins.size // 8))
@@ -93,21 +75,31 @@ class Partition:
         return True
 
     def _last_round(self, forest: Forest) -> tuple[dict[Place, Split], dict[Place, float]] | None:
-        splits, leaves, words = {}, {}, forest.set_starts
+        splits, leaves, first = {}, {}, forest.starts[-forest.outputs - 1]
+        arrays = (
+            forest.columns,
+            forest.thresholds,
+            forest.gaps_go_left,
+            forest.values,
+            forest.set_starts,
+            forest.set_starts[1:],
+        )
+        stored = zip(*(array[first:].tolist() for array in arrays), strict=False)
         for output in range(forest.outputs):
-            root, numbers = int(forest.starts[output - forest.outputs - 1]), [1]
-            for at, node in enumerate(numbers, root):  # the list grows in the order in which nodes are stored
-                if (column := int(forest.columns[at])) < 0:
-                    leaves[output, node] = float(forest.values[at])
+            numbers = [1]  # grows in the order in which nodes are stored
+            for node, (column, threshold, gaps_go_left, value, begin, end) in zip(numbers, stored, strict=False):
+                if column < 0:
+                    leaves[output, node] = value
                     continue
-                if (cut := 0 if forest.levels[column] else self.bins.cut(column, forest.thresholds[at])) is None:
+                if (cut := 0 if end > begin else self.bins.cut(column, threshold)) is None:
                     return None
-                own = tuple(forest.sets[words[at] : words[at + 1]].tolist())
-                splits[output, node] = Split(column, cut, bool(forest.gaps_go_left[at]), own)
+                words = tuple(forest.sets[begin:end].tolist()) if end > begin else ()
+                splits[output, node] = Split(column, cut, bool(gaps_go_left), words)
                 numbers.extend((2 * node, 2 * node + 1))
         return splits, leaves
 
-    def _rows_of(self, place: Place) -> Array:
+    def rows_of(self, place: Place) -> Array:
+        """Return the rows of a node."""
         begin, end = self._spans[place]
         return self._rows[place[0], begin:end]
 

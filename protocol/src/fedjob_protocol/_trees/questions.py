@@ -3,13 +3,14 @@
 The coordinator may write anything, so a site computes only with what `read` returns.
 """
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar, Final, Self, TypeAlias
 
 import numpy as np
 
-from fedjob_protocol._trees.bins import Bins, Split
+from fedjob_protocol._trees.bins import Bins, Split, bins_of_forest
 from fedjob_protocol._trees.forest import WORD, Array, Forest, are_edges, words_for
 from fedjob_protocol._trees.parameters import TreeParameters
 from fedjob_protocol._trees.units import MAGNITUDES, MAX_ROW_BITS, Units
@@ -50,8 +51,13 @@ class _Reader:
         require(((low <= values) & (values <= high) & (np.rint(values) == values)).all(), f"{name} is out of range")
         return values.astype(np.int64)
 
+    def one(self, name: str, low: int, high: int) -> int:
+        value = np.asarray(self.arrays.get(name, ())).tolist()
+        require(isinstance(value, float) and value.is_integer() and low <= value <= high, f"{name} is out of range")
+        return int(value)
+
     def magnitude(self) -> int:
-        return int(self.whole("magnitude", (), MAGNITUDES[0], MAGNITUDES[-1]))
+        return self.one("magnitude", MAGNITUDES[0], MAGNITUDES[-1])
 
     def base_margin(self) -> Array:
         return self.forest.base_margin if self.forest.rounds else self.numbers("base_margin", (self.forest.outputs,))
@@ -64,9 +70,14 @@ class Classes:
     about: ClassVar = "the number of training rows in each class"
     classes: int
 
+    @property
+    def shape(self) -> tuple[int, ...]:
+        """That of the answer."""
+        return (self.classes,)
+
     def query(self) -> Query:
         """Return it for the engine."""
-        return _query(self, (self.classes,), {})
+        return _query(self, {})
 
     @classmethod
     def read(cls, reader: _Reader) -> Self:
@@ -82,9 +93,14 @@ class Magnitudes:
     about: ClassVar = "the number of training rows by the size of their label or its error, in steps of a factor of 16"
     base_margin: Array
 
+    @property
+    def shape(self) -> tuple[int, ...]:
+        """That of the answer."""
+        return (len(MAGNITUDES),)
+
     def query(self) -> Query:
         """Return it for the engine."""
-        return _query(self, (len(MAGNITUDES),), {"base_margin": self.base_margin})
+        return _query(self, {"base_margin": self.base_margin})
 
     @classmethod
     def read(cls, reader: _Reader) -> Self:
@@ -100,9 +116,14 @@ class Labels:
     about: ClassVar = "the sum of the labels of the training rows"
     magnitude: int
 
+    @property
+    def shape(self) -> tuple[int, ...]:
+        """That of the answer."""
+        return (2,)
+
     def query(self) -> Query:
         """Return it for the engine."""
-        return _query(self, (2,), {"magnitude": self.magnitude})
+        return _query(self, {"magnitude": self.magnitude})
 
     @classmethod
     def read(cls, reader: _Reader) -> Self:
@@ -120,14 +141,19 @@ class Ranges:
     columns: Array
     prefixes: Array
 
+    @property
+    def shape(self) -> tuple[int, ...]:
+        """That of the answer."""
+        return (len(self.columns), PARTS)
+
     def query(self) -> Query:
         """Return it for the engine."""
-        return _query(self, (len(self.columns), PARTS), vars(self))
+        return _query(self, vars(self))
 
     @classmethod
     def read(cls, reader: _Reader) -> Self:
         """Check it."""
-        levels, shift = reader.forest.levels, int(reader.whole("shift", (), 0, SHIFTS[0]))
+        levels, shift = reader.forest.levels, reader.one("shift", 0, SHIFTS[0])
         columns = reader.whole("columns", (-1,), 0, len(levels) - 1)
         require(not reader.forest.rounds, "the bins already have their edges")
         require(shift in SHIFTS and not levels[columns].any(), "its intervals are not those of numbers")
@@ -153,6 +179,11 @@ class Histograms:
     """Those above the nodes, each after its parent."""
     nodes: list[Place]
 
+    @property
+    def shape(self) -> tuple[int, ...]:
+        """That of the answer."""
+        return (len(self.nodes) * self.bins.cells + 1, 2)
+
     def query(self) -> Query:
         """Return it for the engine."""
         arrays = {
@@ -163,7 +194,7 @@ class Histograms:
             "sets": np.array([word for split in self.splits.values() for word in split.words], np.float64),
         }
         first = {"base_margin": self.base_margin, "edge_counts": self.bins.edge_counts, "edges": self.bins.edges}
-        return _query(self, (len(self.nodes) * self.bins.cells + 1, 2), arrays | (first if self.is_first else {}))
+        return _query(self, arrays | (first if self.is_first else {}))
 
     @classmethod
     def read(cls, reader: _Reader) -> Self:
@@ -174,7 +205,7 @@ class Histograms:
         nodes = [(output, node) for output, node in reader.whole("nodes", (-1, 2), (0, 1), last).tolist()]
         require(len(nodes) <= MAX_ASKED and len({*nodes}) == len(nodes), "it has too many nodes")
         require(all(node == 1 or (output, node // 2) in splits for output, node in nodes), "a node has no parent")
-        units = Units(int(forest.classes[0]), int(reader.whole("row_bits", (), 1, MAX_ROW_BITS)), reader.magnitude())
+        units = Units(int(forest.classes[0]), reader.one("row_bits", 1, MAX_ROW_BITS), reader.magnitude())
         base_margin = reader.base_margin()
         return cls(
             units=units, bins=bins, base_margin=base_margin, is_first=not forest.rounds, splits=splits, nodes=nodes
@@ -188,10 +219,9 @@ _KINDS: Final[tuple[type[Question], ...]] = (Classes, Magnitudes, Labels, Ranges
 def read(query: Query, forest: Forest, parameters: TreeParameters) -> Question:
     """Return what a query asks; raise `AlgorithmError` unless the job's trees could need it."""
     reader = _Reader(query, forest, parameters)
-    question = _KINDS[int(reader.whole("kind", (), 0, len(_KINDS) - 1))].read(reader)
-    own = question.query()
-    require(own.shape == query.shape and np.prod(own.shape) <= MAX_VALUES, "it has the wrong shape")
-    require(own.about == query.about, "its description is not ours")  # which the audit log quotes
+    question = _KINDS[reader.one("kind", 0, len(_KINDS) - 1)].read(reader)
+    require(question.shape == query.shape and 0 < math.prod(question.shape) <= MAX_VALUES, "it has the wrong shape")
+    require(question.about == query.about, "its description is not ours")  # which the audit log quotes
     return question
 
 
@@ -202,15 +232,15 @@ def require(condition: Any, fault: str) -> None:
         raise AlgorithmError(f"the site refuses a query that the job's trees cannot need: {fault}; {remedy}")
 
 
-def _query(question: Question, shape: tuple[int, ...], arrays: Mapping[str, Any]) -> Query:
-    return Query(shape, {"kind": _KINDS.index(type(question)), **arrays}, about=question.about)
+def _query(question: Question, arrays: Mapping[str, Any]) -> Query:
+    return Query(question.shape, {"kind": _KINDS.index(type(question)), **arrays}, about=question.about)
 
 
 def _read_bins(reader: _Reader) -> Bins:
     forest, most = reader.forest, reader.parameters.bins - 1
     if forest.rounds:
         require(forest.edge_counts.max() <= most, "the model has more bins than the job")
-        return Bins(forest.levels, forest.edge_counts, forest.edges)
+        return bins_of_forest(forest)
     counts = reader.whole("edge_counts", forest.levels.shape, 0, most)
     with np.errstate(over="ignore"):
         edges = reader.numbers("edges", (-1,)).astype(np.float32)

@@ -14,7 +14,10 @@ MAX_ROW_BITS: Final = 26
 """This leaves a row's curvature 11 bits. With a million rows it has 23."""
 MAGNITUDES: Final = range(-900, 200, 4)
 """The powers of two by which errors are counted. The last is far above all labels, which are within float32."""
-_LIMB: Final = 2.0**26
+_LIMB: Final = 2.0**25
+"""As in the kernels. Sums of limbs are exact in float64."""
+_MOST_BITS: Final = 50
+"""Of a row's number, which kernels round within a float64."""
 _LOSS_BITS: Final = 11
 """A row's loss of a classification counts up to two to this power, times its weight."""
 
@@ -32,7 +35,7 @@ class Units:
     @property
     def gradient(self) -> float:
         """The value of 1 in a sum of gradients."""
-        return math.ldexp(1.0, self.magnitude - min(62 - self.row_bits, 52))
+        return math.ldexp(1.0, self.magnitude - min(62 - self.row_bits, _MOST_BITS))
 
     @property
     def curvature(self) -> float:
@@ -40,7 +43,7 @@ class Units:
         if not self.classes:
             return 1.0
         largest = self.magnitude - (2 if self.classes == 2 else 1)
-        return math.ldexp(1.0, largest - min(63 - 2 * self.row_bits, 52))
+        return math.ldexp(1.0, largest - min(63 - 2 * self.row_bits, _MOST_BITS))
 
     def rows(self, packed: int) -> int:
         """Return the rows of a cell."""

@@ -22,6 +22,7 @@ class Links(NamedTuple):
     values: Array
     sets: Array
     roots: Array
+    depths: Array
 
 
 def add_leaves(forest: Forest, first_tree: int, x: Array, out: Array, threads: int) -> None:
@@ -36,7 +37,7 @@ def add_leaves(forest: Forest, first_tree: int, x: Array, out: Array, threads: i
     kernels, threads = compiled(), worthwhile(threads, leaves)
 
     def walk(rows: slice) -> None:
-        kernels.walk(x[rows], *trees, out[rows], np.empty(kernels.BLOCK, np.int64))
+        kernels.walk(x[rows], *trees, out[rows], np.empty(kernels.BLOCK, np.uint32))
 
     each(walk, shares(len(x), threads), threads)
 
@@ -51,19 +52,23 @@ def _linked(forest: Forest, first_tree: int) -> Links:
     gaps_go_right = is_split & (forest.gaps_go_left[nodes] == 0)
     links = np.column_stack([lefts, columns * is_split, gaps_go_right, levels, forest.set_starts[nodes]])
     thresholds = np.where(is_split & (levels == 0), forest.thresholds[nodes], np.float32(np.nan))
-    return Links(links, thresholds, forest.values[nodes], forest.sets, roots)
+    parents, depths = np.arange(len(columns)), np.zeros(len(roots), np.int64)
+    parents[lefts[is_split]] = parents[lefts[is_split] + 1] = np.flatnonzero(is_split)
+    deepest = roots + forest.sizes[first_tree:] - 1
+    while (is_below := deepest != roots).any():
+        deepest, depths = parents[deepest], depths + is_below
+    return Links(links.astype(np.uint32), thresholds, forest.values[nodes], forest.sets, roots, depths)
 
 
 def _leaves(trees: Links, x: Array) -> Array:
     """Return the leaf of each tree and row."""
     nodes, rows = np.repeat(trees.roots[:, None], len(x), axis=1), np.arange(len(x))
-    while True:
+    for _ in range(trees.depths.max()):
         lefts, columns, gaps_go_right, levels, words = trees.links.T[:, nodes]
-        if (lefts == nodes).all():
-            return nodes
         values = x[rows, columns]
         steps = np.where(np.isnan(values), gaps_go_right, values >= trees.thresholds[nodes])
         is_level = (values >= 0) & (values < levels)
         word, bit = np.divmod(values[is_level].astype(np.int64), WORD)
         steps[is_level] = trees.sets[words[is_level] + word] >> bit & 1
         nodes = lefts + steps
+    return nodes

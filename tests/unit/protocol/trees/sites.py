@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import reduce
 from typing import Any
 
 import numpy as np
@@ -84,7 +85,7 @@ def states(
         while query := run.advance(total):
             if before:
                 before(query)
-            total = np.sum([checked_answer(query, algorithm.answer(state, query, site)) for site in sites], axis=0)
+            total = reduce(np.add, (checked_answer(query, algorithm.answer(state, query, site)) for site in sites))
         answers = [algorithm.contribute(state, site) for site in sites]
         sums = {name: np.sum([each[name] for each in answers], 0, np.float64) for name in algorithm.ask(state)}
         assert run.state is not None
