@@ -2,14 +2,16 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Coroutine
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from typing import Any
 
 
 async def wait_while(condition: Callable[[], bool], changed: asyncio.Event, seconds: float | None) -> None:
     """Wait until a condition is false or the time is over. It is checked again whenever ``changed`` is set."""
+    if not condition():
+        return
     with suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
+        async with nullcontext() if seconds is None else asyncio.timeout(seconds):
             while condition():
                 changed.clear()
                 await changed.wait()

@@ -3,9 +3,10 @@
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from copy import copy
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final, TypeAlias, TypeVar
 
@@ -14,9 +15,9 @@ from fastapi.openapi.utils import get_openapi
 from fastapi.routing import APIRoute
 from pydantic import BaseModel, ValidationError
 from pydantic.json_schema import models_json_schema
-from starlette.datastructures import Headers, MutableHeaders, State
+from starlette.datastructures import Headers, State
 from starlette.exceptions import HTTPException
-from starlette.requests import ClientDisconnect, Request
+from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Route, Router
 from starlette.types import Message, Receive, Scope, Send
@@ -26,6 +27,8 @@ from fedjob_protocol.errors import PROBLEM_MEDIA_TYPE, ErrorCode, ProblemDetails
 
 BODY_SECONDS: Final = 30.0
 """Longest time to receive a JSON body."""
+RECEIVED_KEY: Final = "fedjob.received"
+"""In the scope of a request whose body has arrived."""
 SHOWN_ERRORS: Final = 5
 OPENAPI_PATH: Final = "/openapi.json"
 
@@ -63,15 +66,15 @@ async def read_body(request: Request, limit: int = routes.MAX_JSON_BODY_BYTES) -
     body, announced = bytearray(), request.headers.get("Content-Length", "")
     if announced.isdigit() and int(announced) > limit:
         raise Refusal(ErrorCode.TOO_LARGE, f"the body has {announced} bytes, the limit is {limit}")
-    try:
-        async with asyncio.timeout(BODY_SECONDS):
-            async for piece in request.stream():
-                body += piece
+    with suppress(TimeoutError):
+        async with nullcontext() if RECEIVED_KEY in request.scope else asyncio.timeout(BODY_SECONDS):
+            while (message := await request.receive())["type"] != "http.disconnect":
+                body += message.get("body", b"")
                 if len(body) > limit:
                     raise Refusal(ErrorCode.TOO_LARGE, f"the body has more than {limit} bytes")
-    except (ClientDisconnect, TimeoutError) as error:
-        raise Refusal(ErrorCode.TRUNCATED, f"the body ended after {len(body)} bytes") from error
-    return bytes(body)
+                if not message.get("more_body"):
+                    return bytes(body)
+    raise Refusal(ErrorCode.TRUNCATED, f"the body ended after {len(body)} bytes")
 
 
 async def while_connected(request: Request, work: Coroutine[Any, Any, Result]) -> Result:
@@ -220,6 +223,23 @@ def _reference(model: type[BaseModel]) -> dict[str, str]:
 Check: TypeAlias = Callable[[str, str, Headers], None]
 """Raises `Refusal` if a request with this method, path and headers is not allowed."""
 
+_VERSIONS: Final = (
+    (routes.PROTOCOL_HEADER.lower().encode(), str(routes.PROTOCOL_VERSION).encode()),
+    (routes.VERSION_HEADER.lower().encode(), routes.__version__.encode()),
+)
+_VERSION_NAMES: Final = frozenset(name for name, _ in _VERSIONS)
+
+
+@dataclass(frozen=True, slots=True)
+class _Endpoint:
+    """Serves a route without Starlette's handlers of exceptions, since `Application` answers them all."""
+
+    respond: Callable[[Request], Awaitable[Response]]
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        response = await self.respond(Request(scope, receive, send))
+        await response(scope, receive, send)
+
 
 class Application:
     """Serves routes: checks every request, and converts all errors to problems.
@@ -246,7 +266,7 @@ class Application:
         self.state = State()
         self._title, self._check = title, check
         self._described = [copy(route) for router in routers for route in router.routes if isinstance(route, APIRoute)]
-        served = [Route(route.path, route.endpoint, methods=route.methods) for route in self._described]
+        served = [Route(route.path, _Endpoint(route.endpoint), methods=route.methods) for route in self._described]
         if is_documented:
             served.append(Route(OPENAPI_PATH, self._openapi))
         self.router = Router(served, lifespan=lifespan)
@@ -281,9 +301,8 @@ class Application:
             nonlocal started
             if message["type"] == "http.response.start":
                 started = True
-                own = MutableHeaders(scope=message)
-                own[routes.PROTOCOL_HEADER] = str(routes.PROTOCOL_VERSION)
-                own[routes.VERSION_HEADER] = routes.__version__
+                others = [header for header in message["headers"] if header[0] not in _VERSION_NAMES]
+                message["headers"] = [*others, *_VERSIONS]
             await send(message)
 
         try:

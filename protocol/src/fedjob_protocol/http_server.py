@@ -12,7 +12,7 @@ import ssl
 import sys
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager, suppress
-from typing import Final
+from typing import Final, cast
 from urllib.parse import urlsplit
 
 import uvicorn
@@ -23,6 +23,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from fedjob_protocol import process
 from fedjob_protocol.errors import PROBLEM_MEDIA_TYPE, ErrorCode, Refusal, quote
+from fedjob_protocol.http_application import RECEIVED_KEY
 from fedjob_protocol.metrics import serve_metrics
 from fedjob_protocol.options import ServerSettings
 from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION
@@ -34,8 +35,40 @@ LINGER_SECONDS: Final = 10.0
 """Time for which the rest of a refused body is read and dropped, so that its sender reads the answer."""
 GRACE_SECONDS: Final = 1
 """Time for open requests after SIGTERM."""
+JOINED_BYTES: Final = 64 << 10
+"""Largest body that is copied, to be sent with its head."""
 
 _log = logging.getLogger(__name__)
+
+
+class _JoiningTransport:
+    """Sends the head of a response together with a small body. uvicorn sends each alone, and wakes the peer twice."""
+
+    def __init__(self, transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
+        self._transport, self._loop = transport, loop
+        self._head: bytes | None = None
+        self._is_begun = False
+        self.is_closing = transport.is_closing
+
+    def write(self, data: bytes) -> None:
+        if not self._is_begun:
+            self._head, self._is_begun = data, True
+            self._loop.call_soon(self._flush)  # a stream may take its time
+        elif self._head is not None and len(data) <= JOINED_BYTES:
+            head, self._head = self._head, None
+            self._transport.write(head + data)
+        else:
+            self._flush()
+            self._transport.write(data)
+
+    def close(self) -> None:
+        self._flush()
+        self._transport.close()
+
+    def _flush(self) -> None:
+        head, self._head = self._head, None
+        if head is not None and not self._transport.is_closing():
+            self._transport.write(head)
 
 
 class BoundedProtocol(HttpToolsProtocol):
@@ -43,6 +76,8 @@ class BoundedProtocol(HttpToolsProtocol):
 
     _timer: asyncio.TimerHandle | None = None
     _head_bytes = 0
+    _is_unwatched = False
+    """True if a request has begun, and needs its timer unless it ends in the same data."""
 
     @override
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn
@@ -60,14 +95,21 @@ class BoundedProtocol(HttpToolsProtocol):
     def data_received(self, data: bytes) -> None:
         self._head_bytes += len(data)
         super().data_received(data)
+        if self._is_unwatched:
+            self.watch(REQUEST_SECONDS)
         if self._head_bytes > MAX_HEAD_BYTES and not self.transport.is_closing():
             _log.warning("connection closed: a request's head has more than %d bytes", MAX_HEAD_BYTES)
             self.transport.abort()
 
     @override
     def on_message_begin(self) -> None:
-        self.watch(REQUEST_SECONDS)
+        self._is_unwatched = True
         super().on_message_begin()
+
+    @override
+    def on_headers_complete(self) -> None:
+        super().on_headers_complete()
+        self.cycle.transport = _JoiningTransport(self.transport, self.loop)  # type: ignore[assignment]  # all it uses
 
     @override
     def on_body(self, body: bytes) -> None:
@@ -78,6 +120,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def on_message_complete(self) -> None:
         self._head_bytes = 0
         self.watch(None)
+        cast("dict[str, object]", self.scope)[RECEIVED_KEY] = True
         super().on_message_complete()
 
     @override
@@ -110,6 +153,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def watch(self, seconds: float | None) -> None:
         """Abort the connection after this many seconds; ``None`` removes the limit."""
+        self._is_unwatched = False
         if self._timer is not None:
             self._timer.cancel()
         self._timer = None if seconds is None else self.loop.call_later(seconds, self._abort)
