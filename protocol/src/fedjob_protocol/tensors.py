@@ -43,6 +43,7 @@ MAX_NAME_CHARACTERS: Final = 1024
 MAX_TENSOR_BYTES: Final = 1 << 60
 """Larger shapes are refused whatever the file's length, so that no product can overflow elsewhere."""
 BLOCK_BYTES: Final = 1 << 20
+_KEPT_HEADER_BYTES: Final = 128 << 10
 
 METADATA_KEY: Final = "__metadata__"
 OTHER_DTYPES: Final = frozenset(
@@ -153,10 +154,14 @@ class TensorSchema:
     @cached_property
     def plain_header(self) -> bytes:
         """The `header_bytes` without metadata."""
-        return header_bytes(self)
+        return _header_with(self, {})
 
     def as_delta(self) -> "TensorSchema":
         """Return the schema of an update of this model: the same tensors, all in float32."""
+        return self._delta
+
+    @cached_property
+    def _delta(self) -> "TensorSchema":
         return TensorSchema(
             tensors=tuple(TensorSpec(name=spec.name, dtype=DType.F32, shape=spec.shape) for spec in self.tensors)
         )
@@ -237,20 +242,29 @@ def parse_header(header: Block, total_bytes: int, *, narrow: Collection[DType] =
     Raises:
         Refusal: ``malformed-weights``, ``wrong-dtype`` or ``too-large``.
     """
-    entries = _load_json(bytes(header[LENGTH_BYTES:]))
+    text = bytes(header[LENGTH_BYTES:])
+    is_kept = len(text) <= _KEPT_HEADER_BYTES and METADATA_KEY.encode() not in text
+    return (_parse_once if is_kept else _parse)(text, total_bytes, tuple(narrow))
+
+
+def _parse(text: bytes, total_bytes: int, narrow: tuple[DType, ...]) -> Header:
+    entries, data_begin = _load_json(text), LENGTH_BYTES + len(text)
     metadata = _metadata(entries.pop(METADATA_KEY, {}))
     if len(entries) > MAX_TENSORS:
         raise Refusal(ErrorCode.TOO_LARGE, f"the file has {len(entries)} tensors, the limit is {MAX_TENSORS}")
     placements = sorted(
         (_placement(name, entry, narrow) for name, entry in entries.items()), key=lambda item: (item.begin, item.end)
     )
-    _check_tiling(placements, total_bytes - len(header))
+    _check_tiling(placements, total_bytes - data_begin)
     return Header(
-        schema=TensorSchema.of(placement.spec for placement in placements),
+        schema=_schema(tuple((each.spec.name, each.spec.dtype, each.spec.shape) for each in placements)),
         placements=tuple(placements),
         metadata=metadata,
-        data_begin=len(header),
+        data_begin=data_begin,
     )
+
+
+_parse_once: Final = lru_cache(maxsize=4)(_parse)  # the updates of all clients and rounds have the same header
 
 
 def read_header(buffer: Block) -> Header:
@@ -270,7 +284,7 @@ def decode(buffer: Block) -> tuple[dict[str, Array], Mapping[str, str]]:
     for item in sorted(header.placements, key=lambda item: item.spec.name):
         data = view[header.data_begin + item.begin : header.data_begin + item.end]
         arrays[item.spec.name] = np.frombuffer(data, dtype=item.spec.dtype.numpy).reshape(item.spec.shape)
-    return arrays, header.metadata
+    return arrays, dict(header.metadata)
 
 
 def _load_json(text: bytes) -> dict[str, Any]:
@@ -367,9 +381,10 @@ def header_bytes(schema: TensorSchema, metadata: Mapping[str, str] | None = None
     Raises:
         Refusal: ``malformed-weights``: a name is too long, not UTF-8 or ``__metadata__``.
     """
-    entries: dict[str, Any] = {}
-    if metadata:
-        entries[METADATA_KEY] = dict(sorted(metadata.items()))
+    return _header_with(schema, {METADATA_KEY: dict(sorted(metadata.items()))}) if metadata else schema.plain_header
+
+
+def _header_with(schema: TensorSchema, entries: dict[str, Any]) -> bytes:
     for placement in schema.placements:
         _check_name(placement.spec.name)
         entries[placement.spec.name] = {
@@ -389,7 +404,7 @@ def encode_chunks(arrays: Mapping[str, Array], metadata: Mapping[str, str] | Non
         Refusal: ``wrong-dtype``: an array is neither float32 nor float64; ``malformed-weights``: see `header_bytes`.
     """
     schema = TensorSchema.of_arrays(arrays)
-    yield memoryview(header_bytes(schema, metadata) if metadata else schema.plain_header)
+    yield memoryview(header_bytes(schema, metadata))
     for placement in schema.placements:
         data = np.ascontiguousarray(arrays[placement.spec.name], dtype=placement.spec.dtype.numpy)
         view = data.reshape(-1).view(np.uint8).data.toreadonly()
@@ -402,7 +417,7 @@ def encode(arrays: Mapping[str, Array], metadata: Mapping[str, str] | None = Non
     return b"".join(encode_chunks(arrays, metadata))
 
 
-@lru_cache(maxsize=4)  # a host encodes thousands of updates of one model
+@lru_cache(maxsize=8)  # all files of one model share a schema, and so its cached properties
 def _schema(tensors: tuple[tuple[str, DType, tuple[int, ...]], ...]) -> TensorSchema:
     return TensorSchema.of(TensorSpec(name=name, dtype=dtype, shape=shape) for name, dtype, shape in tensors)
 

@@ -403,6 +403,17 @@ def test_the_log_is_read_in_pages_that_are_bounded_but_never_empty(folder, monke
     assert (len(lines), more) == (1, True)
 
 
+def test_the_newest_record_is_not_read_again_unless_it_was_removed(folder):
+    log = RoundLogFile(folder / "rounds.jsonl", Disk())
+    added = log.record(2).model_copy(update={"round": 3})
+    log.append(added)
+    first, newest = log.records(0, lambda line: line.startswith(b'{"round":1,'))
+    assert first == log.record(1)
+    assert newest is added
+    log.truncate(2)
+    assert [record.round for record in log.records(1, lambda _: True)] == [1, 2]
+
+
 def test_a_concurrent_append_leaves_no_partial_line_in_a_page(folder, monkeypatch):
     log = RoundLogFile(folder / "rounds.jsonl", Disk())
     added = log.record(2).model_copy(update={"round": 3})

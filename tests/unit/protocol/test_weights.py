@@ -275,3 +275,10 @@ def test_blocks_do_not_change_a_digest(blocks):
 def test_known_values():
     assert xxh3_of(b"") == "xxh3-128:99aa06d3014798d86001c324468d497f"
     assert sha256_of(b"") == "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+
+
+def test_a_known_header_is_still_checked_against_the_length_of_each_file():
+    file = encode({"w": np.zeros(3, np.float32)})
+    assert read_header(file) is read_header(bytearray(file))
+    with pytest.raises(Refusal, match="describes 12 bytes of data, the file has 13"):
+        read_header(file + b"0")

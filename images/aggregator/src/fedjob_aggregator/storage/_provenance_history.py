@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from fedjob_aggregator.storage._state_history import PAGE_ROUNDS
 from fedjob_aggregator.storage.round_log import RoundLogFile
 from fedjob_protocol._provenance import MAX_LISTED, Discrepancy, Provenance, scope_of
 from fedjob_protocol.aggregator_api import Contribution, Notice, RoundRecord
@@ -29,11 +28,9 @@ class ProvenanceHistory:
         """Return `RoundRecord.discrepancies` for the next round."""
         if self._next_round > log.last_round + 1:  # it was a standby, and has removed rounds
             self._forget()
-        while lines := log.page(self._next_round, PAGE_ROUNDS)[0]:
-            for line in lines:
-                if b'Fingerprint"' in line or b'"discrepancies"' in line:
-                    self._note_record(RoundRecord.model_validate_json(line))
-            self._next_round += len(lines)
+        for record in log.records(self._next_round, lambda line: b'Fingerprint"' in line or b'"discrepancies"' in line):
+            self._note_record(record)
+        self._next_round = log.last_round + 1
         self._note_round(contributors)
         clients = {
             Discrepancy.DATA_CHANGED: self._new_data,
@@ -70,4 +67,5 @@ class ProvenanceHistory:
         """Yield the clients that began with another version of a class than most did; without a majority, all."""
         for versions in self._code.values():
             counts = Counter(versions.values())
-            yield from (client for client, version in versions.items() if 2 * counts[version] <= len(versions))
+            if len(counts) > 1:
+                yield from (client for client, version in versions.items() if 2 * counts[version] <= len(versions))

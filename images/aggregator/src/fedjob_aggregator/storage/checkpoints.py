@@ -11,7 +11,9 @@ renamed, and its folder fsynced. Only then are old checkpoints removed. A checkp
 """
 
 import logging
+import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from itertools import chain
 from operator import attrgetter
 from pathlib import Path
@@ -86,7 +88,8 @@ class CheckpointStore:
         self._disk = disk or Disk()
         self.staging_folder = folder / CHECKPOINT_FOLDER
         """Folder of the checkpoints; uploads may be staged there, too."""
-        check_format(folder / MANIFEST_FILE)  # even the lock is a write
+        self._manifest_file = folder / MANIFEST_FILE
+        check_format(self._manifest_file)  # even the lock is a write
         try:
             folder.mkdir(parents=True, exist_ok=True)
             self._lock = _locked(folder / LOCK_FILE)
@@ -99,6 +102,7 @@ class CheckpointStore:
                 self.log = RoundLogFile(folder / ROUND_LOG_NAME, self._disk)
                 self._repair()
                 self.failures = FailureLog(folder)
+                self._remove(folder / (MANIFEST_FILE + TEMPORARY_SUFFIX))
                 self._prune()
             except BaseException:
                 self._lock.release()
@@ -131,7 +135,7 @@ class CheckpointStore:
         Raises:
             OSError: It is gone.
         """
-        return (self.folder / name).open("rb", buffering=0)
+        return open(f"{self.folder}/{name}", "rb", buffering=0)  # noqa: PTH123 - a `Path` costs more than the call
 
     def state_of(self, info: CheckpointInfo) -> CheckpointInfo | None:
         """Return round, digest and size of the strategy's state that belongs to a checkpoint, if there is any.
@@ -279,9 +283,7 @@ class CheckpointStore:
 
     def _update_manifest(self, **changes: Any) -> None:
         manifest = self.manifest.model_copy(update=changes)
-        self._disk.write_new(
-            self.folder / MANIFEST_FILE, [with_checksum(manifest.model_dump_json(by_alias=True).encode())]
-        )
+        self._disk.write_new(self._manifest_file, [with_checksum(manifest.model_dump_json(by_alias=True).encode())])
         self.manifest = manifest
 
     def _drop_damaged(self) -> None:
@@ -314,18 +316,21 @@ class CheckpointStore:
     def _prune(self) -> None:
         """Remove files that the manifest does not name: old checkpoints and leftovers of crashes."""
         kept = {
-            self.folder / name(info.round)
+            name(info.round)
             for info in (self.manifest.committed, self.manifest.previous, self.manifest.best)
             if info is not None
             for name in (checkpoint_name, state_name)
         }
-        leftovers = [self.folder / (MANIFEST_FILE + TEMPORARY_SUFFIX)]
-        leftovers += [path for path in self.staging_folder.glob("round-*.safetensors*") if path not in kept]
-        for path in leftovers:
-            try:
-                self._disk.remove(path)
-            except OSError as error:  # harmless: tried again at the next commit
-                _log.warning("cannot remove %s: %s", path, error)
+        with suppress(OSError):
+            for name in os.listdir(self.staging_folder):  # noqa: PTH208 - as in `open`
+                if name.startswith("round-") and ".safetensors" in name and f"{CHECKPOINT_FOLDER}/{name}" not in kept:
+                    self._remove(self.staging_folder / name)
+
+    def _remove(self, path: Path) -> None:
+        try:
+            self._disk.remove(path)
+        except OSError as error:  # harmless: tried again at the next commit
+            _log.warning("cannot remove %s: %s", path, error)
 
 
 def inheritable(metadata: Mapping[str, str]) -> dict[str, str]:

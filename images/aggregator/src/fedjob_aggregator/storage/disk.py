@@ -16,6 +16,7 @@ import numpy as np
 from fedjob_protocol.system import IS_UNIX, retry_while_busy
 
 TEMPORARY_SUFFIX: Final = ".tmp"
+_ANY_MODE: Final = 0o666
 MEMORY_BLOCK_BYTES: Final = 4 << 20
 """Bytes that are verified at a time while the rest is still arriving."""
 DISK_BLOCK_BYTES: Final = 1 << 20
@@ -28,7 +29,7 @@ MINIMUM_BUDGET_BYTES: Final = 64 << 20
 class Disk:
     """Write files so that after a crash each is either complete or absent."""
 
-    def write_new(self, path: Path, blocks: Iterable[bytes | memoryview], *, mode: int = 0o666) -> None:
+    def write_new(self, path: Path, blocks: Iterable[bytes | memoryview], *, mode: int = _ANY_MODE) -> None:
         """Write a file durably.
 
         Raises:
@@ -36,7 +37,8 @@ class Disk:
         """
         temporary = path.with_name(path.name + TEMPORARY_SUFFIX)
         try:
-            temporary.unlink(missing_ok=True)  # a leftover of a crash would keep its mode
+            if mode != _ANY_MODE:
+                temporary.unlink(missing_ok=True)  # a leftover of a crash would keep its mode
             with open(temporary, "wb", buffering=0, opener=partial(os.open, mode=mode)) as file:
                 for block in blocks:
                     write_all(file.write, block)

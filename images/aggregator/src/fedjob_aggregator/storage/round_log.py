@@ -1,5 +1,6 @@
 """The log of committed rounds."""
 
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -30,6 +31,8 @@ class RoundLogFile:
         self._disk = disk
         self._path = path
         self._ends = self._load()
+        self._newest: RoundRecord | None = None
+        """The record that was appended last, which the next commit reads again."""
 
     @property
     def last_round(self) -> int:
@@ -54,6 +57,7 @@ class RoundLogFile:
             except OSError:
                 file.truncate(self._end)
                 raise
+        self._newest = record
         self._ends.append(self._end + len(line))
 
     def truncate(self, last_round: int) -> None:
@@ -67,7 +71,7 @@ class RoundLogFile:
         ends = self._ends[: last_round + 1]
         with self._path.open("r+b", buffering=0) as file:
             file.truncate(ends[-1] if ends else 0)
-            self._ends = ends
+            self._ends, self._newest = ends, None
             self._disk.sync(file.fileno())
 
     def record(self, round_number: int) -> RoundRecord | None:
@@ -75,6 +79,14 @@ class RoundLogFile:
         if not 0 <= round_number <= self.last_round:
             return None
         return RoundRecord.model_validate_json(self._line(round_number))
+
+    def records(self, since: int, needs: Callable[[bytes], bool]) -> Iterator[RoundRecord]:
+        """Yield the records from round ``since`` on. Those whose line fails a test may be left out, and not parsed."""
+        for number in range(since, self.last_round + 1):
+            if (newest := self._newest) is not None and newest.round == number:
+                yield newest
+            elif needs(line := self._line(number)):
+                yield RoundRecord.model_validate_json(line)
 
     def page(self, since: int, limit: int) -> tuple[list[bytes], bool]:
         """Return at most ``limit`` lines from round ``since`` on, and whether there are more."""
