@@ -85,7 +85,9 @@ class Observations:
             # Answers outlive on-demand pods, but not a suspension, in which files and images may be corrected.
             self.update(replies={key: each for key, each in self._seen.replies.items() if key.question is None})
         self._had_programs = has_programs
-        return replace(self._seen, pods=pods, others_lack_room=others_lack_room)
+        if (pods, others_lack_room) != (self._seen.pods, self._seen.others_lack_room):
+            self.update(pods=pods, others_lack_room=others_lack_room)
+        return self._seen
 
     def update(self, **fields: Any) -> None:
         """Replace some of the observations."""
@@ -150,7 +152,8 @@ class Observations:
             self._set(action.pod.incarnation, None)
 
     def _keep_failures(self, is_kept: Callable[[str, CallFailure], bool]) -> None:
-        failures = self._seen.failures
+        if not (failures := self._seen.failures):
+            return
         left = {key: failure for key, failure in failures.items() if is_kept(key, failure)}
         if len(left) < len(failures):
             self.update(failures=left)
@@ -218,7 +221,8 @@ class Observations:
 
     def _learn_replaced(self, clients: list[ClientReplacements]) -> None:
         requested = {entry.client: entry.generation for entry in clients}
-        self.update(replaced={**self._seen.replaced, **requested})
+        if requested:
+            self.update(replaced={**self._seen.replaced, **requested})
 
     def _learn_members(self, listed: tuple[Member, ...]) -> None:
         members = {member.client: member for member in listed}

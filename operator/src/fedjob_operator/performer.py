@@ -10,6 +10,7 @@ from datetime import datetime
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core import actions
 from fedjob_operator.core.actions import Action
+from fedjob_operator.core.hosts import MAX_ASKED
 from fedjob_operator.core.observed import (
     PodCheck,
 )
@@ -21,9 +22,13 @@ from fedjob_operator.ports import (
 )
 from fedjob_protocol._federation.admin_api import JobView
 from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol.aggregator_api import RoundView
 from fedjob_protocol.concurrency import cancel_all
 from fedjob_protocol.errors import backoff_seconds
+from fedjob_protocol.host_api import Counts
+from fedjob_protocol.privacy.party_api import PartyView, RevealTask, RosterTask
 from fedjob_protocol.reasons import Reason
+from fedjob_protocol.round import RoundState
 
 log = logging.getLogger(__name__)
 
@@ -99,7 +104,7 @@ class Performer:
             raise TimeoutError(f"actions did not end: {', '.join(left)}")
 
     async def _run(self, job: FederatedJob, action: Action) -> None:
-        key = action.key
+        key, answer = action.key, None
         try:
             answer = await (self._create if isinstance(action, actions.CreatePod) else self.perform)(job, action)
             self.observations.learn(action, answer)
@@ -117,9 +122,33 @@ class Performer:
             self.wake()
             await asyncio.sleep(seconds)
         del self._tasks[key]
-        # An accepted task changes nothing until the round ends.
-        if seconds or not isinstance(action, actions.StartTask):
+        if seconds or self._is_news(action, answer):
             self.wake()
+
+    def _is_news(self, action: Action, answer: Answer) -> bool:
+        """Return whether an answer needs a pass. It needs none if the next step waits for a call that is running."""
+        match action, answer:
+            case actions.StartTask(), _:  # an accepted task changes nothing until the round ends
+                return False
+            case actions.CountExamples(request=request), Counts(clients=counts) if request.is_ahead:
+                is_complete = len(request.clients) < MAX_ASKED and counts.keys() >= set(request.clients)
+                return not (is_complete and self._wanted.get(action.key) == action)
+            case actions.AskParty(task=RosterTask()), PartyView(reason=None, is_masked=True):
+                return not self._awaits(actions.AskParty, RoundState.MASKING)
+            case actions.AskParty(task=RevealTask()), PartyView(reason=None, seed=str()):
+                return not self._awaits(actions.AskParty, None)
+            case actions.SendSeeds(), RoundView(state=RoundState.COMMITTING, storage=None):
+                return not self._awaits(actions.SendSeeds, RoundState.UNMASKING)
+            case _:
+                return True
+
+    def _awaits(self, kind: type[Action], phase: RoundState | None) -> bool:
+        """Return whether a wanted call of a kind is running, or the watch of a round in a phase."""
+        running = (action for key, action in self._wanted.items() if key in self._tasks)
+        return any(
+            action.phase == phase if isinstance(action, actions.WatchRound) else isinstance(action, kind)
+            for action in running
+        )
 
     async def _create(self, job: FederatedJob, action: Action) -> Answer:
         """Create a pod when it is its turn, unless the newest decision no longer wants it."""

@@ -185,11 +185,13 @@ class Reconciler:
             seen = self._observations.look(self.pods.pods(), others_lack_room=self.others_lack_room())
             seen = replace(seen, direction=self.direct(job, seen)) if self.direct else seen
             seen = replace(seen, analysis=self._analysis(job)) if job.status.federation else seen
-            platform = replace(self.platform, key_id=job_key_id(job, self.platform.key_id))
+            key_id = job_key_id(job, self.platform.key_id)
+            platform = self.platform if key_id == self.platform.key_id else replace(self.platform, key_id=key_id)
             decision = decide(job, seen, now, platform=platform)
             self._performer.start(job, decision.actions)
-            held_back = self._held_back(job.status, decision.status)
-            if decision.status != job.status and held_back <= 0.0:
+            is_changed = decision.status is not job.status and decision.status != job.status
+            held_back = self._held_back(job.status, decision.status) if is_changed else 0.0
+            if is_changed and held_back <= 0.0:
                 try:
                     self._job = await self._write(job, decision.status)
                 finally:
@@ -257,7 +259,7 @@ class Reconciler:
 
     def _held_back(self, before: FederatedJobStatus, after: FederatedJobStatus) -> float:
         """Return the seconds until a new status may be written: mere progress is not written at every step."""
-        if self._last_write is None or before == after or not is_progress_only(before, after):
+        if self._last_write is None or before.rounds != after.rounds or not is_progress_only(before, after):
             return 0.0
         left = self._last_write + self.platform.progress_seconds - asyncio.get_running_loop().time()
         return left if left > CLOCK_SECONDS else 0.0

@@ -3,12 +3,28 @@
 import asyncio
 import logging
 
-from fedjob_operator.core.actions import CreatePod, DeletePod, OpenRound, ReadState
+import pytest
+
+from fedjob_operator.core.actions import (
+    AskParty,
+    CountExamples,
+    CreatePod,
+    DeletePod,
+    OpenRound,
+    ReadState,
+    SendSeeds,
+    WatchRound,
+)
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.observations import Observations
 from fedjob_operator.performer import CREATIONS_AT_ONCE, FIRST_DELAY_SECONDS, MAX_DELAY_SECONDS, SEEN_SECONDS, Performer
 from fedjob_operator.ports import CallError, NameInUseError
 from fedjob_operator.reconcile import Reconciler
+from fedjob_protocol.aggregator_api import RoundView, StorageProblem
+from fedjob_protocol.host_api import ClientCount, CountRequest, Counts
+from fedjob_protocol.privacy.party_api import PartyView, RevealTask, RosterTask
+from fedjob_protocol.privacy.secure_api import Purpose, Seeds, SumName
+from fedjob_protocol.round import RoundState
 from tests.support.builders import a_job, callee, decided, of_type, pod, seen
 from tests.support.ports import FakePods, FakePrograms, FakeStore
 from tests.support.virtual_time import now, settle
@@ -61,6 +77,56 @@ async def test_a_running_action_is_not_started_again():
     await settle()
     await stage.start()
     assert stage.programs.called() == [READ.key, READ.key]
+    await stage.performer.close()
+
+
+SUM = SumName(purpose=Purpose.UPDATE, round=1, attempt=1)
+ROSTERS, REVEALS = (
+    [AskParty(pod=pod(PodRole.CLIENT, index), sum=SUM, task=kind.model_construct(roster=())) for index in (0, 1)]
+    for kind in (RosterTask, RevealTask)
+)
+MASKING, UNMASKING = (WatchRound(pod=READ.pod, round=1, attempt=1, phase=phase) for phase in ("Masking", "Unmasking"))
+MASKED = PartyView(sum=SUM, is_masked=True)
+SEED = MASKED.model_copy(update={"seed": "0" * 64})
+SEEDS = SendSeeds(pod=READ.pod, round=1, seeds=Seeds(job_uid="u", term=1, attempt=1, boot_id="b", seeds={}))
+COMMITTING = RoundView(round=1, state=RoundState.COMMITTING, term=1, attempt=1, boot_id="b")
+AHEAD, NEEDED = (
+    CountExamples(pod=pod(PodRole.CLIENT), request=CountRequest(job_uid="u", clients=(1, 2), is_ahead=is_ahead))
+    for is_ahead in (True, False)
+)
+COUNTS = Counts(clients={1: ClientCount(), 2: ClientCount()})
+
+
+@pytest.mark.parametrize(
+    ("action", "answer", "wanted", "wakes"),
+    [
+        (ROSTERS[0], MASKED, ROSTERS, 0),
+        (ROSTERS[0], MASKED, [ROSTERS[0], MASKING], 0),
+        (ROSTERS[0], MASKED, [ROSTERS[0], UNMASKING], 1),
+        (ROSTERS[0], MASKED, ROSTERS[:1], 1),
+        (ROSTERS[0], PartyView(sum=SUM, reason="SealBroken"), [*ROSTERS, MASKING], 1),
+        (REVEALS[0], SEED, [*REVEALS, UNMASKING], 0),
+        (REVEALS[0], SEED, [REVEALS[0], UNMASKING], 1),
+        (REVEALS[0], MASKED, REVEALS, 1),
+        (SEEDS, COMMITTING, [SEEDS, UNMASKING], 0),
+        (SEEDS, COMMITTING, [SEEDS], 1),
+        (SEEDS, COMMITTING.model_copy(update={"storage": StorageProblem(message="", failures=1)}), [UNMASKING], 1),
+        (AHEAD, COUNTS, [AHEAD], 0),
+        (AHEAD, COUNTS, [NEEDED], 1),
+        (AHEAD, Counts(clients={1: ClientCount()}), [AHEAD], 1),
+        (NEEDED, COUNTS, [NEEDED], 1),
+    ],
+)
+@in_virtual_time
+async def test_an_answer_starts_a_pass_unless_the_next_step_waits_for_a_running_call(action, answer, wanted, wakes):
+    stage = Stage()
+    await stage.start(action)
+    stage.performer.start(JOB, wanted)
+    await settle()
+    stage.programs.answer(action.key, answer)
+    await settle()
+    assert not stage.observations.look(PODS).failures
+    assert stage.wakes == wakes
     await stage.performer.close()
 
 

@@ -66,7 +66,7 @@ async def execute(
     folder = RunFolder(settings.folder)
     pods = LocalPods(settings, clock=utc_now)
     connector = aiohttp.TCPConnector(limit=0, keepalive_timeout=60)
-    async with aiohttp.ClientSession(connector=connector) as session:
+    async with aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar()) as session:
         hub = link.adapter(session, settings) if link else None
         reconciler = Reconciler(
             store=JobFile(folder.job_file, among=[folder.path.parent, runs]),

@@ -215,19 +215,22 @@ def _to_host(path: str, answer: type[Message], body: BaseModel) -> _HttpCall:
 
 async def _read(response: aiohttp.ClientResponse, most: int) -> bytes:
     """Read a body of limited size."""
-    where = f"{response.method} {response.url}"
     encoding = response.headers.get("Content-Encoding", "identity")
     if encoding != "identity":
-        raise CallError(f"{where}: the answer is encoded as {encoding!r}, which was not requested")
+        raise _unusable(response, f"is encoded as {encoding!r}, which was not requested")
     length = response.content_length
     if length is not None and length > most:
-        raise CallError(f"{where}: the answer has {length} bytes, more than {most}")
+        raise _unusable(response, f"has {length} bytes, more than {most}")
     body = bytearray()
     async for chunk in response.content.iter_any():
         body += chunk
         if len(body) > most:
-            raise CallError(f"{where}: the answer has more than {most} bytes")
+            raise _unusable(response, f"has more than {most} bytes")
     return bytes(body)
+
+
+def _unusable(response: aiohttp.ClientResponse, problem: str) -> CallError:
+    return CallError(f"{response.method} {response.url}: the answer {problem}")
 
 
 def _error(where: str, status: int, raw: bytes) -> CallError:

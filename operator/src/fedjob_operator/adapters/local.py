@@ -73,6 +73,7 @@ class JobFile:
 
     def __init__(self, path: Path, among: Sequence[Path] = ()) -> None:
         self._path = path
+        self._fresh = path.with_name(path.name + ".new")
         self._among = among
         self._version: str | None = None
 
@@ -81,14 +82,13 @@ class JobFile:
         version = str(int(job.metadata.resource_version or "0") + 1)
         metadata = job.metadata.model_copy(update={"resource_version": version})
         written = job.model_copy(update={"metadata": metadata})
-        fresh = self._path.with_name(self._path.name + ".new")
         # pydantic's own writer is ten times as fast as dump() and json, and this runs once per round.
         document = written.model_dump_json(by_alias=True, exclude_none=True, indent=1)
-        with fresh.open("wb") as file:
+        with self._fresh.open("wb") as file:
             file.write(document.encode())
             file.flush()
             os.fsync(file.fileno())
-        retry_while_busy(lambda: fresh.replace(self._path))
+        retry_while_busy(lambda: self._fresh.replace(self._path))
         self._version = version
         return written
 

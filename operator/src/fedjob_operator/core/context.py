@@ -185,7 +185,7 @@ class Step:
 
     def acting(self, *actions: Action) -> Self:
         """Return the step with further actions."""
-        return replace(self, actions=(*self.actions, *actions))
+        return replace(self, actions=(*self.actions, *actions)) if actions else self
 
     def waking(self, at: datetime | None) -> Self:
         """Return the step with an earlier wake-up, if the given time is earlier."""

@@ -108,7 +108,8 @@ def _own_job(context: Context) -> Step:
     status = _with_spec(job, step.status)
     if is_finished(status):
         status = with_resume_hint(context, status)
-    return replace(step, status=describe(job, status))
+    status = describe(job, status)
+    return step if status is step.status else replace(step, status=status)
 
 
 def _with_spec(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatus:
@@ -137,8 +138,10 @@ def _unfinished(context: Context) -> Step:
         return Step(status=judged(context, Reason.INVALID_SPEC, problem))
     if is_suspended(status):
         return check_pods(context) or resume(context, accepted(context))
-    job = job.model_copy(update={"status": accepted(context)})
-    context = replace(context, job=as_accepted(job, context.platform))
+    if (judgement := accepted(context)) is not status:
+        job = job.model_copy(update={"status": judgement})
+    if (job := as_accepted(job, context.platform)) is not context.job:
+        context = replace(context, job=job)
     if status.start_time is None:
         if status.startup and status.startup.retry_at:
             return wait_to_retry(context, status.startup)

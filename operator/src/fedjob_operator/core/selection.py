@@ -35,7 +35,11 @@ def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[
 def _first(prefix: bytes, candidates: tuple[int, ...], count: int) -> tuple[int, ...]:
     if count >= len(candidates):
         return tuple(sorted(candidates))
-    ranks = [sha256(prefix + digits).digest() for digits in _digits(candidates)]
+    start, ranks = sha256(prefix).copy, []
+    for digits in _digits(candidates):
+        hasher = start()  # a copy is cheaper than a new one
+        hasher.update(digits)
+        ranks.append(hasher.digest())
     return tuple(sorted(index for _, index in nsmallest(count, zip(ranks, candidates, strict=True))))
 
 
