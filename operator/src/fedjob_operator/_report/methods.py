@@ -26,6 +26,8 @@ def title(study: Study) -> str:
     """Return the model with its outcome."""
     if study.is_analysis:
         return f"Analysis with {study.job.spec.strategy.name}"
+    if study.has_trees and study.survey.sites:
+        return f"{_model(study)} to predict {_outcome(study)}"
     return f"{_model(study)} of {_outcome(study)}" if study.survey.sites and not study.has_examples else _model(study)
 
 
@@ -242,13 +244,19 @@ def _training(study: Study) -> Iterator[str]:
         yield f"Wald 95 % intervals and two-sided p values use {law}{errors}, without correction for multiple tests."
 
 
+def _optimism(study: Study) -> Iterator[str]:
+    if "training" in study.measured_on:
+        yield f"Metrics on training {study.unit} are optimistic."
+    elif study.has_trees and study.job.status.best:
+        yield "These rows also chose the number of trees, so the metrics are slightly optimistic."
+
+
 def _evaluation(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
     if not study.final.metrics:
         yield "The final model was not evaluated."
         return
     yield f"The final model was evaluated on the {study.measured_on}."
-    if "training" in study.measured_on:
-        yield f"Metrics on training {study.unit} are optimistic."
+    yield from _optimism(study)
     if study.is_combined and study.preparation and not study.final.sums:
         yield f"The overall metrics are combined from those of the sites, not computed over all {study.unit}."
     if not study.is_built_in:

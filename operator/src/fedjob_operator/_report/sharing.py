@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from fedjob_operator.api._examples import examples_kind
+from fedjob_operator.api.resolve import has_trees
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.stopping import resulting_model
 from fedjob_protocol._federation.jobs import JobFile
@@ -26,7 +27,7 @@ async def result_files(job: FederatedJob, get: Callable[[str], Awaitable[bytes]]
     last, final = job.status.model, resulting_model(job)
     if last is None or final is None:
         raise ValueError("the job has no model")
-    records = await _records(get, last.round)
+    records = await _records(get, last.round, whole={0, 1, final.round} if has_trees(job.spec) else None)
     if not records or records[-1].digest != last.digest:
         raise ValueError("the round log lacks the final model")
     # A fine-tuned model may have gigabytes, and its report needs none of them.
@@ -36,18 +37,28 @@ async def result_files(job: FederatedJob, get: Callable[[str], Awaitable[bytes]]
     return await asyncio.to_thread(_formatted, job, records, model)
 
 
-async def _records(get: Callable[[str], Awaitable[bytes]], last: int) -> list[RoundRecord]:
+async def _records(get: Callable[[str], Awaitable[bytes]], last: int, whole: set[int] | None) -> list[RoundRecord]:
+    """Read the round log. If only some records are needed ``whole``, thousands of others fit as points of a curve."""
     records: list[RoundRecord] = []
     size = 0
     while len(records) <= last:
         raw = await get(f"{ROUNDS_PATH}?since={len(records)}&limit={PAGE_ROUNDS}")
-        if (size := size + len(raw)) > MAX_READ_BYTES:
+        if size + len(raw) > MAX_READ_BYTES:
             raise ValueError(f"the round log has more than {MAX_READ_BYTES >> 20} MiB; send `fedjob report` yourself")
         page = RoundLog.model_validate_json(raw)
-        records += page.rounds
+        kept = [each if whole is None or each.round in whole else _point(each) for each in page.rounds]
+        size += len(raw) if whole is None else sum(len(each.model_dump_json()) for each in kept)
+        records += kept
         if not (page.more and page.rounds):
             break
     return records[: last + 1]
+
+
+def _point(record: RoundRecord) -> RoundRecord:
+    """Keep the overall metrics, and the counts that decide whether they may be shown."""
+    sums = {name: value for name, value in (record.sums or {}).items() if name in ("yes", "no")}
+    dropped = {"participants": [], "contributors": [], "client_evaluations": [], "spread": {}, "fingerprint": {}}
+    return record.model_copy(update={**dropped, "sums": sums})
 
 
 def _formatted(job: FederatedJob, records: Sequence[RoundRecord], model: bytes | None) -> dict[JobFile, bytes]:

@@ -102,8 +102,6 @@ def _choice(study: Study, found: Trees, each: str) -> Iterator[str]:
         yield f"Boosting stopped early, when the {metric} had reached its target."
     best = "highest" if objective.mode is ObjectiveMode.MAX else "lowest"
     yield f"The final model has the first {_trees(found.rounds)}{each}, which gave the {best} {metric}."
-    if study.measured_on != "training rows":
-        yield "The same rows chose that number and gave the metrics, which are therefore slightly optimistic."
 
 
 def _trees(count: int) -> str:

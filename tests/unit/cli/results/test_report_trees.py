@@ -1,8 +1,11 @@
 """The report of boosted trees, from a forest whose splits and gains are written out here."""
 
+import asyncio
 import csv
 import html
 import io
+import json
+import re
 from xml.etree import ElementTree as ET
 
 import numpy as np
@@ -12,13 +15,18 @@ import fedjob
 from fedjob_client.checks._rehearsal import survey_here
 from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
+from fedjob_operator._report import sharing
 from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.study import Study
 from fedjob_operator.api.status import BestModel
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core.observed import PodRole
+from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol._trees.forest import NODE_FIELDS, Forest
-from fedjob_protocol.tensors import encode
+from fedjob_protocol.aggregator_api import RoundLog
+from fedjob_protocol.routes import model_path
+from fedjob_protocol.sums import to_fixed
+from fedjob_protocol.tensors import encode, sha256_of
 from tests.support.builders import a_job, chain_digest, record
 from tests.support.cohorts import cohorts, study
 
@@ -36,7 +44,7 @@ def stumps(preparation, splits):
     return forest
 
 
-def report(folder, *, splits=STUMPS, losses=LOSSES, best=3, rows=90, sites=None, **parameters):
+def stored(folder, *, splits=STUMPS, losses=LOSSES, best=3, rows=90, sites=None, **parameters):
     sites = {
         name: {{"age": "Age", "weight": "Weight <kg>"}.get(key, key): values for key, values in columns.items()}
         for name, columns in (sites or cohorts()).items()
@@ -54,17 +62,27 @@ def report(folder, *, splits=STUMPS, losses=LOSSES, best=3, rows=90, sites=None,
         record(at, 0, 1, 2, metrics={"loss": loss}, evaluation_examples=rows) for at, loss in enumerate(losses, 1)
     ]
     model = encode(stumps(preparation, splits).tensors(), preparation.metadata)
-    return fedjob.Report(report_of(Study.of(job.build(), records, bytes(model))))
+    return job.build(), records, bytes(model)
+
+
+def report(folder, **settings):
+    return fedjob.Report(report_of(Study.of(*stored(folder, **settings))))
 
 
 def test_the_report_describes_the_best_model_and_draws_all_trees(tmp_path):
     found = report(tmp_path)
     whole, trees = found.to_dict(), found.importance.details
     assert (whole["round"], whole["digest"], whole["metrics"]["overall"]) == (3, chain_digest(3), {"loss": 0.45})
-    assert (whole["title"], whole["warnings"]) == ("Gradient-boosted trees of ill = 1", [])
+    assert (whole["title"], whole["warnings"]) == ("Gradient-boosted trees to predict ill = 1", [])
     assert (trees["rounds"], trees["roundsBuilt"], trees["settings"]["depth"]) == (3, 5, 1)
     assert [(each["rounds"], each["metrics"]["loss"]) for each in trees["curve"]] == [*enumerate(LOSSES, 1)]
-    for words in ("logistic loss built 5 trees", "not improved for 2 rounds", "first 3 trees", "were not filled"):
+    for words in (
+        "logistic loss built 5 trees",
+        "not improved for 2 rounds",
+        "first 3 trees",
+        "not filled",
+        "optimistic",
+    ):
         assert words in found.methods
     assert not any(words in found.methods for words in ("standardised", "indicators", "FedAvg"))
 
@@ -103,6 +121,27 @@ def test_the_methods_name_the_loss(tmp_path, parameters, words):
 def test_a_long_curve_is_thinned_but_keeps_the_model(tmp_path):
     curve = report(tmp_path, losses=np.linspace(0.6, 0.3, 1000).tolist()).importance.details["curve"]
     assert (len(curve), curve[0]["rounds"], curve[-1]["rounds"]) == (201, 3, 1000)
+
+
+@pytest.mark.parametrize("yes", [2, 30])
+def test_the_sites_get_the_same_report_from_a_log_that_is_too_long_to_keep(tmp_path, monkeypatch, yes):
+    job, records, model = stored(tmp_path, losses=np.linspace(0.6, 0.3, 300).tolist())
+    best = job.status.best.model_copy(update={"digest": sha256_of(model)})
+    job = job.model_copy(update={"status": job.status.model_copy(update={"best": best})})
+    records[3] = records[3].model_copy(update={"digest": best.digest})
+    records[300] = records[300].model_copy(update={"sums": {"yes": to_fixed(yes), "no": to_fixed(60)}})
+    records[4:] = [each.model_copy(update={"fingerprint": {"machine": "x" * 2000}}) for each in records[4:]]
+    monkeypatch.setattr(sharing, "MAX_READ_BYTES", sum(len(each.model_dump_json()) for each in records) // 2)
+
+    async def get(path):
+        if path == model_path(3):
+            return model
+        since = int(re.search(r"since=(\d+)", path)[1])
+        return RoundLog(rounds=records[since : since + 50], more=since + 50 < len(records)).model_dump_json().encode()
+
+    shared = json.loads(asyncio.run(sharing.result_files(job, get))[JobFile.REPORT_JSON])
+    assert shared == fedjob.Report(report_of(Study.of(job, records, model))).to_dict()
+    assert (shared["trees"]["curve"][-1]["rounds"] == 300) == (yes >= 5)
 
 
 def test_trees_without_a_split_draw_a_warning(tmp_path):
