@@ -5,7 +5,14 @@ from typing import Final
 
 from fedjob._federation.example_checks import example_refusals
 from fedjob._federation.offered_values import has_words, spellings
-from fedjob_operator.api.resolve import is_secure, min_reports, num_clients, study_parameters, update_weighting
+from fedjob_operator.api.resolve import (
+    has_trees,
+    is_secure,
+    min_reports,
+    num_clients,
+    study_parameters,
+    update_weighting,
+)
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
 from fedjob_protocol._formula.tree import SITE
@@ -38,11 +45,14 @@ def refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer, sen
     trainer = config.trainer or (f"builtin:{model}" if model else None)
     for name, rule, allowed in (
         (trainer, "trainers", offer.trainers),
-        (config.site_algorithm.name, "algorithms", offer.algorithms),
+        (None if has_trees(spec) else config.site_algorithm.name, "algorithms", offer.algorithms),  # the model has it
     ):
         if name and name not in (*allowed, *sent):
             other = ", or send its module from the manifest's folder" * (module_of(name) not in (None, "builtin"))
             yield f"{name} is not allowed, only {shortened(allowed, 8) or 'none'}; {_IN_POLICY.format(rule)}{other}"
+    if has_trees(spec) and not is_secure(spec) and "allowSmallGroups" not in offer.consents:
+        remedy = "add spec.privacy.secureAggregation, or ask the site for statistics.allowSmallGroups"
+        yield f"histograms of trees are not allowed without secure sums, as they show single rows; {remedy}"
     yield from example_refusals(config, offer)
     yield from _lacking_consents(study, offer, is_masked=is_secure(spec)) if study else ()
     if data.requires_record_privacy and not differential(spec.privacy, PrivacyUnit.RECORD):

@@ -103,5 +103,14 @@ def test_the_catalogue_decides_between_classes_and_a_number(given, stated):
 
 
 def test_sites_that_do_not_list_trees_are_named():
-    with pytest.raises(fedjob.ManifestError, match="north, south, east: builtin:trees is not allowed"):
+    with pytest.raises(fedjob.ManifestError, match="north, south, east: builtin:trees is not allowed") as found:
         drafted(model="trees", label="ill")
+    assert "Boosting" not in str(found.value)
+
+
+def test_trees_without_secure_sums_need_the_consent_of_each_site():
+    plain = FOR_TREES | {"requires_secure_aggregation": False}
+    offers = {"north": offer(**plain, consents=["allowSmallGroups"]), "south": offer(**plain)}
+    with pytest.raises(fedjob.ManifestError, match=r"external: south: histograms .* statistics\.allowSmallGroups"):
+        drafted(offers, model="trees", label="ill")
+    assert "privacy" not in drafted({"north": offers["north"]}, model="trees", label="ill").document["spec"]
