@@ -113,10 +113,9 @@ def test_no_invalid_manifest_is_accepted(refused):
     assert refused.objects == {}
 
 
-def test_examples_for_a_cluster_are_accepted(api_server):
-    done = api_server.kubectl(
-        "apply", "--dry-run=server", "--validate=strict", "-f", ROOT / "examples/02-kubernetes.yaml"
-    )
+@pytest.mark.parametrize("example", ["02-kubernetes.yaml", "61-trees/cluster.yaml"])
+def test_examples_for_a_cluster_are_accepted(api_server, example):
+    done = api_server.kubectl("apply", "--dry-run=server", "--validate=strict", "-f", ROOT / "examples" / example)
     assert (done.returncode, done.stderr) == (0, "")
 
 

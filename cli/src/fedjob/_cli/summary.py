@@ -22,6 +22,7 @@ from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._baseline import baseline_line
 from fedjob_operator.core.clients import needs_evaluator
+from fedjob_operator.core.stopping import resulting_model
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.tables.summary import Outcome
 
@@ -48,6 +49,8 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
     model = folder.path / leader_folder(job) / status.model.path
     results = final_results(folder, job)
     lines += [*result_lines(results), *[f"model: {model}"] * _has_model(job), f"digest: {status.model.digest}"]
+    if (chosen := resulting_model(job)) and chosen.round != status.model.round:
+        lines.append(f"best: round {chosen.round}; report, predict and model pull leave out the later trees")
     page = f"page: {shlex.join([program_name(), 'open', str(folder.path)])}"
     return [*lines, page, "next:", *_next_steps(job, folder, has_results=bool(results))]
 
