@@ -94,8 +94,9 @@ def _job(subject, cell):
         return {"name": name, **place, **({"trainer": subject.trainer} if subject.trainer else {})}
 
     has_model = subject.model != "none"
-    outcome = {"label": "ill", "positive": [1]} if has_model else {"ignore": ["ill"]}
+    outcome = subject.outcome or ({"label": "ill", "positive": [1]} if has_model else {"ignore": ["ill"]})
     columns = [*{each["name"]: each for each in (*COLUMNS, *subject.columns)}.values()]
+    columns = [each for each in columns if not subject.outcome or each["name"] != outcome["label"]]
     return manifest(
         "contract",
         rounds=200 if subject.traits.stops_itself else 3,

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from fedjob_protocol._models import MODEL_OF_ALGORITHM
 from fedjob_protocol.algorithms import Analysis, Traits
 from fedjob_protocol.builtin import STRATEGIES, TRAITS
 
@@ -22,6 +23,8 @@ class Subject:
     columns: tuple = ()
     """For ``privacy.columns``, besides or instead of the inputs of a cohort."""
     training: dict = field(default_factory=dict)
+    outcome: dict | None = None
+    """The parameters of its tables, unless it predicts whether a patient is ill."""
 
     @property
     def has_formula(self):
@@ -29,6 +32,8 @@ class Subject:
 
     @property
     def model(self):
+        if self.strategy in MODEL_OF_ALGORITHM:
+            return MODEL_OF_ALGORITHM[self.strategy]
         return "own" if self.trainer else "logistic" if self.traits.trains or self.traits.fits_regression else "none"
 
 
@@ -55,6 +60,12 @@ SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
     ),
     "Study with random intercepts": _study("ill ~ smoker + weight + (1 | .site)", {"name": "ill"}),
     "Study of an order": _study("ordered(ward, levels = c('main', 'east', 'west')) ~ smoker + weight", model="ordinal"),
+    "trees of several classes": Subject(
+        "Boosting", TRAITS["Boosting"], outcome={"label": "year", "classes": [2019, 2020, 2021, 2022]}
+    ),
+    "trees of a number": Subject(
+        "Boosting", TRAITS["Boosting"], cohort="linear", outcome={"label": "cost", "numeric": ["cost"]}
+    ),
     "trainer with state": Subject("FedProx", TRAITS["FedProx"], {"mu": 0.1}, "own_code:Momentum", {"SettingIgnored"}),
     "8 bits": Subject("FedAvg", TRAITS["FedAvg"], {"clipNorm": 1}, "own_code:Wide", training={"updateType": "Int8"}),
     "16 bits": Subject("Median", TRAITS["Median"], {}, "own_code:Wide", training={"updateType": "Float16"}),

@@ -12,6 +12,7 @@ from tests.contract.subjects import SUBJECTS
 QUICK = {
     "Newton": {"member-masked-undisturbed"},
     "Study": {"member-masked-undisturbed"},
+    "Boosting": {"member-masked-killed"},
     "Scaffold": {"host-plain-killed"},
     "trainer with state": {"process-masked-killed", "member-plain-killed"},
     "own algorithm": {"host-masked-killed"},
