@@ -5,6 +5,8 @@ import re
 import pytest
 
 from fedjob_aggregator.storage._provenance_history import ProvenanceHistory
+from fedjob_aggregator.storage.disk import Disk
+from fedjob_aggregator.storage.round_log import RoundLogFile
 from fedjob_operator.api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator.core.caveats import with_warnings
 from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
@@ -55,25 +57,17 @@ def test_a_job_without_claims_names_who_returns_with_another_file_or_code(tmp_pa
     assert all(each["message"] in done.stdout + done.stderr for each in warnings)
 
 
-class Log(list):
-    @property
-    def last_round(self):
-        return len(self) - 1
-
-    def page(self, since, limit):
-        return [each.model_dump_json(by_alias=True).encode() for each in self[since : since + limit]], False
-
-
-def warned(field, rounds):
+def warned(file, field, rounds):
     """Each round has a scope and a value by client, and a new aggregator."""
-    log, warnings, job = Log([record(0, 0)]), (), a_job().clients(4).in_round(1, 0).build()
+    log, warnings, job = RoundLogFile(file, Disk()), (), a_job().clients(4).in_round(1, 0).build()
+    log.append(record(0, 0))
     for number, told in enumerate(rounds, 1):
-        own = record(number, *told)
+        own, log = record(number, *told), RoundLogFile(file, Disk())
         prints = [text and f"{text[0] * 8}:{text[1] * 32}" for text in told.values()]
         items = [item.model_copy(update={field: each}) for item, each in zip(own.contributors, prints, strict=True)]
         fields = {"contributors": items, "discrepancies": ProvenanceHistory().discrepancies(log, items)}
         log.append(own.model_copy(update=fields))
-        warnings = with_warnings(job, warnings, log[-1])
+        warnings = with_warnings(job, warnings, log.record(number))
     return {each.reason: (each.round, "".join(re.findall(r"-(\d)", each.message))) for each in warnings}
 
 
@@ -89,8 +83,8 @@ def warned(field, rounds):
     ],
     ids=["two in turn", "new key or upgrade", "minority", "other class", "never together", "new version"],
 )
-def test_fingerprints_are_compared_over_all_rounds_within_their_scope(field, rounds, expected):
-    assert warned(f"{field}_fingerprint", rounds) == expected
+def test_fingerprints_are_compared_over_all_rounds_within_their_scope(tmp_path, field, rounds, expected):
+    assert warned(tmp_path / "rounds.jsonl", f"{field}_fingerprint", rounds) == expected
 
 
 def test_the_status_has_room_for_every_kind_of_warning():
