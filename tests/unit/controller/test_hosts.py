@@ -4,6 +4,7 @@ from fedjob_operator.api.status import Clients
 from fedjob_operator.core.actions import CountExamples, CreatePod, DeletePod, OpenRound, ReportFailure, StartTask
 from fedjob_operator.core.observed import Cause, PodRole
 from fedjob_operator.core.rounds import training_config
+from fedjob_operator.core.selection import select
 from fedjob_protocol.aggregator_api import SumRule
 from fedjob_protocol.host_api import BUSY_WITH, ClientCount
 from fedjob_protocol.reasons import Reason
@@ -53,6 +54,18 @@ def test_a_round_opens_once_its_participants_are_counted():
     assert [item.request.clients for item in of_type(step, CountExamples)] == [(1, 2, 3), (5, 6, 7), (9,)]
     _, step = settled(job, answered(READY, step))
     assert only(step, OpenRound).spec.max_weight == 1000
+
+
+def test_the_participants_of_the_next_two_rounds_are_counted_ahead():
+    job = a_job().clients(100, clientsPerPod=100).having(roundPolicy={"clientsPerRound": 5})
+    observed = seen().aggregator(committed=0, term=1).ready(0).round(1)
+    for rounds, ahead in ((9, (2, 3)), (2, (2,)), (1, ())):
+        built, step = settled(job.having(rounds=rounds).in_round(1, 0), observed)
+        drawn = (
+            select(seed=built.spec.seed, round_number=at, resample=0, candidates=range(100), count=5) for at in ahead
+        )
+        asked = [client for item in of_type(step, CountExamples) for client in item.request.clients]
+        assert sorted(asked) == sorted(set().union(*drawn) - {0})
 
 
 def test_the_successor_of_a_host_gets_the_rest_of_its_task():

@@ -26,7 +26,8 @@ def pod_name(job_name: str, role: PodRole, index: int, ordinal: int) -> str:
 
 def client_name(job: FederatedJob, index: int) -> str:
     """Return the name of a client: that of a member, or its group and its index in the job."""
-    return member_name(job, index) or f"{client_group(job, index).name}-{index}"
+    group = client_group(job, index)
+    return (group.external and member_name(job, index)) or f"{group.name}-{index}"
 
 
 def site_name(job: FederatedJob, index: int) -> str:
@@ -156,7 +157,9 @@ def client_group(job: FederatedJob, index: int) -> ClientGroup:
     Raises:
         LookupError: No group of the spec has this index.
     """
-    for entry, group in groups_of(job):
+    for entry in job.status.layout:
         if entry.first <= index < entry.first + entry.count:
-            return group
+            for group in job.spec.client_groups:
+                if group.name == entry.group:
+                    return group
     raise LookupError(f"no client group has index {index}")

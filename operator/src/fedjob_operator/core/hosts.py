@@ -1,10 +1,12 @@
 """Calls to hosts: pods with several clients, which get one request for all that are concerned.
 
 A host counts a client's examples when the client is first selected, since the limit of a round's weights needs those of
-all participants. It is asked one round ahead, so that it can count while the aggregator commits.
+all participants. It is asked two rounds ahead and counts while the aggregator commits, so that the next round can open
+with one write of the status, however soon that commit ends.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 from typing import Final
 
 from fedjob_operator.api.resolve import has_on_demand_pods
@@ -12,7 +14,7 @@ from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.core.actions import ClientApi, CountExamples
 from fedjob_operator.core.clients import clients_per_pod, hosted_clients
 from fedjob_operator.core.context import Context
-from fedjob_operator.core.observed import PodView
+from fedjob_operator.core.observed import Observed, PodView
 from fedjob_operator.core.selection import draw
 from fedjob_protocol.client_api import ClientInfo
 from fedjob_protocol.host_api import ClientCount, CountRequest
@@ -46,8 +48,11 @@ def announced(context: Context, index: int) -> ClientInfo | ClientCount | None:
 
     With on-demand pods most participants are not there yet, and a repeated request has to be the same: none is used.
     """
-    pod, seen = context.pods.clients.get(index), context.seen
-    if pod is None or has_on_demand_pods(context.spec):
+    return None if has_on_demand_pods(context.spec) else _report(context.seen, context.pods.clients.get(index), index)
+
+
+def _report(seen: Observed, pod: PodView | None, index: int) -> ClientInfo | ClientCount | None:
+    if pod is None:
         return None
     if index == pod.index:
         return seen.infos.get(pod.incarnation)
@@ -58,7 +63,8 @@ def countings(context: Context, clients: Sequence[int], *, is_ahead: bool = Fals
     """Return the calls that ask hosts about those of some clients that have not been `announced`."""
     if has_on_demand_pods(context.spec) or not has_hosts(context.spec):
         return []
-    unknown = (index for index in clients if announced(context, index) is None)
+    seen, pods = context.seen, context.pods.clients
+    unknown = (index for index in clients if _report(seen, pods.get(index), index) is None)
     uid = context.job.training_uid
     return [
         CountExamples(pod=pod, request=CountRequest(job_uid=uid, clients=tuple(share[:MAX_ASKED]), is_ahead=is_ahead))
@@ -67,10 +73,12 @@ def countings(context: Context, clients: Sequence[int], *, is_ahead: bool = Fals
 
 
 def countings_ahead(context: Context, number: int) -> list[CountExamples]:
-    """Return the `countings` for the round after this one, if its participants follow from the seed."""
+    """Return the `countings` for the two rounds after this one, if their participants follow from the seed."""
     if not has_hosts(context.spec) or context.seen.direction or number >= context.spec.rounds:
         return []
-    return countings(context, draw(context, round_number=number + 1, resample=0), is_ahead=True)
+    following = range(number + 1, min(number + 2, context.spec.rounds) + 1)
+    clients = dict.fromkeys(chain(*(draw(context, round_number=each, resample=0) for each in following)))
+    return countings(context, tuple(clients), is_ahead=True)
 
 
 def api_of(context: Context, pod: PodView) -> ClientApi:
