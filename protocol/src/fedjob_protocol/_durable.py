@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterable
+from itertools import takewhile
 from pathlib import Path
 
 from fedjob_protocol.system import IS_UNIX, retry_while_busy
@@ -9,8 +10,8 @@ from fedjob_protocol.system import IS_UNIX, retry_while_busy
 
 def write_durably(file: Path, parts: Iterable[bytes | memoryview]) -> None:
     """Replace a file durably, readable by the owner only. Several writers of one file need a lock."""
-    created = [folder for folder in file.parents if not folder.exists()]
-    file.parent.mkdir(parents=True, exist_ok=True)
+    if created := list(takewhile(lambda folder: not folder.exists(), file.parents)):
+        file.parent.mkdir(parents=True, exist_ok=True)
     new = file.with_name(f"{file.name}.new")
     with open(new, "wb", opener=lambda path, flags: os.open(path, flags, 0o600)) as stream:
         stream.writelines(parts)

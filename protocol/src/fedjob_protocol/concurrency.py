@@ -3,7 +3,17 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Coroutine
 from contextlib import asynccontextmanager, nullcontext, suppress
-from typing import Any
+from typing import Any, Final, TypeVar
+
+INLINE_BYTES: Final = 8 << 10
+"""Arithmetic on this much data takes less time than the switch to a thread and back."""
+
+Result = TypeVar("Result")
+
+
+async def computed(function: Callable[[], Result], size: int) -> Result:
+    """Return the result of a function that works on ``size`` bytes in memory: from a thread, unless they are few."""
+    return function() if size <= INLINE_BYTES else await asyncio.to_thread(function)
 
 
 async def wait_while(condition: Callable[[], bool], changed: asyncio.Event, seconds: float | None) -> None:

@@ -22,6 +22,7 @@ from enum import StrEnum
 from functools import cached_property, lru_cache
 from itertools import pairwise
 from math import prod
+from operator import attrgetter
 from pathlib import Path
 from typing import Any, Final, Literal, NoReturn, TypeAlias
 
@@ -102,6 +103,9 @@ class TensorSpec:
         return self.elements * self.dtype.bytes
 
 
+_FIELDS: Final = attrgetter("name", "dtype", "shape")
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Placement:
     """Position of one tensor in the data section: bytes ``begin`` to ``end``."""
@@ -125,7 +129,7 @@ class TensorSchema:
     @classmethod
     def of(cls, tensors: Iterable[TensorSpec]) -> "TensorSchema":
         """Return the schema of tensors in any order."""
-        return cls(tensors=tuple(sorted(tensors, key=lambda tensor: tensor.name)))
+        return _schema(tuple(map(_FIELDS, tensors)))
 
     @classmethod
     def of_arrays(cls, arrays: Mapping[str, Array]) -> "TensorSchema":
@@ -162,9 +166,7 @@ class TensorSchema:
 
     @cached_property
     def _delta(self) -> "TensorSchema":
-        return TensorSchema(
-            tensors=tuple(TensorSpec(name=spec.name, dtype=DType.F32, shape=spec.shape) for spec in self.tensors)
-        )
+        return _schema(tuple((spec.name, DType.F32, spec.shape) for spec in self.tensors))
 
 
 def compare_schema(expected: TensorSchema, got: TensorSchema) -> None:
@@ -257,7 +259,7 @@ def _parse(text: bytes, total_bytes: int, narrow: tuple[DType, ...]) -> Header:
     )
     _check_tiling(placements, total_bytes - data_begin)
     return Header(
-        schema=_schema(tuple((each.spec.name, each.spec.dtype, each.spec.shape) for each in placements)),
+        schema=TensorSchema.of(placement.spec for placement in placements),
         placements=tuple(placements),
         metadata=metadata,
         data_begin=data_begin,
@@ -419,7 +421,8 @@ def encode(arrays: Mapping[str, Array], metadata: Mapping[str, str] | None = Non
 
 @lru_cache(maxsize=8)  # all files of one model share a schema, and so its cached properties
 def _schema(tensors: tuple[tuple[str, DType, tuple[int, ...]], ...]) -> TensorSchema:
-    return TensorSchema.of(TensorSpec(name=name, dtype=dtype, shape=shape) for name, dtype, shape in tensors)
+    specs = (TensorSpec(name=name, dtype=dtype, shape=shape) for name, dtype, shape in tensors)
+    return TensorSchema(tensors=tuple(sorted(specs, key=lambda tensor: tensor.name)))
 
 
 def _dtype_of(name: str, array: Array) -> DType:
