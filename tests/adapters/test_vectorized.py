@@ -1,9 +1,15 @@
 """Clients of a `TorchTrainer` that train together: against the real loop, and in any company."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
+import torch
+from torch import nn
 
-from tests.adapters.vectorized_zoo import SIZES, ZOO, Host
+from fedjob_client.torch._vectorized import batches, group, wide
+from fedjob_client.torch._vectorized.recording import Library
+from tests.adapters.vectorized_zoo import SIZES, ZOO, Host, around, with_model
 
 CLIENTS = range(len(SIZES))
 
@@ -65,3 +71,113 @@ def test_a_model_trains_as_in_the_loop_with_the_same_bits_in_any_company(model):
 def test_a_setting_trains_as_in_the_loop_with_the_same_bits_in_any_company(settings, model):
     host = Host(ZOO[model], **SETTINGS[settings])
     assert_independent(host, assert_like_the_loop(host))
+
+
+@pytest.mark.parametrize("model", ["dense", "layer norm and dropout", "dicts"])
+@pytest.mark.parametrize("settings", [{}, SETTINGS["accumulation"]], ids=["plain", "accumulation"])
+def test_a_large_model_trains_one_client_at_a_time(model, settings, monkeypatch):
+    monkeypatch.setattr(group, "ON_CPU", replace(group.ON_CPU, weights=10))
+    host = Host(ZOO[model], **settings)
+    assert host.group().width == 1
+    assert_like_the_loop(host, [1, 2, 3])
+
+
+@pytest.mark.parametrize("model", ["layer norm and dropout", "dicts"])
+def test_a_client_with_many_rows_trains_in_its_turn_and_leaves_only_its_result(model, monkeypatch):
+    monkeypatch.setattr(group, "ON_CPU", replace(group.ON_CPU, lane_bytes=7 * group.STEP_BYTES))
+    monkeypatch.setattr(batches, "GATHERED_BYTES", 400)
+    host = Host(ZOO[model])
+    few, many = (host.group().lane(host.trainer(index), host.config(index)) for index in (5, 3))
+    assert (len(few.pending), len(many.pending)) == (4, 0)
+    found = assert_like_the_loop(host, [5, 3, 2])
+    assert [bits(update) for update in host.together([2, 3, 5]).values()][::-1] == list(map(bits, found.values()))
+
+
+def test_clients_share_recordings_and_dense_operations_run_for_all_at_once(monkeypatch):
+    host = Host(ZOO["class weights"])
+    host.together([0])
+    monkeypatch.setattr(Library, "record", lambda *_: pytest.fail("recorded again"))
+    lanes = [host.group().lane(host.trainer(index), host.config(index)) for index in (0, 5)]
+    (program,) = {step.program for lane in lanes for step in lane.pending}
+    assert all(getattr(wide.rule_for(call), "func", None) is not wide.one_by_one for call in program.calls)
+
+
+def test_a_later_round_has_another_model_in_another_order_and_another_rate():
+    host = Host(ZOO["dense"])
+    first = host.together([0])[0]
+    host.params = {name: array + first.delta[name] for name, array in reversed(host.params.items())}
+    host.settings["learning_rate"] = 0.02
+    assert_like_the_loop(host, [0, 1])
+
+
+def test_a_rule_whose_bits_depend_on_the_place_is_not_used(monkeypatch):
+    def uneven(first, second):
+        product = torch.bmm(first, second)
+        product[-1] = product[-1].nextafter(torch.tensor(torch.inf))
+        return product
+
+    monkeypatch.setattr(wide, "_chosen", {})
+    monkeypatch.setitem(wide._RULES, torch.ops.aten.mm.default, lambda _: uneven)
+    host = Host(ZOO["dense"])
+    assert_independent(host, host.together(CLIENTS))
+
+
+def test_every_operation_can_run_for_one_client_after_the_other(monkeypatch):
+    monkeypatch.setattr(wide, "_chosen", {})
+    monkeypatch.setattr(wide, "_is_even", lambda *_: False)
+    assert_like_the_loop(Host(ZOO["batch norm"], epochs=1), [0, 5])
+
+
+@pytest.mark.parametrize(("inputs", "hidden", "batch"), [(1, 1, 2), (3, 33, 1), (7, 129, 3), (65, 17, 7), (7, 255, 5)])
+def test_odd_sizes_and_threads_leave_the_bits_independent(inputs, hidden, batch):
+    def make():
+        layers = nn.Linear(inputs, hidden), nn.GELU(), nn.Linear(hidden, 1), nn.Sigmoid(), nn.Linear(1, 3), nn.ELU()
+        return nn.Sequential(*layers)
+
+    host = Host(with_model(make, shape=(inputs,)), threads=3, batch_size=batch, local_steps=2, **SETTINGS["adamw"])
+    assert_independent(host, host.together(CLIENTS))
+    assert torch.get_num_threads() == 3
+    torch.set_num_threads(1)
+
+
+def test_lanes_can_be_trained_again():
+    class Noisy(nn.Linear):
+        def forward(self, x):
+            return super().forward(x + torch.rand_like(x).mul_(torch.tensor(0.5).add_(1)))
+
+    host = Host(with_model(lambda: Noisy(7, 3)))
+    together = host.group()
+    lanes = [together.lane(host.trainer(1), host.config(1))]
+    first, second = together.train(lanes), together.train(lanes)
+    np.testing.assert_equal((first.deltas, first.epochs), (second.deltas, second.epochs))
+
+
+def test_each_epoch_has_the_loop_s_metrics():
+    seen = []
+    host = Host(ZOO["dense"], epochs=3, on_epoch=lambda _, metrics: seen.append(pytest.approx(metrics, rel=1e-5)))
+    host.in_turn([1])
+    together = host.group()
+    assert together.train([together.lane(host.trainer(1), host.config(1))]).epochs == [seen]
+
+
+def test_the_dropout_of_a_gpu_has_the_loop_s_masks():
+    class Fused(nn.Module):
+        def forward(self, x):
+            return torch.native_dropout(x, 0.3, train=True)[0]
+
+    assert_like_the_loop(Host(around(Fused)), [0, 1])
+
+
+@pytest.mark.parametrize("settings", [{}, SETTINGS["correction"], SETTINGS["adam"] | {"gradient_accumulation": 2}])
+def test_new_tensors_are_on_the_trainer_s_device(settings, monkeypatch):
+    """A tensor that is created without a device lands on ``meta`` here, as it would on the CPU beside a GPU."""
+    monkeypatch.setattr(wide, "_chosen", {})
+    host = Host(ZOO["batch norm"], **settings)
+    expected, together = host.together([0, 1]), host.group()
+    lanes = [together.lane(host.trainer(index), host.config(index)) for index in expected]
+    wide._chosen.clear()
+    lanes[0].pending[0].program.replays.clear()
+    with torch.device("meta"):
+        found = together.train(lanes)
+    for name, array in found.deltas.items():
+        np.testing.assert_array_equal(array, [update.delta[name] for update in expected.values()])

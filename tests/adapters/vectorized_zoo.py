@@ -218,13 +218,13 @@ ZOO = {
 class Host:
     """Trains clients of one class from one model."""
 
-    def __init__(self, kind, **settings):
-        self.kind, self.shared = kind, SharedData()
+    def __init__(self, kind, threads=1, **settings):
+        self.kind, self.shared, self.threads = kind, SharedData(), threads
         self.settings = {"batch_size": BATCH, "epochs": 2, "learning_rate": 0.05} | settings
         self.params = self.trainer(0).init(1)
 
     def trainer(self, index):
-        return make_trainer(self.kind, replace(a_context(index=index), shared_data=self.shared))
+        return make_trainer(self.kind, replace(a_context(index=index), shared_data=self.shared, threads=self.threads))
 
     def config(self, index):
         config = TrainConfig(round=1, seed=100 + index, **self.settings)

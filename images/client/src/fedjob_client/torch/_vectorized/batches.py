@@ -23,7 +23,9 @@ def is_indexed(loader: Any) -> bool:
 
 def indexed_epoch(loader: Any) -> Iterator[Any]:
     """Yield the batches of such a loader, with the same use of random numbers. Nothing else holds their memory."""
-    torch.empty((), dtype=torch.int64).random_(generator=loader.generator)  # as a DataLoader, for its workers
+    torch.empty((), dtype=torch.int64, device="cpu").random_(
+        generator=loader.generator
+    )  # as a DataLoader, for its workers
     order, size, tensors = (
         torch.tensor(list(loader.sampler), dtype=torch.int64),
         loader.batch_size,

@@ -29,17 +29,19 @@ def compare(trainer: Any, layout: Layout, library: Library, batch_size: int) -> 
             batch = None
         if batch is None:
             return False
+        layout.check_loaded(trainer.model)
         trainer.model.train()
         return _compare(trainer, layout, library, copied(on_device(trainer.device, batch)), trainer.count(batch))
 
 
 def _compare(trainer: Any, layout: Layout, library: Library, batch: Any, rows: int) -> bool:
-    reach, tensors = library.code.reach(trainer), []  # type: Any, list[Any]
+    reach = library.code.reach(trainer)
+    tensors: list[Any] = []
     recording, again = (library.record(trainer, layout, reach, batch, rows) for _ in range(2))
     program = recording.program
     if again.program.key != program.key:
         raise refusal("forward, loss or metrics does something else in each call with the same batch")
-    if program.is_skipped or trainer.device.type == "meta":
+    if program.is_skipped:
         return False
     described(batch, tensors)
     with generators_restored(trainer.device), torch.no_grad():
@@ -48,14 +50,15 @@ def _compare(trainer: Any, layout: Layout, library: Library, batch: Any, rows: i
         replay = Replay.of(program, layout.refs, is_wide=False, descends=False)
         gradients, metrics = replay.run([block.clone() for block in layout.start], list(map(block_of, inputs)), 0.0)
     state, buffers = layout.tensors(trainer.model), [(item, item.clone()) for item in trainer.model.buffers()]
-    expected, numbers = step_of(trainer, [state[slot] for slot in layout.learned], batch)
+    expected, loss, measure = step_of(trainer, [state[slot] for slot in layout.learned], batch)
+    numbers = {"loss": loss, **measure()}
     for item, value in buffers:
         item.detach().copy_(value)
     own = {slot: item for slot, item in zip(layout.learned, expected, strict=True) if item is not None}
     blocks = [block_of(layout.refs[slot].empty().copy_(item)) for slot, item in own.items()]
-    names = [name for name, value in program.metrics.items() if isinstance(value, Ref)]
     is_equal = own.keys() == gradients.keys() and _are_close(list(gradients.values()), blocks)
-    if not (is_equal and _are_close([metrics[names.index("loss")]], [numbers["loss"]])):
+    named = [numbers[name].double() for name, value in program.metrics.items() if isinstance(value, Ref)]
+    if not (is_equal and _are_close(metrics[:1], named[:1])):  # a tie may turn a metric such as the accuracy
         raise refusal("a recorded step gives another loss or other gradients than the trainer's own")
     return True
 

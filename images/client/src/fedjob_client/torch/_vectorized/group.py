@@ -5,11 +5,8 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Final
 
-import torch
-
 from fedjob_client._vectorized import StackedUpdates
 from fedjob_client.gpu import named
-from fedjob_client.randomness import seed_training
 from fedjob_client.torch._vectorized.comparison import compare
 from fedjob_client.torch._vectorized.layout import Layout
 from fedjob_client.torch._vectorized.optimizer import Optimizer
@@ -64,10 +61,11 @@ class TorchGroup:
     def __init__(self, trainer: Any, params: Params, config: TrainConfig) -> None:
         check_trainer(trainer, config)
         self._kind, self._config = type(trainer), config
-        self._library: Library = trainer.context.once(("recordings", self._kind), lambda: Library(self._kind))
         self._limits = ON_CPU if trainer.device.type == "cpu" else ON_GPU
         with named("training on the GPU"), reproducible():
             self._layout = layout = Layout.of(trainer, params)
+            name = ("recordings", self._kind, *layout.keys)
+            self._library: Library = trainer.context.once(name, lambda: Library(self._kind))
             self._optimizer = Optimizer(trainer, layout, config)
             check_parameters(layout.tensors(trainer.model))
             if not self._library.is_checked:
@@ -86,8 +84,6 @@ class TorchGroup:
         given = {layout.slots[name]: array for name, array in (config.correction or {}).items() if name in layout.slots}
         correction = {slot: layout.flat(slot, array) for slot, array in given.items() if slot in layout.learned}
         with named("training on the GPU"), reproducible():
-            self._load(trainer)
-            seed_training(config.seed)
             steps = Steps(trainer, config, layout, self._library)
             rest = iter(steps)
             pending, is_complete = self._listed(rest) if self.width > 1 else ([], False)
@@ -121,18 +117,6 @@ class TorchGroup:
         sizes = [self._optimizer.step_sizes(lane.steps) for lane in lanes] if self._optimizer.is_corrected else None
         examples = [lane.examples for lane in lanes]
         return StackedUpdates(deltas=deltas, examples=examples, epochs=epochs, step_sizes=sizes)
-
-    def _load(self, trainer: Any) -> None:
-        """Begin as the loop does, since ``make_loader`` may use the round's model."""
-        trainer._ensure_constructed()  # noqa: SLF001 - this package is a part of the trainer
-        tensors = self._layout.tensors(trainer.model)
-        check_parameters(tensors)
-        with torch.no_grad():
-            for tensor, ref, block in zip(tensors, self._layout.refs, self._layout.start, strict=True):
-                if tensor.shape != ref.shape:
-                    raise refusal("the modules of the clients differ in their shapes")
-                tensor.copy_(block.as_strided(ref.shape, ref.strides))
-        trainer.model.train()
 
     def _listed(self, steps: Iterator[Batch | Flush]) -> tuple[list[Batch | Flush], bool]:
         """Return a client's first steps, and whether these are all and gain from the other clients."""

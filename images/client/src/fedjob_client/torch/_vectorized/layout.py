@@ -34,7 +34,7 @@ class Layout:
         trainer.load(params)
         tensors = tensors_of(trainer.model)
         keys = {entry.name: entry.key for entry in trainer._fates}  # noqa: SLF001 - this package is a part of the trainer
-        first = {id(tensors[keys[name]]): keys[name] for name in params}
+        first = {id(tensors[keys[name]]): keys[name] for name in sorted(params)}  # recordings outlast a round
         own = [tensors[key] for key in first.values()]
         refs = [Ref.of(slot, tensor) for slot, tensor in enumerate(own)]
         for key, tensor, ref in zip(first.values(), own, refs, strict=True):
@@ -57,14 +57,31 @@ class Layout:
         """Return the tensor of each block in a client's module."""
         found = []
         for key in self.keys:
-            owner, (*path, name) = model, key.split(".")
+            owner, (*path, name) = vars(model), key.split(".")  # a module's getattr is slow
             for part in path:
-                owner = getattr(owner, part, None)
-            tensor = getattr(owner, name, None)
+                owner = getattr(owner.get("_modules", {}).get(part), "__dict__", {})
+            tensor = owner.get("_parameters", {}).get(name)
+            tensor = owner.get("_buffers", {}).get(name) if tensor is None else tensor
             if not isinstance(tensor, torch.Tensor):
                 raise refusal(f"{key} is not a parameter or a buffer of each client's module")
             found.append(tensor)
         return found
+
+    def load(self, model: Any) -> list[Any]:
+        """Copy the round's model into a client's module, and return its tensors."""
+        tensors = self.tensors(model)
+        with torch.no_grad():
+            for tensor, ref, block in zip(tensors, self.refs, self.start, strict=True):
+                if tensor.shape != ref.shape:
+                    raise refusal("the modules of the clients differ in their shapes")
+                tensor.copy_(block.as_strided(ref.shape, ref.strides))
+        return tensors
+
+    def check_loaded(self, model: Any) -> None:
+        """Raise `SettingsError` if a client's module no longer has the round's model."""
+        pairs = zip(self.tensors(model), self.refs, self.start, strict=True)
+        if not all(torch.equal(item, block.as_strided(ref.shape, ref.strides)) for item, ref, block in pairs):
+            raise refusal("make_loader or its loader changes the module's tensors")
 
     def flat(self, slot: int, array: Any) -> Any:
         """Return an array of a tensor's shape as its block."""

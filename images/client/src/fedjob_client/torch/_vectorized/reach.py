@@ -12,12 +12,14 @@ import pickle
 import sys
 import sysconfig
 import types
+import weakref
+from abc import ABC
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache, cached_property, partial
 from pathlib import PurePath
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Generic
 
 import numpy as np
 import torch
@@ -26,6 +28,7 @@ import xxhash
 from fedjob_client.torch._vectorized.program import storage_id
 from fedjob_client.torch._vectorized.refusals import check_layer, refusal
 from fedjob_client.torch.trainer import MODULE_BOOKKEEPING, TorchTrainer
+from fedjob_client.trainer import ClientContext, Stateful
 
 _FIRST_NAMES: Final = frozenset(
     {"forward", "loss", "metrics", "model", "task", "_in_own_type", "backward", "setup_context"}
@@ -34,15 +37,20 @@ _FIRST_NAMES: Final = frozenset(
 _UNCALLED: Final = frozenset({"__init__", "__new__", "__post_init__", "__setstate__", "__repr__", "__init_subclass__"})
 _LIBRARIES: Final = tuple({sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib")})
 _ATOMS: Final = frozenset({str, bytes, types.NoneType, types.EllipsisType, range, torch.dtype, torch.device})
-_SKIPPED: Final = MODULE_BOOKKEEPING - {"training", "_parameters", "_buffers", "_modules"}
 _BY_NAME: Final = frozenset({"getattr", "vars", "__dict__", "attrgetter", "asdict", "globals"})
 """With these, code reads attributes that it does not name."""
 _ENVIRONMENT: Final = frozenset({"environ", "getenv"})
+_OF_THE_CLIENT: Final = frozenset({"num_examples", "make_loader", "load_data", "data_path"})
+"""Our own members whose results differ between clients."""
+_PASSIVE: Final = frozenset({object, ABC, Generic, Stateful, ClientContext, TorchTrainer})
+"""Classes whose code reads no other attributes in a step."""
 _OF_THE_HOST: Final = frozenset({"shared_data", *(name for name in TorchTrainer.BOOKKEEPING if name.startswith("_"))})
 
 
-class _Name(NamedTuple):
-    name: str
+class _Name(str):
+    """The name of an attribute among the tokens."""
+
+    __slots__ = ()
 
 
 class _Same:
@@ -83,7 +91,7 @@ class Reach:
 
     def name_at(self, position: int) -> str:
         """Return the attribute that a token belongs to."""
-        return next((item.name for item in self.tokens[position::-1] if type(item) is _Name), "an attribute")
+        return next((str(item) for item in self.tokens[position::-1] if type(item) is _Name), "an attribute")
 
 
 @dataclass(slots=True)
@@ -95,6 +103,7 @@ class Code:
     names: set[str] = field(default_factory=lambda: set(_FIRST_NAMES))
     _names_of: dict[types.CodeType, tuple[str, ...]] = field(default_factory=dict)
     _own: dict[str, bool] = field(default_factory=dict)
+    _classes: dict[type, list[type]] = field(default_factory=dict)
 
     @classmethod
     def of(cls, kind: type) -> "Code":
@@ -106,9 +115,14 @@ class Code:
         """Describe a trainer; raise `SettingsError` if that is impossible."""
         while True:
             known, walk = len(self.names), _Walk(self)
-            walk.value(trainer)
+            try:
+                walk.value(trainer)
+            except RecursionError as error:
+                raise refusal("forward, loss or metrics can read objects that are nested too deeply") from error
             if len(self.names) == known:  # otherwise it has passed attributes that later code names
                 break
+        if not self.names.isdisjoint(_OF_THE_CLIENT):
+            walk.tokens.append(trainer.context.index)
         if not self.names.isdisjoint(_ENVIRONMENT):
             walk.tokens += [_Name("os.environ"), tuple(sorted(os.environ.items()))]
         return Reach(tuple(walk.tokens), walk.tensors, walk.positions)
@@ -120,6 +134,12 @@ class Code:
             is_trainers = name.partition(".")[0] in self.packages
             self._own[name] = name != TorchTrainer.__module__ and (is_trainers or not _is_library(name))
         return self._own[name]
+
+    def own_classes(self, kind: type) -> list[type]:
+        """Return a class and its bases, as far as they are the user's."""
+        if kind not in self._classes:
+            self._classes[kind] = [base for base in kind.__mro__ if self.is_own(base.__module__)]
+        return self._classes[kind]
 
     def learn(self, code: types.CodeType) -> tuple[str, ...]:
         """Note the names in a function, and return them."""
@@ -202,7 +222,11 @@ class _Walk:
         check_layer(layer)
         self._class(type(layer))
         attributes = vars(layer)
-        self._named([(name, item) for name, item in attributes.items() if name not in _SKIPPED])
+        self._named([item for item in attributes.items() if item[0] not in MODULE_BOOKKEEPING])
+        self.tokens.append(layer.training)
+        for registry in ("_parameters", "_buffers", "_modules"):
+            self._named(attributes[registry].items())
+        self.tokens.append(None)  # its end
 
     def _function(self, function: Any) -> None:
         self.tokens.append(_Same(function.__code__))
@@ -210,7 +234,9 @@ class _Walk:
             names, found = self._code.learn(function.__code__), function.__globals__
             self._named([(name, found[name]) for name in names if name in found])
             # A function may import a module itself.
-            self._named([(name, sys.modules[name]) for name in names if name in sys.modules])
+            self._named(
+                [(name, sys.modules[name]) for name in names if name in sys.modules and self._code.is_own(name)]
+            )
             self._named(vars(function).items())
             self.value(function.__defaults__)
             self.value(function.__kwdefaults__)
@@ -229,6 +255,9 @@ class _Walk:
         for name in ("__func__", "__self__", "fget", "fset", "func", "args", "keywords"):
             self.value(getattr(value, name, None))
 
+    def _referent(self, reference: Any) -> None:
+        self.value(reference())
+
     def _module(self, module: Any) -> None:
         self.tokens.append(module)
         if self._code.is_own(module.__name__):
@@ -236,9 +265,7 @@ class _Walk:
 
     def _class(self, kind: type, *, is_called: bool = False) -> None:
         self.tokens.append(kind)
-        for base in kind.__mro__:
-            if not self._code.is_own(base.__module__):
-                continue
+        for base in self._code.own_classes(kind):
             for name, item in list(vars(base).items()):
                 is_special = name.startswith("__")
                 is_method = is_special and type(item) is types.FunctionType and (is_called or name not in _UNCALLED)
@@ -254,7 +281,7 @@ class _Walk:
         self._class(kind)
         attributes = list(getattr(value, "__dict__", {}).items())
         attributes += [(name, getattr(value, name, None)) for name in _slots(kind)]
-        if all(base in TorchTrainer.__mro__ or self._code.is_own(base.__module__) for base in kind.__mro__):
+        if all(base in _PASSIVE or self._code.is_own(base.__module__) for base in kind.__mro__):
             self._named(self._wanted(attributes))
         elif attributes and not isinstance(value, np.random.Generator) and not hasattr(value, "getstate"):
             self._named(attributes)
@@ -301,6 +328,7 @@ def _visitor(kind: type) -> Callable[[_Walk, Any], None]:
         ((str, int, float, complex, PurePath), _Walk._equal),  # noqa: SLF001
         (types.FunctionType, _Walk._function),  # noqa: SLF001
         ((*_WRAPPERS, partial), _Walk._wrapper),  # noqa: SLF001
+        (weakref.ref, _Walk._referent),  # noqa: SLF001
         (types.ModuleType, _Walk._module),  # noqa: SLF001
         (type, _Walk._type),  # noqa: SLF001
         (torch.Generator, _Walk._generator),  # noqa: SLF001
@@ -317,7 +345,7 @@ def _slots(kind: type) -> list[str]:
 
 def _is_library(name: str) -> bool:
     top = name.partition(".")[0]
-    if top in sys.stdlib_module_names or top in ("torch", "numpy"):
+    if top in sys.stdlib_module_names or top in ("torch", "numpy", "fedjob_client", "fedjob_protocol"):
         return True
     file = getattr(sys.modules.get(top), "__file__", None)
     return isinstance(file, str) and (file.startswith(_LIBRARIES) or "site-packages" in file)

@@ -230,6 +230,8 @@ def _is_plain(tensor: Any) -> bool:
 def _covers(outer: Any, inner: Any) -> bool:
     if outer.dtype != inner.dtype:
         return False
+    if outer.storage_offset() == inner.storage_offset() and outer.is_contiguous() and inner.is_contiguous():
+        return bool(inner.numel() <= outer.numel())
     first, size = inner.storage_offset() - outer.storage_offset(), span_of(inner.shape, inner.stride())
     return bool(first >= 0 and (not size or first + size <= span_of(outer.shape, outer.stride())))
 

@@ -1,9 +1,10 @@
 """Record the step of a trainer on a batch, and keep recordings for the clients that would give the same."""
 
 import random
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Final
 
 import numpy as np
@@ -89,16 +90,17 @@ def generators_restored(device: Any) -> Iterator[Any]:
         yield lambda: [item.numpy().tobytes() for item in (torch.get_rng_state(), *map(torch.cuda.get_rng_state, gpus))]
 
 
-def step_of(trainer: Any, parameters: Sequence[Any], batch: Any) -> tuple[Sequence[Any], dict[str, Any]]:
-    """Return the gradients and the metrics of a batch, as the loop computes them."""
+def step_of(trainer: Any, parameters: Sequence[Any], batch: Any) -> tuple[Sequence[Any], Any, Callable[[], Any]]:
+    """Return the gradients and the loss of a batch, and a function for its other metrics."""
     outputs, targets = trainer.forward(batch)
     loss = trainer.loss(outputs, targets)
     gradients = torch.autograd.grad(loss, parameters, allow_unused=True)
-    return gradients, {"loss": loss.detach(), **trainer.metrics(outputs.detach(), targets)}
+    return gradients, loss.detach(), partial(trainer.metrics, outputs.detach(), targets)
 
 
 def _recorded(trainer: Any, layout: Layout, reach: Reach, batch: Any, rows: int) -> Recording:
-    state, tensors = layout.tensors(trainer.model), []  # type: list[Any], list[Any]
+    state = layout.tensors(trainer.model)
+    tensors: list[Any] = []
     described(batch, tensors)
     learned = [slot for slot, item in enumerate(state) if item.requires_grad]
     if learned != layout.learned or [Ref.of(*item) for item in enumerate(state)] != layout.refs:
@@ -108,10 +110,15 @@ def _recorded(trainer: Any, layout: Layout, reach: Reach, batch: Any, rows: int)
     metrics: dict[str, Ref | float] = {}
     try:
         with recorder.recording():
-            found, numbers = step_of(trainer, [state[slot] for slot in learned], batch)
+            found, loss, measure = step_of(trainer, [state[slot] for slot in learned], batch)
             pairs = ((slot, item) for slot, item in zip(learned, found, strict=True) if item is not None)
             gradients = {slot: _gradient(recorder, layout.refs[slot], item) for slot, item in pairs}
-            metrics = _metrics(recorder, numbers)
+            first = len(recorder.calls)
+            metrics = _metrics(recorder, {"loss": loss, **measure()})
+            # The loop calls it after the optimizer's step, and reads its results at once.
+            read = {ref.slot for call in recorder.calls[first:] for ref in call.refs}.intersection(learned)
+            if read or any(isinstance(ref, Ref) and ref.slot < len(state) for ref in metrics.values()):
+                raise refusal("metrics reads the module's parameters", "compute them from outputs and targets")
     except ValueError as error:
         if rows != 1 or SINGLE_VALUE not in str(error):
             raise

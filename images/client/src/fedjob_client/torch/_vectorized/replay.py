@@ -6,11 +6,21 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import torch
+from torch.utils import deterministic
 
 from fedjob_client.torch._vectorized.program import Call, Program, Ref, leaves
 from fedjob_client.torch._vectorized.wide import WIDTH, rule_for
 
 aten: Final = torch.ops.aten
+_BOUND: Final = {
+    op: getattr(torch, op.overloadpacket.__name__)
+    for op in (
+        *(aten.addmm.default, aten.mm.default, aten.bmm.default, aten.relu.default, aten.sum.dim_IntList),
+        *(aten.mean.default, aten.argmax.default, aten.eq.Tensor, aten.mul.Tensor, aten.add.Tensor),
+        *(aten._log_softmax.default, aten._log_softmax_backward_data.default, aten.ones_like.default),  # noqa: SLF001
+    )
+} | {aten.addmm_.default: torch.Tensor.addmm_, aten.add_.Tensor: torch.Tensor.add_}
+"""Frequent operations as PyTorch's functions, which take their arguments several times as fast."""
 _Getter: TypeAlias = Callable[[dict[int, Any]], Any]
 
 
@@ -36,11 +46,12 @@ class Replay:
         metrics = [ref for ref in program.metrics.values() if isinstance(ref, Ref)]
         self._gradients = {slot: self._getter(ref) for slot, ref in gradients.items()}
         self._metrics = [self._getter(ref) for ref in metrics]
-        needed, rules = {ref.slot for ref in (*gradients.values(), *metrics)}, {}  # type: set[int], dict[str, Any]
+        self._changed = {slot for call in calls for slot in call.written}.intersection(program.inputs)
+        needed = {ref.slot for ref in (*gradients.values(), *metrics)}
         instructions = []
         for call in reversed([*calls, *updates]):
             used = {ref.slot for ref in (*call.refs, *call.results) if ref}
-            instructions.append(self._instruction(call, sorted(used - needed), rules))
+            instructions.append(self._instruction(call, sorted(used - needed)))
             needed |= used
         self._instructions = instructions[::-1]
         self._updates = self._instructions[len(calls) :]
@@ -55,8 +66,18 @@ class Replay:
 
     def run(self, state: Sequence[Any], inputs: Sequence[Any], rate: float) -> tuple[dict[int, Any], list[Any]]:
         """Return the gradients as blocks with the clients as the first axis, and the metrics that are tensors."""
+        # The deterministic mode would fill each result with NaN first.
+        fills, deterministic.fill_uninitialized_memory = deterministic.fill_uninitialized_memory, False  # type: ignore[attr-defined, unused-ignore]
+        try:
+            return self._run(state, inputs, rate)
+        finally:
+            deterministic.fill_uninitialized_memory = fills  # type: ignore[attr-defined, unused-ignore]
+
+    def _run(self, state: Sequence[Any], inputs: Sequence[Any], rate: float) -> tuple[dict[int, Any], list[Any]]:
         blocks = dict(enumerate(state))
         blocks.update(zip(self._program.inputs, inputs, strict=True))
+        for slot in self._changed:  # a lane may be trained again
+            blocks[slot] = blocks[slot].clone()
         for slot, literal in self._program.literals.items():
             blocks[slot] = literal.reshape(1, -1).repeat(WIDTH if self._is_wide else 1, 1)
         for instruction in self._updates:
@@ -79,11 +100,8 @@ class Replay:
         gradients = {slot: getter(blocks).view(lanes, -1) for slot, getter in self._gradients.items()}
         return gradients, [getter(blocks) for getter in self._metrics]
 
-    def _instruction(self, call: Call, freed: list[int], rules: dict[str, Any]) -> _Instruction:
-        function = getattr(call.op, "_op", call.op)  # without a frame of Python
-        if self._is_wide:
-            general = _renumbered(call)  # a recurrent layer repeats its calls
-            function = rules[repr(general)] = rules.get(repr(general)) or rule_for(general)
+    def _instruction(self, call: Call, freed: list[int]) -> _Instruction:
+        function = rule_for(call) if self._is_wide else _BOUND.get(call.op, call.op)
         return _Instruction(
             function,
             list(call.args),
@@ -159,19 +177,3 @@ def _flat(ref: Ref) -> Ref:
 
 def _has_ref(value: Any) -> bool:
     return any(isinstance(item, Ref) for item in leaves(value))
-
-
-def _renumbered(call: Call) -> Call:
-    """Return a call whose blocks are numbered from 0."""
-    refs = [*call.refs, *filter(None, call.results)]
-    numbers = {slot: number for number, slot in enumerate(dict.fromkeys(ref.slot for ref in refs))}
-
-    def renumbered(value: Any) -> Any:
-        if isinstance(value, tuple):
-            return tuple(map(renumbered, value))
-        return replace(value, slot=numbers[value.slot]) if isinstance(value, Ref) else value
-
-    named = {name: renumbered(value) for name, value in call.named.items()}
-    return Call(
-        call.op, renumbered(call.args), named, renumbered(call.results), tuple(map(numbers.__getitem__, call.written))
-    )

@@ -1,17 +1,19 @@
 """The default loop of one client, as the steps that it would take. They are listed in that client's turn."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import torch
 
 from fedjob_client.errors import DataError, TrainerError
+from fedjob_client.randomness import seed_training
 from fedjob_client.torch._loop import on_device
 from fedjob_client.torch._vectorized.batches import copied, described, indexed_epoch, is_indexed, watched_epoch
 from fedjob_client.torch._vectorized.layout import Layout
 from fedjob_client.torch._vectorized.program import Draw, Program, block_of
-from fedjob_client.torch._vectorized.recording import Library
-from fedjob_client.torch._vectorized.refusals import refusal
+from fedjob_client.torch._vectorized.reach import Reach
+from fedjob_client.torch._vectorized.recording import Library, Recording
+from fedjob_client.torch._vectorized.refusals import check_parameters, refusal
 from fedjob_client.torch.trainer import _NOTHING_TO_SHUFFLE
 from fedjob_client.trainer import TrainConfig
 
@@ -36,15 +38,20 @@ class Flush(NamedTuple):
 
 
 class Steps:
-    """Mirrors `TorchTrainer.fit`. With ``copies``, the steps stay valid when the trainer changes its tensors."""
+    """Mirrors `TorchTrainer.train` with the default ``fit``."""
 
     def __init__(self, trainer: Any, config: TrainConfig, layout: Layout, library: Library) -> None:
         self._trainer, self._config, self._layout, self._library = trainer, config, layout, library
         self.copies = True
+        """True if the steps have to stay valid when the trainer changes its tensors."""
         self.examples = self.epochs = self.steps = 0
         """Complete after the last step."""
         self._count = self._skipped = 0
         self._slots: tuple[int, ...] | None = None
+        self._is_indexed = False
+        self._reach = Reach((), [], [])
+        self._shelf: dict[Any, Recording] = {}
+        self._constants: dict[int, Any] = {}
 
     def __iter__(self) -> Iterator[Batch | Flush]:
         try:
@@ -55,7 +62,11 @@ class Steps:
 
     def _fit(self) -> Iterator[Batch | Flush]:
         trainer, config = self._trainer, self._config
-        state = self._layout.tensors(trainer.model)
+        trainer._ensure_constructed()  # noqa: SLF001 - this package is a part of the trainer
+        state = self._layout.load(trainer.model)  # make_loader may use it
+        check_parameters(state)
+        seed_training(config.seed)
+        _to_training(trainer.model)
         versions = [item._version for item in state]  # noqa: SLF001 - has no public name
         loader = trainer.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
         size = trainer._epoch_size(loader) if config.local_steps else None  # noqa: SLF001 - as in fit
@@ -73,23 +84,19 @@ class Steps:
                 size = self._count + self._skipped + trainer._count_rest(batches, config)  # noqa: SLF001
             if config.local_steps and (self.steps == config.local_steps or not self._count):
                 break
-        if versions != [item._version for item in self._layout.tensors(trainer.model)] and self._has_changed(state):  # noqa: SLF001
-            raise refusal("make_loader or its loader changes the module's tensors")
+        if versions != [item._version for item in state]:  # noqa: SLF001 - also after a recording, which undoes its writes
+            self._layout.check_loaded(trainer.model)
         self.examples = (size or self._count + self._skipped) if self._count else 0
-
-    def _has_changed(self, state: Sequence[Any]) -> bool:
-        """Return whether the module differs from the round's model. A recording writes to it too, and undoes that."""
-        pairs = zip(state, self._layout.start, strict=True)
-        return not all(torch.equal(block_of(item.detach()).view(-1), start) for item, start in pairs)
 
     def _epoch(self, batches: Iterator[Any], epoch: int) -> Iterator[Batch | Flush]:
         config, group = self._config, self._config.gradient_accumulation or 1
-        self._trainer.model.train()
+        _to_training(self._trainer.model)
         self._count = self._skipped = 0
         sizes: list[int] = []
+        # The user's code between two steps may change what they read.
+        runs_own_code = not self._is_indexed or self._trainer._has_own("count")  # noqa: SLF001
         for number, batch in enumerate(batches):
-            # Any other loader runs the user's code, which may change what a step reads.
-            step = self._batch(batch, epoch, looks_again=not (number and self._is_indexed))
+            step = self._batch(batch, epoch, looks_again=runs_own_code or not number)
             if step.program.is_skipped:
                 if self._skipped:
                     raise TrainerError("BatchNorm cannot train on batches of one row; raise spec.training.batchSize")
@@ -121,7 +128,7 @@ class Steps:
             batch = on_device(trainer.device, batch)
         if looks_again:
             self._reach = self._library.code.reach(trainer)
-            self._shelf, self._constants = self._library.shelf(self._reach), {}  # type: ignore[var-annotated]
+            self._shelf, self._constants = self._library.shelf(self._reach), {}
         tensors: list[Any] = []
         description = described(batch, tensors), rows == 1
         recording = self._shelf.get(description)
@@ -148,3 +155,13 @@ class Steps:
 def _drawn(draw: Draw) -> Any:
     tensor = draw.run()
     return block_of(tensor if tensor.stride() == draw.ref.strides else draw.ref.empty().copy_(tensor))
+
+
+def _to_training(model: Any) -> None:
+    """Do as ``model.train()``, which takes long also if nothing changes."""
+    layers = [model]
+    for layer in layers:
+        if not layer.training or type(layer).train is not torch.nn.Module.train:
+            model.train()
+            return
+        layers += [item for item in layer._modules.values() if item is not None]  # noqa: SLF001 - faster than modules()

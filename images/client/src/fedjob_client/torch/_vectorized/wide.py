@@ -5,7 +5,7 @@ trial shows that each place gives the same bits; otherwise it runs for one after
 """
 
 import warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -18,14 +18,41 @@ WIDTH: Final = 32
 """PyTorch's loops take two SIMD vectors at a time, at most 32 floats, and compute the rest with other code, which may
 round differently. With this width no loop over several clients has a rest."""
 TRIALS: Final = 4
+KEPT_RULES: Final = 10_000
 
 Rule: TypeAlias = Callable[..., Any]
 """Takes the arguments of a call, and returns its results."""
 aten: Final = torch.ops.aten
+_chosen: dict[str, Rule] = {}
 
 
 def rule_for(call: Call) -> Rule:
     """Return the wide form of an operation. The choice depends on the call alone, and never on a client's values."""
+    general = _renumbered(call)
+    if (key := repr(general)) not in _chosen:
+        if len(_chosen) == KEPT_RULES:
+            _chosen.clear()
+        _chosen[key] = _tried(general)
+    return _chosen[key]
+
+
+def _renumbered(call: Call) -> Call:
+    """Return a call whose blocks are numbered from 0."""
+    refs = [*call.refs, *filter(None, call.results)]
+    numbers = {slot: number for number, slot in enumerate(dict.fromkeys(ref.slot for ref in refs))}
+
+    def renumbered(value: Any) -> Any:
+        if isinstance(value, tuple):
+            return tuple(map(renumbered, value))
+        return replace(value, slot=numbers[value.slot]) if isinstance(value, Ref) else value
+
+    named = {name: renumbered(value) for name, value in call.named.items()}
+    return Call(
+        call.op, renumbered(call.args), named, renumbered(call.results), tuple(map(numbers.__getitem__, call.written))
+    )
+
+
+def _tried(call: Call) -> Rule:
     if not call.refs:
         return partial(_once, call.op)
     if torch.Tag.pointwise in call.op.tags or call.op in _POINTWISE:
@@ -40,7 +67,7 @@ def rule_for(call: Call) -> Rule:
 
 def one_by_one(call: Call, *args: Any, **named: Any) -> list[Any]:
     """Run an operation for each client, on copies: BLAS may round differently at another alignment."""
-    results, stacked = [], _tensors((args, tuple(named.values())))
+    call, results, stacked = _with_numbers(call, named), [], _tensors((args, tuple(named.values())))
     for lane in range(WIDTH):
         own = {id(ref): _copy_of(ref, item[lane]) for ref, item in zip(call.refs, stacked, strict=True)}
         results.append(list(leaves(call.run(lambda ref: own[id(ref)]))))  # noqa: B023 - called at once
@@ -48,6 +75,11 @@ def one_by_one(call: Call, *args: Any, **named: Any) -> list[Any]:
             if ref.slot in call.written and not torch.equal(item[lane], own[id(ref)]):
                 item[lane].copy_(own[id(ref)])
     return [ref and torch.stack([each[at] for each in results]) for at, ref in enumerate(call.results)]
+
+
+def _with_numbers(call: Call, named: Mapping[str, Any]) -> Call:
+    """Return a call with the numbers of this run, such as the learning rate."""
+    return call._replace(named={**call.named, **{name: item for name, item in named.items() if type(item) is float}})
 
 
 def _copy_of(ref: Ref, tensor: Any) -> Any:
@@ -63,7 +95,7 @@ def _once(op: Any, *args: Any, **named: Any) -> list[Any]:
 
 
 def _vmapped(call: Call, *args: Any, **named: Any) -> list[Any]:
-    refs = call.refs
+    call, refs = _with_numbers(call, named), call.refs
 
     def single(*tensors: Any) -> list[Any]:
         own = dict(zip(map(id, refs), tensors, strict=True))
@@ -222,7 +254,7 @@ _NONE: Final = Ref(0, (0,), (1,), 0, None, None)
 def _made_up(ref: Ref, generator: Any, *, is_signed: bool) -> Any:
     if not (ref.dtype.is_floating_point or ref.dtype is torch.bool):
         return torch.zeros(ref.shape, dtype=ref.dtype, device=ref.device)  # valid as any index
-    values = torch.rand(ref.shape, generator=generator, dtype=torch.float64)
+    values = torch.rand(ref.shape, generator=generator, dtype=torch.float64, device="cpu")
     values = values < 0.5 if ref.dtype is torch.bool else 4 * values - 2 if is_signed else 0.9 * values + 0.05
     return values.to(ref.device, ref.dtype)
 
@@ -230,7 +262,7 @@ def _made_up(ref: Ref, generator: Any, *, is_signed: bool) -> Any:
 def _agree(stacked: Any, single: Any) -> bool:
     if stacked.shape[1:] != single.shape or stacked.dtype != single.dtype:
         return False
-    if stacked.is_meta or not single.numel():
+    if not single.numel():
         return True
     stacked, single = stacked.double().nan_to_num(1e30, 2e30, -2e30), single.double().nan_to_num(1e30, 2e30, -2e30)
     largest = float(single.abs().where(single.abs() < 1e30, 0).max())
