@@ -1,4 +1,4 @@
-"""Measure simulations of 100 to 10,000 clients; those with PyTorch side by side with pfl-research.
+"""Measure simulations of 100 to 10,000 clients; those with PyTorch also vectorized, side by side with pfl-research.
 
 The contenders of a row take turns, after a short run that fills the caches. A run's time per round is the median of its
 rounds after the first. Memory is the peak of the summed PSS of all processes. It is sampled every 0.1 s in runs of its
@@ -74,25 +74,29 @@ def alternate(contenders: Mapping[str, tuple[System, Experiment]], options: argp
 
 
 def pytorch(fedjob: Fedjob, options: argparse.Namespace) -> Section:
-    """Compare 1,000 small PyTorch clients with pfl-research."""
+    """Compare 1,000 small PyTorch clients, with and without ``training.vectorize``, with pfl-research."""
     experiment = Experiment(work="small", clients=1000, per_round=50, rounds=8 if options.quick else 30)
-    systems: list[System] = [fedjob, *pfl_configurations(install_pfl(options.environment))]
-    ours, *theirs = alternate({system.name: (system, experiment) for system in systems}, options)
+    own = [fedjob, replace(fedjob, vectorize=True)]
+    systems: list[System] = [*own, *pfl_configurations(install_pfl(options.environment))]
+    loop, vectorized, *theirs = alternate({system.name: (system, experiment) for system in systems}, options)
     best = min(theirs, key=lambda series: series.per_round().median)
     earliest = min(theirs, key=lambda series: series.start().median)
     smallest = min(theirs, key=lambda series: series.memory().median)
     quantities = (Series.per_round, Series.accuracy, Series.start, Series.memory)
-    lost = best.accuracy().median - ours.accuracy().median
+    checks: list[Check] = []
+    for label, ours, goal in (("vectorized", vectorized, 0.5), ("loop", loop, 1.0)):
+        lost = best.accuracy().median - ours.accuracy().median
+        checks += [
+            _ratio(f"{label}: per round, of {best.name}", Series.per_round, ours, best, goal),
+            Check(name=f"{label}: accuracy below pfl's, in points", value=lost, unit="", goal=2.0),
+            _ratio(f"{label}: end of round 1, of pfl's best", Series.start, ours, earliest, 1.5),
+            _ratio(f"{label}: memory, of pfl's best", Series.memory, ours, smallest, 2.0),
+        ]
     return Section(
         name="pytorch",
         title=f"1,000 PyTorch clients, 50 per round; pfl's fastest configuration: {best.name}",
-        rows=tuple(quantity(series) for quantity in quantities for series in (ours, *theirs)),
-        checks=(
-            _ratio(f"per round, of {best.name}", Series.per_round, ours, best, 1.0),
-            Check(name="accuracy below pfl's, in points", value=lost, unit="", goal=2.0),
-            _ratio("end of round 1, of pfl's best", Series.start, ours, earliest, 1.5),
-            _ratio("memory, of pfl's best", Series.memory, ours, smallest, 2.0),
-        ),
+        rows=tuple(quantity(series) for quantity in quantities for series in (vectorized, loop, *theirs)),
+        checks=tuple(checks),
     )
 
 

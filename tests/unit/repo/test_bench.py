@@ -4,6 +4,7 @@ import json
 import re
 import sys
 from argparse import Namespace
+from dataclasses import replace
 
 import pytest
 
@@ -117,6 +118,14 @@ def test_curves_agree_only_within_the_spread_of_the_seeds(other, agrees, tmp_pat
     assert ("DO NOT AGREE" not in comparison.text()) is agrees
     mcmahan.plot([comparison], tmp_path / "curves.png")
     assert (tmp_path / "curves.png").read_bytes().startswith(b"\x89PNG")
+
+
+def test_each_form_of_fedjob_is_compared_with_the_peer():
+    runs = {name: seeds((0.3, last), (0.1, 0.01)) for name, last in (("loop", 0.8), ("vectors", 0.7), ("peer", 0.8))}
+    runs["vectors"] = [replace(run, ends=(1, 1.25)) for run in runs["vectors"]]
+    comparison = mcmahan.Comparison("IID", runs)
+    assert [check.value for check in comparison.ratios()] == [1, 0.25]
+    assert [check.is_met for check in comparison.checks()] == [True, True, True, False]
 
 
 def test_one_seed_gives_no_verdict():
