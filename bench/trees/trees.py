@@ -1,0 +1,106 @@
+"""Time boosted trees on four sites, plain and masked, beside XGBoost's federated mode and XGBoost on the pooled rows.
+
+All grow trees of depth 6 with the rate 0.1, from the same CSV files of 28 numbers. The time of the trees runs from the
+rows in memory to the last tree, and includes the search for the bins. Kernels are compiled before. XGBoost's full wheel
+gets an environment of its own, and its server a network namespace, which needs `unshare` and `ip`.
+"""
+
+import argparse
+import tempfile
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+from sklearn.metrics import roc_auc_score
+
+from bench import ROOT
+from bench.harness.machine import Others, describe, require_linux, wait_until_idle
+from bench.harness.report import Check, Row, Section, write_json
+from bench.trees.programs import XGBOOST_VERSION, Outcome, install_xgboost, run_fedjob, run_xgboost
+from bench.trees.table import COLUMNS, generate, write_sites
+
+SITES: Final = 4
+TEST_ROWS: Final = 100_000
+PLAIN, MASKED, FEDERATED, POOLED = "fedjob", "fedjob, masked", "XGBoost, federated", "XGBoost, pooled"
+Systems = dict[str, Callable[..., Outcome]]
+
+
+def measure(systems: Systems, rows: int, trees: int, parent: Path | None) -> dict[str, Outcome]:
+    """Run each system once on the same files."""
+    outcomes, test = {}, generate(TEST_ROWS, 0)[0]
+    with tempfile.TemporaryDirectory(prefix="fedjob-bench-", dir=parent) as name:
+        files = write_sites(Path(name).resolve(), rows, SITES)
+        for number, (system, run) in enumerate(systems.items()):
+            (folder := Path(name, str(number))).mkdir()
+            outcomes[system] = run(files, trees, test, folder)
+    return outcomes
+
+
+def compare(systems: Systems, rows: int, options: argparse.Namespace, smaller: Section | None) -> Section:
+    """Measure one size. The targets are those of the larger one."""
+    wait_until_idle()
+    began, others = time.perf_counter(), Others()
+    outcomes, labels = measure(systems, rows, options.trees, options.folder), generate(TEST_ROWS, 0)[1]
+    lines, peer = [], outcomes[FEDERATED]
+    for part in ("trees", "command"):
+        for name, outcome in outcomes.items():
+            note = f"{getattr(outcome, part) / getattr(peer, part):.2f} x the federated XGBoost"
+            lines.append(Row(name=f"{part}: {name}", unit="s", values=(getattr(outcome, part),), note=note))
+    areas = {name: float(roc_auc_score(labels, outcome.scores)) for name, outcome in outcomes.items()}
+    lines += [Row(name=f"AUC: {name}", unit="", values=(area,), note=f"{area:.5f}") for name, area in areas.items()]
+    plain, masked = outcomes[PLAIN], outcomes[MASKED]
+    checks = [
+        Check(name="AUC below the pooled XGBoost", value=areas[POOLED] - areas[PLAIN], unit="", goal=0.01),
+        Check(
+            name="predictions that masks change", value=np.count_nonzero(plain.scores != masked.scores), unit="", goal=0
+        ),
+    ]
+    if smaller:
+        checks += [
+            Check(name="trees, of the federated XGBoost", value=plain.trees / peer.trees, unit="x", goal=1),
+            Check(name="command, of the federated XGBoost", value=plain.command / peer.command, unit="x", goal=1),
+            Check(name="trees: masked, of plain", value=masked.trees / plain.trees, unit="x", goal=2),
+            Check(name="trees, of a tenth of the rows", value=plain.trees / smaller.rows[0].median, unit="x", goal=10),
+        ]
+    section = Section(
+        name=str(rows),
+        title=f"{rows:,} rows x {COLUMNS}, {options.trees} trees, {SITES} sites",
+        rows=tuple(lines),
+        checks=tuple(checks),
+        seconds=time.perf_counter() - began,
+        others=others.cores(),
+    )
+    print(f"\n{section.text()}", flush=True)
+    return section
+
+
+def main() -> None:
+    """Measure and print."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument(
+        "--rows", type=int, default=1_000_000, help="of all sites; a tenth runs too [default: %(default)s]"
+    )
+    parser.add_argument("--trees", type=int, default=100, help="[default: %(default)s]")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write every value to this file")
+    parser.add_argument("--folder", type=Path, metavar="DIR", help="folder for files and runs [default: temporary]")
+    parser.add_argument(
+        "--environment", type=Path, default=ROOT / ".cache" / "xgboost", metavar="DIR",
+        help="environment to install XGBoost into [default: .cache/xgboost in the repository]",
+    )  # fmt: skip
+    options = parser.parse_args()
+    if options.rows < 10_000 or options.trees < 1:
+        parser.error("use at least 10000 rows and one tree")
+    require_linux()
+    xgboost = partial(run_xgboost, python=install_xgboost(options.environment))
+    systems: Systems = {PLAIN: partial(run_fedjob, masked=False), MASKED: partial(run_fedjob, masked=True)}
+    systems |= {FEDERATED: partial(xgboost, federated=True), POOLED: partial(xgboost, federated=False)}
+    machine = describe() | {"xgboost": XGBOOST_VERSION}
+    print(", ".join(f"{name} {value}" for name, value in machine.items()), flush=True)
+    measure({PLAIN: systems[PLAIN]}, 1000, 2, options.folder)  # compiles the kernels
+    smaller = compare(systems, options.rows // 10, options, None)
+    larger = compare(systems, options.rows, options, smaller)
+    if options.json:
+        write_json(options.json, machine, [smaller, larger])
