@@ -20,9 +20,10 @@ from fedjob_protocol.sums import centred, from_fixed
 BINS: Final = 200
 LOGIT_RANGE: Final = 10.0
 """The bins divide the log odds from minus to plus this evenly, so rare outcomes are resolved as well as common ones."""
+_BIN_NAMES: Final = tuple((f"n/{number}", f"y/{number}", f"p/{number}") for number in range(BINS))
 NAMES: Final = frozenset(
     {"rows", "loss", "correct", "trained", "y", "yy", "yes", "no", "trueYes", "trueNo", "unbinned"}
-    | {"pairs", "concordant", *(f"{kind}/{number}" for kind in "nyp" for number in range(BINS))}
+    | {"pairs", "concordant", *(name for names in _BIN_NAMES for name in names)}
 )
 
 
@@ -37,8 +38,11 @@ class Bin(NamedTuple):
 
 def bins(sums: Mapping[str, int]) -> list[Bin]:
     """Return the bins that have examples, from the lowest probability up."""
-    found = (Bin(*(from_fixed(sums.get(f"{kind}/{number}", 0)) for kind in "nyp")) for number in range(BINS))
-    return [item for item in found if item.rows > 0]
+    return [
+        Bin(from_fixed(sums[rows]), from_fixed(sums.get(yes, 0)), from_fixed(sums.get(expected, 0)))
+        for rows, yes, expected in _BIN_NAMES
+        if sums.get(rows, 0) > 0
+    ]
 
 
 def ordered_pairs(ascending: Sequence[Bin]) -> float:

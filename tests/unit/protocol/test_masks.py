@@ -8,10 +8,12 @@ import numpy as np
 import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from hypothesis import given
+from hypothesis import strategies as st
 
 from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluationView
 from fedjob_protocol.privacy.masked_arrays import BLOCK_ELEMENTS, apply_masks
-from fedjob_protocol.privacy.masks import Masks, masked_wide, party_masks, wide_bytes
+from fedjob_protocol.privacy.masks import Masks, masked_wide, party_masks, wide_bytes, wide_sum
 from fedjob_protocol.privacy.metric_sums import metric_figures, metric_layout, metric_totals, own_names
 from fedjob_protocol.privacy.secure_api import Ready
 from fedjob_protocol.sums import added
@@ -79,3 +81,18 @@ def test_an_evaluation_has_weighted_means_but_no_metric_of_fewer_than_three_part
     roster = [Ready.model_validate(entry(party) | {"names": own_names(part)}) for party, part in enumerate(parts)]
     totals = metric_totals({name: added(parts).get(name, 0) for name in metric_layout(roster)})
     assert (totals.metrics, totals.not_finite) == (pytest.approx({"loss": 0.75, "f1": 0.75}), ["accuracy"])
+
+
+EDGES = st.sampled_from([0, 1, -1, 2**255 - 1, -(2**255), 2**254, 2**128]) | st.integers(-(2**255), 2**255 - 1)
+
+
+@given(st.lists(st.tuples(EDGES, EDGES), max_size=6), st.sampled_from([1, -1]))
+def test_no_carry_of_a_wide_value_reaches_its_neighbour(pairs, sign):
+    first, second = (wide_bytes(pair[side] for pair in pairs) for side in (0, 1))
+    assert wide_sum(first, second, sign) == wide_bytes(a + sign * b for a, b in pairs)
+
+
+@pytest.mark.parametrize(("first", "second"), [(32, 64), (64, 32)])
+def test_wide_vectors_of_other_lengths_are_not_added(first, second):
+    with pytest.raises(ValueError, match="cannot be added"):
+        wide_sum(bytes(first), bytes(second))

@@ -75,17 +75,33 @@ def wide_values(data: bytes) -> list[int]:
 
 def wide_sum(first: bytes, second: bytes, sign: int = 1) -> bytes:
     """Add two encoded vectors of the same length, or subtract the second."""
-    return wide_bytes(a + sign * b for a, b in zip(wide_values(first), wide_values(second), strict=True))
+    return _wide_total(first, [(sign, second)])
 
 
 def with_wide_masks(data: bytes, masks: Masks) -> bytes:
     """Apply masks to an encoded vector."""
-    values = wide_values(data)
-    for sign, keys in ((1, masks.added), (-1, masks.subtracted)):
-        for key in keys:
-            mask = wide_values(keystream(key).update(bytes(len(data))))
-            values = [a + sign * b for a, b in zip(values, mask, strict=True)]
-    return wide_bytes(values)
+    zeros, signed = bytes(len(data)), ((1, masks.added), (-1, masks.subtracted))
+    return _wide_total(data, ((sign, keystream(key).update(zeros)) for sign, keys in signed for key in keys))
+
+
+def _wide_total(first: bytes, others: Iterable[tuple[int, bytes]]) -> bytes:
+    """Add encoded vectors with signs. Raises `ValueError` if their lengths differ.
+
+    A vector is one long integer. The top bit of each value is set aside, so that no carry reaches the next value.
+    """
+    count = -(-len(first) // WIDE_BYTES)
+    tops = int.from_bytes((_MODULUS >> 1).to_bytes(WIDE_BYTES, "little") * count, "little")
+    total = int.from_bytes(first, "little")
+    for sign, data in others:
+        if len(data) != len(first):
+            raise ValueError(f"vectors of {len(first)} and {len(data)} bytes cannot be added")
+        other = int.from_bytes(data, "little")
+        own_tops, other_tops = total & tops, other & tops
+        if sign > 0:
+            total = ((total ^ own_tops) + (other ^ other_tops)) ^ own_tops ^ other_tops
+        else:
+            total = ((total | tops) - (other ^ other_tops)) ^ own_tops ^ other_tops ^ tops
+    return total.to_bytes(count * WIDE_BYTES, "little")
 
 
 def masked_wide(data: bytes, masks: Masks) -> bytes:

@@ -14,6 +14,7 @@ from fedjob_protocol.wire import MAX_METRICS
 
 USUAL: Final = ("accuracy", "auc", "concordance", "loss", "r2", "rmse", "sensitivity", "specificity")
 """Metrics that are in every vector. That a site lacks one would tell something, such as that it has only one class."""
+_SUMS: Final = tuple(f"sum/{name}" for name in sorted(NAMES))
 
 
 class MetricTotals(NamedTuple):
@@ -50,14 +51,14 @@ def metric_layout(roster: Iterable[Ready]) -> list[str]:
     times = Counter(name for ready in roster if ready.has_examples for name in set(ready.names).difference(USUAL))
     own = sorted(name for name, count in times.items() if count >= MIN_PARTIES)[:MAX_METRICS]
     means = (f"{kind}/{name}" for name in (*USUAL, *own) for kind in ("mean", "weight", "lost"))
-    return ["clients", "pooled", *means, *(f"sum/{name}" for name in sorted(NAMES))]
+    return ["clients", "pooled", *means, *_SUMS]
 
 
 def metric_totals(totals: Mapping[str, int]) -> MetricTotals:
     """Return the means weighted by examples; metrics over all examples replace them, if every client has their sums."""
 
     def of(kind: str) -> dict[str, int]:
-        return {name.removeprefix(kind): total for name, total in totals.items() if name.startswith(kind) and total}
+        return {name.removeprefix(kind): total for name, total in totals.items() if total and name.startswith(kind)}
 
     lost = sorted(of("lost/"))
     weights = {name: weight for name, weight in of("weight/").items() if weight > 0 and name not in lost}
