@@ -55,6 +55,8 @@ ORIGIN_SECONDS = 2.0
 SEEN_SECONDS = 1.0
 """Time for a created or deleted pod to show up, during which the action is not repeated."""
 CREATIONS_AT_ONCE = 8
+GATHER_SECONDS = 0.05
+"""Time for which a client's answer to a statistic waits for those of the others, so that one pass takes them all."""
 
 
 @dataclass(eq=False)
@@ -75,14 +77,21 @@ class Performer:
         self._announced: Action | None = None
         self._superseded: set[asyncio.Task[None]] = set()
         self._creating = asyncio.Semaphore(CREATIONS_AT_ONCE)
+        self._gathering: asyncio.TimerHandle | None = None
 
     def start(self, job: FederatedJob, wanted: Iterable[Action]) -> None:
         """Start the actions of a decision, except those that are running or held back."""
+        self._stop_gathering()
         self._wanted = {action.key: action for action in wanted}
         self._supersede(self._wanted.get(actions.Announce.KEY))
         for key, action in self._wanted.items():
             if key not in self._tasks:
                 self._tasks[key] = asyncio.get_running_loop().create_task(self._run(job, action), name=key)
+
+    def _stop_gathering(self) -> None:
+        if self._gathering is not None:
+            self._gathering.cancel()
+            self._gathering = None
 
     def _supersede(self, announcement: Action | None) -> None:
         """Cancel the long poll or the back-off of an announcement that is out of date."""
@@ -100,6 +109,7 @@ class Performer:
         Raises:
             TimeoutError: Some did not end, which is a bug.
         """
+        self._stop_gathering()
         if left := await cancel_all([*self._tasks.values(), *self._superseded], CANCEL_SECONDS):
             raise TimeoutError(f"actions did not end: {', '.join(left)}")
 
@@ -122,7 +132,9 @@ class Performer:
             self.wake()
             await asyncio.sleep(seconds)
         del self._tasks[key]
-        if seconds or self._is_news(action, answer):
+        if not seconds and isinstance(action, actions.AskClients) and self._awaits(actions.AskClients, None):
+            self._gathering = self._gathering or asyncio.get_running_loop().call_later(GATHER_SECONDS, self.wake)
+        elif seconds or self._is_news(action, answer):
             self.wake()
 
     def _is_news(self, action: Action, answer: Answer) -> bool:

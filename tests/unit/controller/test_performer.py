@@ -6,6 +6,7 @@ import logging
 import pytest
 
 from fedjob_operator.core.actions import (
+    AskClients,
     AskParty,
     CountExamples,
     CreatePod,
@@ -17,9 +18,17 @@ from fedjob_operator.core.actions import (
 )
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.observations import Observations
-from fedjob_operator.performer import CREATIONS_AT_ONCE, FIRST_DELAY_SECONDS, MAX_DELAY_SECONDS, SEEN_SECONDS, Performer
+from fedjob_operator.performer import (
+    CREATIONS_AT_ONCE,
+    FIRST_DELAY_SECONDS,
+    GATHER_SECONDS,
+    MAX_DELAY_SECONDS,
+    SEEN_SECONDS,
+    Performer,
+)
 from fedjob_operator.ports import CallError, NameInUseError
 from fedjob_operator.reconcile import Reconciler
+from fedjob_protocol._step_api import StepTask
 from fedjob_protocol.aggregator_api import RoundView, StorageProblem
 from fedjob_protocol.host_api import ClientCount, CountRequest, Counts
 from fedjob_protocol.privacy.party_api import PartyView, RevealTask, RosterTask
@@ -128,6 +137,30 @@ async def test_an_answer_starts_a_pass_unless_the_next_step_waits_for_a_running_
     assert not stage.observations.look(PODS).failures
     assert stage.wakes == wakes
     await stage.performer.close()
+
+
+@in_virtual_time
+async def test_answers_to_a_statistic_share_a_pass_but_do_not_wait_long_for_each_other():
+    stage, task = Stage(), StepTask.model_construct(purpose=Purpose.EVALUATION, round=1, clients=())
+    asks = [AskClients(pod=pod(PodRole.CLIENT, index), task=task) for index in range(4)]
+    stage.performer.start(JOB, asks)
+    await settle()
+
+    async def answer(*answered):
+        for ask in answered:
+            stage.programs.answer(ask.key, None)
+            await settle()
+
+    await answer(*asks[:2])
+    assert stage.wakes == 0
+    await asyncio.sleep(2 * GATHER_SECONDS)
+    assert stage.wakes == 1
+    stage.performer.start(JOB, asks[2:])
+    await answer(*asks[2:])
+    assert stage.wakes == 2
+    stage.performer.start(JOB, [])
+    await asyncio.sleep(2 * GATHER_SECONDS)
+    assert stage.wakes == 2
 
 
 @in_virtual_time
