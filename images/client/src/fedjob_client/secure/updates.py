@@ -41,6 +41,11 @@ class UpdateSum:
         self._data, self._wide = earlier.parts if earlier else (b"", b"")
         self._accumulator: Accumulator | None = None
 
+    @property
+    def size(self) -> int:
+        """Bytes of the sum."""
+        return (self._accumulator.sums.nbytes if self._accumulator else len(self._data)) + len(self._wide)
+
     def add(self, client: int, update: EncodedUpdate, terms: str | None = None) -> None:
         """Add an update that was trained under a site's terms, whole or not at all.
 
