@@ -209,6 +209,12 @@ def test_a_stored_update_is_used_only_if_it_is_whole_and_for_the_same_sum(tmp_pa
     assert folder.update(CONTEXT, SEAL) is None
 
 
+def test_only_a_process_that_has_stored_another_input_need_not_read_it(tmp_path):
+    folder = a_folder(tmp_path)
+    folder.keep_update(an_input(0))
+    assert [folder.may_have(CONTEXT), folder.may_have(OTHER), a_folder(tmp_path).may_have(OTHER)] == [True, False, True]
+
+
 def test_a_secret_is_private_and_never_replaced(tmp_path):
     assert kept_secret(tmp_path) == kept_secret(tmp_path) != kept_secret(tmp_path / "other")
     assert (tmp_path / KEY_FILE).stat().st_mode & 0o077 == 0

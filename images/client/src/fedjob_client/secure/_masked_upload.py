@@ -21,6 +21,7 @@ from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_protocol._step_api import StepTask
+from fedjob_protocol.concurrency import computed
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.privacy.party_api import ReadyWithReports
 from fedjob_protocol.privacy.secure_api import ReadyReport
@@ -67,7 +68,7 @@ class MaskedUpload(ToAggregator):
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:
         assert task.sum_rule is not None
         kept = await self._current_input()
-        if kept is None:
+        if kept is None and self._job.party.folder.may_have(self._context):
             kept = await asyncio.to_thread(self._job.party.folder.update, self._context, self._job.terms(task.columns))
             kept = kept and replace(kept, weights=task.sum_rule if kept.form == "array" else None)
         # A client cannot be taken out of a sum.
@@ -82,7 +83,7 @@ class MaskedUpload(ToAggregator):
 
     async def _current_input(self) -> Input | None:
         if self._sum is not None:
-            self._input, self._sum = await asyncio.to_thread(self._sum.input), None
+            self._input, self._sum = await computed(self._sum.input, self._sum.size), None
         return self._input
 
     @override
@@ -92,7 +93,7 @@ class MaskedUpload(ToAggregator):
             self._job.note(self._about.task, self.task.round, None, 0, proof)
         total = self._sum or UpdateSum(self._context, self.task.sum_rule, self._input)
         try:
-            await asyncio.to_thread(total.add, client, result, terms)
+            await computed(partial(total.add, client, result, terms), result.size)
         except TooLargeError as error:
             _log.error("round %d: the update of client %d is left out: %s", self.task.round, client, error)
             message = f"{ErrorCode.VALUE_OUT_OF_RANGE}: {error}"
@@ -110,7 +111,8 @@ class MaskedUpload(ToAggregator):
         if (session := self._session) is None:
             await self._announce(seconds)
         else:
-            masked, about = await asyncio.to_thread(session.masked), replace(self._about, privacy=proof_of_sum(session))
+            masked = await computed(session.masked, len(session.input.data) * len(session.roster))
+            about = replace(self._about, privacy=proof_of_sum(session))
             await self._transfer.upload_masked(self._target(), masked, seconds=seconds, about=about)
             self._accepted(session.input.examples)
         self._is_sent = True

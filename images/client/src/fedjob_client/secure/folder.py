@@ -69,6 +69,7 @@ class PartyFolder:
 
     def __init__(self, path: Path, update_file: Path) -> None:
         self._seals_file, self._update_file = path / "seals", update_file
+        self._kept_context: str | None = None
 
     def check_seal(self, purpose: str, number: int, seal: str) -> None:
         """Raise `SealError` if this party has revealed under another seal."""
@@ -98,7 +99,13 @@ class PartyFolder:
             context=given.context, terms=given.terms, examples=dict(given.examples), form=given.form,
             spending=given.spending, checksum=checksum, wide_bytes=given.wide_bytes, reports=dict(given.reports),
         )  # fmt: skip
+        self._kept_context = None  # after an error, the file may have either input
         write_durably(self._update_file, [head.model_dump_json(exclude_defaults=True).encode(), b"\n", given.data])
+        self._kept_context = given.context
+
+    def may_have(self, context: str) -> bool:
+        """Return whether `update` has to be asked: not if this process has stored the input of another context."""
+        return self._kept_context in (None, context)
 
     def update(self, context: str, terms: str | None) -> Input | None:
         """Return the stored input, if it is whole and belongs to a context and to a site's terms."""

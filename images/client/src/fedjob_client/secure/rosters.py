@@ -28,7 +28,7 @@ def _problem(roster: Sequence[Ready], own: Ready, least: int) -> str | None:
     if len({each.identity for each in roster}) < len(roster) or len({each.key for each in roster}) < len(roster):
         return "two parties have the same key; each needs a state folder of its own"
     for peer in roster:
-        if not is_signed(peer):
+        if peer.party != own.party and not is_signed(peer):  # its own entry is compared above
             return f"the signature of party {peer.party} is not valid"
         if (peer.context, peer.attempt) != (own.context, own.attempt):
             return f"party {peer.party} has another job, model, attempt or other settings; use the same version"
