@@ -17,6 +17,8 @@ def test_a_site_applies_and_exports_the_trees(heart):
     heart.join(["north", "south", "lake"])
     confirm(heart.agents)
     at_each(heart.agents.values(), "set", "trainers=[builtin:trees]")
+    offers = heart.hub.catalogue
+    heart.server.wait_until(lambda: all("builtin:trees" in each.trainers for each in offers().sites.values()), "offers")
     document = training("risk", model={"name": "trees"})
     del document["spec"]["strategy"]
     heart.complete(heart.run(document))

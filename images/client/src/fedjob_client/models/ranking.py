@@ -8,7 +8,7 @@ from fedjob_protocol.scores import BINS, LOGIT_RANGE, Bin, ordered_pairs
 
 def _ordered(probabilities: Array, is_yes: Array) -> float:
     """Count the pairs in which the yes has the higher probability; ties count half."""
-    others, own = np.sort(probabilities[~is_yes]), probabilities[is_yes]
+    others, own = np.sort(probabilities[~is_yes]), np.sort(probabilities[is_yes])  # searches in order are faster
     return float(np.searchsorted(others, own, "left").sum() + np.searchsorted(others, own, "right").sum()) / 2
 
 
