@@ -54,6 +54,12 @@ def test_no_warning_speaks_of_filled_gaps(tmp_path):
     assert survey.warnings == ("site-0: column 'sparse' is missing in most rows",)
 
 
+def test_a_rare_yes_counts_although_only_another_site_has_a_third_answer(tmp_path):
+    columns = {"smoker": ["yes", *["no"] * 39, *["formerly"] * 20], "label": [0, 1] * 30}
+    _, preparation, _ = surveyed(tmp_path, columns, [range(30), range(30, ROWS)])
+    assert preparation.feature("smoker").levels == ("0", "1", "formerly")
+
+
 def test_members_do_not_name_rare_values(tmp_path):
     _, preparation, _ = surveyed(tmp_path, mixed(), limits=Disclosure(allow_small_groups=True))
     assert preparation.feature("ward").levels == ("a", "b", OTHER)

@@ -10,6 +10,7 @@ from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import ColumnError, RefusedError
 from fedjob_client.tables._signs import Inspection
+from fedjob_client.tables.cells import as_category
 from fedjob_client.tables.site_table import Rows, SiteTable
 from fedjob_protocol.sums import power_sums
 from fedjob_protocol.tables._keys import spelling
@@ -65,8 +66,9 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
     def told(column: Column, label: Array | None = None) -> ColumnSummary:
         own = replace(column, values=column.values[train.numbers])
         part = _column(own, label, question.known.get(column.key, ()), cell)
-        if names_all and part.has_rare and own.kind is Kind.CATEGORY:
-            part = part.model_copy(update=_levels(own, own.values[own.values >= 0], (), 1))
+        if names_all and part.has_rare:  # also of yes and no, to which another site may add a third answer
+            coded = as_category(own)
+            part = part.model_copy(update=_levels(coded, coded.values[coded.values >= 0], (), 1))
         return part.model_copy(update=inspection.fields(own, part))
 
     trained = told(train.label)
