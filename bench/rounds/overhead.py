@@ -69,7 +69,7 @@ def trivial_rounds(folder: Path, *, quick: bool) -> Section:
             ratio = rows[-3].median / rows[-2].median
             checks += [
                 Check(name=f"{label}: per round", value=rows[-3].median, unit="ms", goal=GOALS[clients]),
-                Check(name=f"{label}: of the bare loop", value=ratio, unit="x", goal=4.0),
+                Check(name=f"{label}: of the bare loop", value=ratio, unit="x", goal=2.0),
             ]
     title = f"Round overhead, linear model of 11 parameters ({WARM_UP} rounds of warm-up not counted)"
     return Section(name="rounds", title=title, rows=tuple(rows), checks=tuple(checks))
