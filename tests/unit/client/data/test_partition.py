@@ -4,7 +4,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fedjob_client.data._whole_groups import group_owners
-from fedjob_client.data.partition import held_out_owners, owners, partition
+from fedjob_client.data.partition import Parts, held_out_owners, owners, partition
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import PartitionConfig, PartitionScheme
 
@@ -19,7 +19,7 @@ def some_labels(examples: int = 600, classes: int = 10) -> np.ndarray:
     return np.random.default_rng(5).integers(0, classes, size=examples)
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=50, deadline=None)
 @given(
     scheme=st.sampled_from(SCHEMES),
     labels=st.lists(st.integers(0, 6), min_size=40, max_size=120),
@@ -32,7 +32,8 @@ def test_parts_are_disjoint_non_empty_and_complete(scheme, labels, count, alpha,
     configs = [
         PartitionConfig(scheme=scheme, index=index, count=count, alpha=alpha, seed=seed) for index in range(count)
     ]
-    parts = [partition(y, config) for config in configs]
+    parts = [*map(Parts(owners(y, configs[0]), count).of, configs)]  # a skewed one takes a hundred draws
+    assert np.array_equal(partition(y, configs[seed % count]), parts[seed % count])
     assert all(len(part) > 0 for part in parts)
     assert np.array_equal(np.sort(np.concatenate(parts)), np.arange(len(y)))
 

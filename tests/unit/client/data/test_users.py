@@ -8,6 +8,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from fedjob_client.checks.shares import survey
+from fedjob_client.data._offer import Offer, OfferedData
 from fedjob_client.data._users import held_out_of_each
 from fedjob_client.data.disclosure import OWN_CLIENT
 from fedjob_client.data.partition import held_out_owners, owners
@@ -19,6 +20,7 @@ from fedjob_client.tables.statistics import summarise
 from fedjob_protocol.client_api import SurveyRequest
 from fedjob_protocol.config import DataConfig, PartitionConfig
 from fedjob_protocol.tables.summary import Question
+from tests.support.example_sites import folders
 
 # Some differ only in letter case, or beyond the digits of a float.
 IDS = ["wrA", "wra", "9007199254740992", "9007199254740993", "f0001_41", "zoë"]
@@ -115,6 +117,21 @@ def test_errors_name_the_cause_and_no_id(tmp_path, kind, rows, parameters, count
 def test_the_label_cannot_be_the_user(tmp_path, kind):
     with pytest.raises(ClientError, match=r"data\.parameters\.user"):
         part(write(tmp_path, kind, user="y"), 0, 2)
+
+
+@pytest.mark.parametrize("kind", ["table", "csv", "texts", "images"])
+def test_a_member_takes_no_column_of_users(tmp_path, kind):
+    none = frozenset()
+    offer = Offer(own=none, chosen={"user"}, columns=none, label_place=None, min_cell=1, has_custom_trainer=False)
+    read = {"table": lambda data: SiteTable(data, "logistic"), "csv": lambda data: load_dataset(data).train}
+    with pytest.raises(ClientError, match=r"data\.parameters\.user: is for simulations, not for a member's data"):
+        read.get(kind, ExampleTable)(OfferedData(**write(tmp_path, kind), offer=offer))
+
+
+def test_a_folder_of_pictures_has_no_column_of_users(tmp_path):
+    data = {"name": "images", "path": str(folders(tmp_path, count=2)), "parameters": {"user": "writer"}}
+    with pytest.raises(ClientError, match=r"a folder has no column for data\.parameters\.user"):
+        part(data, 0, 2)
 
 
 def test_a_data_set_without_users_is_refused():
