@@ -58,6 +58,7 @@ OTHER_VALUES = {
     "local_baseline": True,
     "vectorize": True,
     "baseline": {},
+    "training": {"batchSize": 2},
     "class_names": {"1": "yes"},
     "trainer": "own:Trainer",
     "model_url": "http://127.0.0.1/model",

@@ -84,6 +84,17 @@ def test_a_withheld_column_is_refused_like_an_absent_one_without_reading_the_fil
     assert site.announce(using("absent")) == withheld.replace("crp", "absent")
 
 
+def test_the_settings_that_a_member_tries_at_its_start_are_those_that_the_person_sees(site):
+    def announced(tried):
+        analysis = an_analysis(training={"vectorize": True})
+        config = analysis.config.model_copy(update={"training": analysis.training.model_copy(update=tried)})
+        return site.announce(analysis.model_copy(update={"config": config}))
+
+    assert "two different settings of the training" in announced({"parameters": {"hidden": 1}})
+    assert announced({}) == "AwaitingApproval"
+    assert "vectorize" in site.show()
+
+
 def test_an_approval_neither_widens_the_policy_nor_grows_with_it(site):
     site.announce(an_analysis(training={"epochs": 3}))
     site.approve()

@@ -28,7 +28,7 @@ class Assessment:
 
 def subject_of(analysis: Analysis) -> str:
     """Return the digest of what makes a job the same, so that a hub cannot reuse its old keys for another study."""
-    config = analysis.config.model_copy(update={"epochs": None, "local_steps": None})
+    config = analysis.config.model_copy(update={"epochs": None, "local_steps": None, "training": None})
     return digest_of("subject", config, analysis.sites, analysis.code)
 
 
@@ -92,6 +92,9 @@ def _verified(store: JobStore, record: JobRecord, policy: Site) -> Analysis:
         raise RefusedError(f"analysis: it must list {enrolment.site}, and no site twice; correct external.members")
     if analysis.config.job_name != notice.name:  # the audit log must name the job as the person has seen it
         raise RefusedError("analysis: it belongs to a job with another name; create the job anew")
+    tried, rate = analysis.config.training, {"learning_rate": analysis.training.learning_rate}
+    if tried and tried.model_copy(update=rate) != analysis.training:  # the person sees only the latter
+        raise RefusedError("analysis: it has two different settings of the training; create the job anew")
     if (rule := policy.require.federation_rule) and rule.federation != enrolment.hub.federation:
         found = f"it names another federation than {enrolment.hub.federation}"
         raise RefusedError(f"require.secureAggregation: {found}; correct the site's policy")
