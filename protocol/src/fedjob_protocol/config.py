@@ -58,6 +58,8 @@ ONE_THREAD: Final = dict.fromkeys(
 """Environment variables of all programs: the last bits of results depend on the number of threads, and a process
 without other threads can be forked."""
 
+_PLAIN_UPDATES: Final = StrategySettings()
+
 
 class Role(StrEnum):
     """Role of a client process in its job."""
@@ -217,7 +219,7 @@ class ClientConfig(Message):
     @property
     def site_algorithm(self) -> StrategySettings:
         """The algorithm as far as a client needs it. All strategies that take plain updates are the same to it."""
-        return self.algorithm or (StrategySettings(name=NEWTON) if self.newton else StrategySettings())
+        return self.algorithm or (StrategySettings(name=NEWTON) if self.newton else _PLAIN_UPDATES)
 
     @property
     def traits(self) -> Traits:

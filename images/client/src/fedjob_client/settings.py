@@ -173,6 +173,11 @@ def prepare_environment(environment: MutableMapping[str, str]) -> None:
 
 def set_identity(environment: MutableMapping[str, str], config: ClientConfig) -> None:
     """Set the client's index, name and group as environment variables for trainers."""
-    environment[INDEX_VARIABLE] = str(config.index)
-    environment["FEDJOB_CLIENT_NAME"] = config.name
-    environment["FEDJOB_CLIENT_GROUP"] = config.group
+    identity = {
+        INDEX_VARIABLE: str(config.index),
+        "FEDJOB_CLIENT_NAME": config.name,
+        "FEDJOB_CLIENT_GROUP": config.group,
+    }
+    for name, value in identity.items():
+        if environment.get(name) != value:  # the C library searches all variables, and never frees the old value
+            environment[name] = value

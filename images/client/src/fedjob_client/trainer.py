@@ -10,6 +10,7 @@ import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
 
@@ -19,7 +20,7 @@ from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.data.downloads import local_copy
 from fedjob_client.data.registry import load_dataset
-from fedjob_client.data.shared import SharedData, Value
+from fedjob_client.data.shared import Results, SharedData, Value
 from fedjob_client.errors import ClientError, DataError, TrainerError, one_line
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import DataConfig, Device, ModelConfig, Role
@@ -160,10 +161,13 @@ class ClientContext:
     """Folder for files of this client in this job that outlast its process. It may not exist yet."""
     shared_data: SharedData | None = field(default=None, repr=False, compare=False)
     """On a host: the cache from which `load_data` takes this client's part."""
+    process_checks: Results | None = field(default=None, repr=False, compare=False)
+    """For a single client with ``training.vectorize``: the results of `once`, which it keeps as a host does."""
 
     def once(self, name: Hashable, compute: Callable[[], Value]) -> Value:
         """Return the result of a check that is the same for all clients of a host, which runs it only once."""
-        return compute() if self.shared_data is None else self.shared_data.checks.once(name, compute)
+        checks = self.process_checks if self.shared_data is None else self.shared_data.checks
+        return compute() if checks is None else checks.once(name, compute)
 
     def data_path(self) -> Path:
         """Return the file or folder of ``data.path``; for an object's URL, a local copy."""
@@ -244,6 +248,11 @@ def make_trainer(factory: TrainerFactory, context: ClientContext) -> Trainer:
 
 
 def _takes_argument(factory: TrainerFactory) -> bool:
+    return _binds_one(factory) if isinstance(factory, Hashable) else _binds_one.__wrapped__(factory)
+
+
+@lru_cache(maxsize=4)  # a host asks for each call, and a signature takes as long as a small constructor
+def _binds_one(factory: TrainerFactory) -> bool:
     try:
         inspect.signature(factory).bind(object())
     except (TypeError, ValueError):

@@ -1,5 +1,7 @@
 """Names of release 0.2.0, in which only hosts stored the state of trainers."""
 
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from typing_extensions import override
@@ -7,6 +9,7 @@ from typing_extensions import override
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.trainer_cache import TrainerCache
+from fedjob_client.trainer import Trainer
 
 Observations = TrainerProfile
 Spare = TrainerCache
@@ -17,6 +20,10 @@ class Keeper(StateKeeper):
 
     def __init__(self, index: int, folder: Path | None, observations: TrainerProfile) -> None:
         super().__init__(index, observations, StateSettings(folder=folder, is_dropped=folder is not None))
+
+    @override
+    def create(self, make: Callable[[], Trainer]) -> Trainer:
+        return super().create(partial(self.construct, make))
 
     @override
     def store(self) -> None:

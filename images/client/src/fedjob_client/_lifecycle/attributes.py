@@ -64,10 +64,16 @@ def seeds_each_training(trainer: Any) -> bool:
 def attributes_of(trainer: Any) -> Attributes:
     """Return the attributes of a trainer. Those of a `TorchTrainer`'s layers count as its own."""
     values = dict(getattr(trainer, "__dict__", {}))
-    values |= {name: getattr(trainer, name) for name in _slots(trainer) if hasattr(trainer, name)}
-    named = {"self": trainer}
+    if slots := _slots(trainer):
+        values |= {name: getattr(trainer, name) for name in slots if hasattr(trainer, name)}
     if (base := _torch_base(trainer)) is None:
-        return Attributes(values=values, named=named)
+        return Attributes(values=values, named={"self": trainer})
+    return _with_layers(trainer, base, values)
+
+
+def _with_layers(trainer: Any, base: Any, values: dict[str, Any]) -> Attributes:
+    """Add those of the layers, in plain loops: a host does this twice for each training."""
+    named = {"self": trainer}
     values = {name: value for name, value in values.items() if name not in base.BOOKKEEPING}
     own = sys.modules["fedjob_client.torch.trainer"].MODULE_BOOKKEEPING
     flags, structure = [], []
@@ -76,16 +82,20 @@ def attributes_of(trainer: Any) -> Attributes:
     for path, layer in trainer.model.named_modules(prefix="model"):
         found, skipped = vars(layer), own | KERAS_BOOKKEEPING if isinstance(layer, keras_layer) else own
         named[path] = layer
-        values |= {f"{path}.{name}": value for name, value in found.items() if name not in skipped}
-        if isinstance(layer, lightning):  # each fit attaches its own, and Lightning does not pickle it either
+        if not skipped.issuperset(found):
+            values |= {f"{path}.{name}": value for name, value in found.items() if name not in skipped}
+        if lightning and isinstance(layer, lightning):  # each fit attaches its own, which Lightning does not pickle
             values.pop(f"{path}._trainer", None)
-        tensors = {
-            name: item for name, item in {**found["_buffers"], **found["_parameters"]}.items() if item is not None
-        }
-        named |= {f"{path}.{name}": item for name, item in tensors.items()}
-        parameters = [item for item in found["_parameters"].values() if item is not None]
-        flags += [item.requires_grad for item in parameters]
-        structure.append((path, [item.dtype for item in parameters], [len(found.get(name, ())) for name in HOOKS]))
+        types = []
+        for name, item in found["_buffers"].items():
+            if item is not None:
+                named[f"{path}.{name}"] = item
+        for name, item in found["_parameters"].items():
+            if item is not None:
+                named[f"{path}.{name}"] = item
+                flags.append(item.requires_grad)
+                types.append(item.dtype)
+        structure.append((path, types, [len(found.get(name, ())) for name in HOOKS]))
     return Attributes(values=values | {FROZEN: tuple(flags)}, named=named, structure=structure)
 
 

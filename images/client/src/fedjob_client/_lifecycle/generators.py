@@ -133,6 +133,10 @@ class FirstStates:
         if self.after_import.torch_seed is not None:
             seed_torch(self.after_import.torch_seed)
         set_states(self.after_import.seeded)
+        self.reset_keras()
+
+    def reset_keras(self) -> None:
+        """Do the part of `reset` that no seed of a training repeats."""
         start_numbering(self.after_import.keras_names)
         if keras := sys.modules.get(KERAS_GLOBALS):
             keras.set_global_attribute("global_seed_generator", None)

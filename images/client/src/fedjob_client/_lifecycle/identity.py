@@ -17,8 +17,11 @@ class _Listed(str):
 
 
 @contextmanager
-def identity_reads() -> Iterator[dict[str, str]]:
-    """Collect the variables of the identity that the block asks for by name, with their values."""
+def identity_reads(*, with_copies: bool = False) -> Iterator[dict[str, str]]:
+    """Collect the variables of the identity that the block asks for by name, with their values.
+
+    ``with_copies`` adds those that it gets by a loop over all variables.
+    """
     reads: dict[str, str] = {}
     original: Any = type(os.environ)
 
@@ -28,7 +31,7 @@ def identity_reads() -> Iterator[dict[str, str]]:
 
         def __getitem__(self, name: str) -> str:
             value: str = super().__getitem__(name)
-            if name in VARIABLES and not isinstance(name, _Listed):
+            if name in VARIABLES and (with_copies or not isinstance(name, _Listed)):
                 reads[name] = value
             return value
 

@@ -128,15 +128,15 @@ class StateKeeper:
         """
         profile = self._profile
         self.release()
-        trainer = self._construct(make)
+        trainer = make()
         profile.keeps_nothing = keeps_nothing(unwrapped(trainer))
         is_inferred = not (profile.keeps_nothing or isinstance(unwrapped(trainer), Stateful))
         if self._settings.is_dropped and self.step is not None and is_inferred and profile.unstable is None:
             # The second trainer shows which objects are shared, the third which attributes differ each time.
             profile.study(unwrapped(trainer))
             del trainer
-            second = profile.study(unwrapped(self._construct(make)))
-            trainer = self._construct(make)
+            second = profile.study(unwrapped(make()))
+            trainer = make()
             profile.unstable = frozenset(profile.snapshot(unwrapped(trainer)).differences(second))
         self._trainer = unwrapped(trainer)
         if not profile.keeps_nothing and not (is_training(self.step) and seeds_each_training(self._trainer)):
@@ -217,7 +217,8 @@ class StateKeeper:
             except DataError as error:
                 self._give_up(files, error)
 
-    def _construct(self, make: Callable[[], Trainer]) -> Trainer:
+    def construct(self, make: Callable[[], Trainer]) -> Trainer:
+        """Call a constructor with the client's first generators. The argument of `create` does so for a new trainer."""
         if self._profile.keeps_nothing:
             return make()
         self._profile.free_memory()

@@ -8,7 +8,7 @@ import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 from types import ModuleType
 from typing import Final, Self, TypeAlias
@@ -27,7 +27,7 @@ from fedjob_client.builtin import built_in_factory
 from fedjob_client.data.csv_order import column_order
 from fedjob_client.data.disclosure import OWN_CLIENT
 from fedjob_client.data.downloads import local_data
-from fedjob_client.data.shared import SharedData
+from fedjob_client.data.shared import Results, SharedData
 from fedjob_client.data.table import NotSurveyedError
 from fedjob_client.errors import RefusedError, TrainerError
 from fedjob_client.local._algorithm import import_algorithm
@@ -47,6 +47,9 @@ from fedjob_protocol.tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 
 Create: TypeAlias = Callable[[Callable[[], Trainer], ClientContext], Trainer]
 """Runs the construction of a trainer; a host may take one from its cache instead."""
+
+MAX_KNOWN_CLIENTS: Final = 2048
+"""Clients whose settings a host keeps, since making them anew takes a tenth of a small training."""
 
 _IMPORTS: Final = weakref.WeakKeyDictionary[ModuleType, tuple[AfterImport, dict[str, str]]]()
 """The seeds that the import of a module has set, and the identity that it has read. A member's next job finds the
@@ -78,6 +81,8 @@ class TrainerLoader:
         self._is_private = is_private = bool(config.privacy and config.privacy.differential)
         self.profile.first_states = FirstStates(secret, seed=None if secret else config.seed, is_private=is_private)
         self.profile.keeps_nothing = config.trainer is None
+        # A group checks its trainer by calling it. Doing that again would leave traces that a host's clients lack.
+        self._checks = Results() if config.training and config.training.vectorize else None
         self.bases = BaseCache(self.profile)
         self.hosting_problem: str | None = None
         """Why several clients cannot share this import."""
@@ -105,7 +110,7 @@ class TrainerLoader:
         """Return the folder of a client, if this process has a state directory."""
         root, mandate = self._settings.state_dir, mandate_of(self._settings.site)
         job = state_name(mandate.analysis.config) if mandate else config.job_uid
-        return root.joinpath(job, f"client-{config.index}") if root else None
+        return _client_folder(root, job, config.index) if root else None
 
     def load(
         self,
@@ -120,7 +125,7 @@ class TrainerLoader:
             ClientError: The trainer or its data cannot be used.
         """
         set_identity(os.environ, config)
-        loaded = self._loaded(config, self._context(config), create, columns, step)
+        loaded = self._loaded(config, self.context(config), create, columns, step)
         if config.baseline and (config.trainer or config.model.exclude):  # our trainers keep nothing else
             loaded.load_twin = partial(self._load_twin, config)
         if self._shared_data is None and config.role is not Role.SERVER:
@@ -128,8 +133,13 @@ class TrainerLoader:
         self._provenance.settle()
         return loaded
 
+    def construct(self, index: int, context: ClientContext) -> Trainer:
+        """Call only the constructor of a client's trainer, outside its life cycle."""
+        keeper = StateKeeper(index, self.profile, StateSettings())
+        return keeper.construct(partial(make_trainer, self._factory, context))
+
     def _load_twin(self, config: ClientConfig, columns: tuple[str, ...] | None, step: Step | None) -> Loaded:
-        context = self._context(config)
+        context = self.context(config)
         context = replace(context, state_folder=context.state_folder and context.state_folder / ALONE)
         return self._loaded(config, context, lambda make, _: make(), columns, step)
 
@@ -151,7 +161,8 @@ class TrainerLoader:
         meaning = MeaningTracker(hides_names=context.is_member or config.privacy is not None)
 
         def make_for(context: ClientContext) -> Trainer:
-            return keeper.create(partial(create, partial(self._make_for, config, store, context, meaning), context))
+            construct = partial(keeper.construct, partial(self._make_for, config, store, context, meaning))
+            return keeper.create(partial(create, construct, context))
 
         make = partial(self._make, config, context, make_for)
         return Loaded(config, context, make, self._model, keeper, self._provenance, meaning)
@@ -196,9 +207,11 @@ class TrainerLoader:
             job_digest=job and hashlib.sha256(job.encode()).hexdigest(),
         )
 
-    def _context(self, config: ClientConfig) -> ClientContext:
-        settings = self._settings
-        data = self._data.model_copy(update={"partition": config.data.partition})
+    def context(self, config: ClientConfig) -> ClientContext:
+        """Return a new context of a client."""
+        settings, data = self._settings, self._data
+        if data.partition is not config.data.partition:
+            data = data.model_copy(update={"partition": config.data.partition})
         return ClientContext(
             index=config.index,
             name=config.name,
@@ -215,6 +228,7 @@ class TrainerLoader:
             disclosure=settings.site.statistics if settings.server_urls else OWN_CLIENT,
             state_folder=self.state_folder(config),
             shared_data=self._shared_data,
+            process_checks=self._checks,
         )
 
     def _make(
@@ -252,6 +266,11 @@ class TrainerLoader:
             with suppress(TrainerError):
                 announced_examples(trainer)  # a TorchTrainer asks for its data only now
         return trainer
+
+
+@lru_cache(maxsize=MAX_KNOWN_CLIENTS)
+def _client_folder(root: Path, job: str, index: int) -> Path:
+    return root.joinpath(job, f"client-{index}")
 
 
 def _data_of(config: ClientConfig, *, is_member: bool) -> DataConfig:

@@ -77,7 +77,7 @@ class ProvenanceTracker:
             self._note_change()
         self._round = round_number
         notices = (*(report.notices or ()), *[Notice.DATA_CHANGED] * self._has_changed)
-        return report.model_copy(update={**dict(self.told), "notices": notices or None})
+        return report.model_copy(update={**vars(self.told), "notices": notices or None})
 
     def _note_change(self) -> None:
         self._has_changed, privacy = True, self._config.privacy

@@ -1,11 +1,12 @@
 """The clients of one process, each of which behaves as if it had a process of its own."""
 
 from collections.abc import Callable
-from functools import partial
+from functools import lru_cache, partial
 from typing import TypeVar
 
+from fedjob_client._lifecycle.blank_trainer import BlankTrainer
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._lifecycle.loader import TrainerLoader
+from fedjob_client._lifecycle.loader import MAX_KNOWN_CLIENTS, TrainerLoader, trainer_class
 from fedjob_client._lifecycle.state_files import Step, is_training
 from fedjob_client._lifecycle.trainer_cache import TrainerCache
 from fedjob_client.data.shared import SharedData
@@ -14,6 +15,7 @@ from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.tables.summary import SURVEYED
 
 Result = TypeVar("Result")
 
@@ -32,9 +34,12 @@ class HostedClients:
 
     def __init__(self, config: ClientConfig, settings: Settings, secret: bytes | None = None) -> None:
         self.indices = range(config.index, config.index + (config.hosts or 1))
-        self._config = config
+        self._config_of = lru_cache(MAX_KNOWN_CLIENTS)(config.of_client)
         self._loader = TrainerLoader(config, settings, SharedData(), secret)
         self._cache = TrainerCache(self._loader.profile.is_shared)
+        # These wrap the trainer, or learn from its examples.
+        is_wrapped = config.model.exclude or config.data.name in ("csv", *SURVEYED)
+        self._blank = BlankTrainer(None if is_wrapped else trainer_class(config), self._loader.construct, self._cache)
         self._residents: dict[int, Loaded] = {}
         """Clients whose state is in no folder."""
 
@@ -49,7 +54,7 @@ class HostedClients:
     ) -> Result:
         """Do `Loaded.call` for one client. The function must not keep the job."""
         resident, create = self._residents.get(index), partial(self._create, index, step)
-        loaded = resident or self._loader.load(self._config.of_client(index), columns, create, step)
+        loaded = resident or self._loader.load(self._config_of(index), columns, create, step)
         try:
             result = loaded.call(index, function, step=step, columns=columns, preparation=preparation)
         except Cancelled:
@@ -63,7 +68,15 @@ class HostedClients:
         self._cache.release(is_unchanged=is_unchanged)
         return result
 
+    def known_examples(self, index: int) -> int | None:
+        """Return the number of a client's examples, if that needs no trainer of its own."""
+        if index in self._residents or self._loader.profile.unstable:
+            return None
+        config = self._config_of(index)
+        return self._blank.examples(config, partial(self._loader.context, config))
+
     def _create(self, index: int, step: Step | None, make: Callable[[], Trainer], context: ClientContext) -> Trainer:
         if self._loader.profile.unstable or index in self._residents:  # such trainers are never the same
             return make()
+        self._loader.profile.first_states.reset_keras()  # a cached trainer's training seeds the others
         return self._cache.trainer(make, context, is_training=is_training(step))

@@ -1,7 +1,6 @@
 """Check the stacked updates of a group at once, and give each client the result that a single training would."""
 
 import logging
-from collections.abc import Mapping
 from typing import Final
 
 import numpy as np
@@ -20,7 +19,7 @@ from fedjob_client.local.training import (
     metrics_text,
     notices_of,
 )
-from fedjob_client.trainer import Params, check_shapes
+from fedjob_client.trainer import Metrics, Params, check_shapes
 from fedjob_protocol.aggregator_api import MAX_EPOCH_METRICS, TrainingReport
 from fedjob_protocol.algorithms import Training
 from fedjob_protocol.errors import shortened
@@ -93,7 +92,7 @@ class CheckedStack:
             ),
             train_seconds=round(self._seconds, 6),
             metrics=metrics,
-            epochs=tuple(self._epoch(lane, at) for at in told),
+            epochs=tuple(self._epoch(lane, at, metrics if at == len(epochs) - 1 else None) for at in told),
             machine=self._machine,
         )
 
@@ -114,10 +113,12 @@ class CheckedStack:
             sizes = checked_step_sizes(stack.step_sizes[lane], delta)
         return Training(update=delta, examples=int(stack.examples[lane]), metrics=report.metrics, step_sizes=sizes)
 
-    def _epoch(self, lane: int, position: int) -> dict[str, float]:
+    def _epoch(self, lane: int, position: int, metrics: Metrics | None) -> Metrics:
+        """Return an epoch for the report; ``metrics`` are its finite ones, if they are known."""
         stack = self._stack
-        validation: Mapping[str, float] = stack.validations[lane][position] if stack.validations else {}
-        metrics = finite_metrics({**stack.epochs[lane][position], **validation})[0]
+        validation = stack.validations[lane][position] if stack.validations else {}
+        if validation or metrics is None:
+            metrics = finite_metrics({**stack.epochs[lane][position], **validation})[0]
         if _log.isEnabledFor(logging.INFO):
             _log.info("round %d: epoch %d: %s", self._number, position + 1, metrics_text(metrics))
         return {"epoch": position + 1} | metrics | {"epoch": position + 1}

@@ -2,6 +2,10 @@
 
 import logging
 import time
+from collections.abc import Sequence
+from functools import partial
+from itertools import filterfalse
+from typing import Any, Final
 
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.host.answers import Answers
@@ -12,12 +16,15 @@ from fedjob_client.program._steps import Steps
 from fedjob_client.program.backend import gpu_use, job_placement
 from fedjob_client.secure.job import party_of
 from fedjob_client.settings import Settings
+from fedjob_client.tasks._turns import Turns
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_protocol.client_api import ClientInfo
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.host_api import ClientCount, CountRequest
 from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.wire import MAX_MESSAGE
+
+COUNTING_SECONDS: Final = 0.02
 
 
 class LoadedHost:
@@ -48,15 +55,28 @@ class LoadedHost:
 
         async def ask(client: int) -> ClientCount:
             if client not in self._counted:
-                outcome = await steps.turns.call(client, "counting the examples", data_info)
-                fields = {} if isinstance(outcome, TrainerFailed) else outcome
-                self._counted[client] = ClientCount(examples=fields.get("examples"), labels=fields.get("labels"))
+                following = request.clients[request.clients.index(client) :]
+                await steps.turns.worker.run(partial(self._count_some, steps.turns, following))
             return self._counted[client]
 
         began = time.monotonic()
         if request.is_ahead and steps.round is not None and not await steps.round.wait(seconds):
             return {}
         return await self._counts.collect(None, request.clients, ask, max(began + seconds - time.monotonic(), 1))
+
+    def _count_some(self, turns: Turns, clients: Sequence[int]) -> None:
+        """Count for the first client, and for further ones for a moment: a change of threads takes as long as one."""
+        end = time.monotonic() + COUNTING_SECONDS
+        for client in filterfalse(self._counted.__contains__, clients):
+            outcome = turns.take(client, "counting the examples", partial(self._data_info, client))
+            fields = {} if isinstance(outcome, TrainerFailed) else outcome
+            self._counted[client] = ClientCount(examples=fields.get("examples"), labels=fields.get("labels"))
+            if time.monotonic() > end:
+                return
+
+    def _data_info(self, client: int) -> dict[str, Any]:
+        examples = self.clients.known_examples(client)
+        return self.clients.call(client, data_info) if examples is None else {"examples": examples}
 
 
 def _info(job: Loaded) -> ClientInfo:
