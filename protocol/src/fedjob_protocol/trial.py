@@ -26,3 +26,5 @@ class TrialOptions(Message):
     evaluator_has_data: bool = False
     """The evaluator reads other data than the client."""
     leaks: LeakCheck | None = None
+    host: ClientConfig | None = None
+    """With ``training``, and as many clients as one has in a round, if they could train together."""

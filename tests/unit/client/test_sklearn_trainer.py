@@ -1,5 +1,8 @@
 """scikit-learn estimators as clients."""
 
+import os
+from unittest import mock
+
 import numpy as np
 import pytest
 from sklearn.linear_model import LogisticRegression, Perceptron, SGDClassifier, SGDRegressor
@@ -7,10 +10,13 @@ from sklearn.naive_bayes import GaussianNB
 from sklearn.neural_network import MLPClassifier
 
 from fedjob_client.errors import TrainerError
+from fedjob_client.program.service import load_job
+from fedjob_client.settings import Settings
 from fedjob_client.sklearn import SklearnTrainer
+from fedjob_client.tasks.training import check_support
 from fedjob_client.trainer import EvalConfig, TrainConfig
 from fedjob_protocol.config import Role
-from tests.unit.client.builders import a_classification, a_context, a_regression
+from tests.unit.client.builders import a_classification, a_config, a_context, a_regression
 
 
 def trainer_of(make, data, **context):
@@ -135,3 +141,23 @@ def test_a_model_of_other_shapes_is_reported():
     params = trainer_of(classifier, a_classification(features=4)).init(7)
     with pytest.raises(TrainerError, match=r"SGDClassifier: 'coef_' has shape \(3, 4\), expected \(3, 5\)"):
         trainer_of(classifier, a_classification()).train(params, TrainConfig(round=1))
+
+
+class Plain(SklearnTrainer):
+    pass
+
+
+class OwnSteps(SklearnTrainer):
+    def train(self, params, config):
+        raise NotImplementedError
+
+
+def test_local_steps_are_refused_at_the_start_unless_the_loop_is_the_user_s():
+    with mock.patch.dict(os.environ):
+        plain, own = (
+            load_job(a_config(trainer=f"{__name__}:{name}", training={"localSteps": 3}), Settings())
+            for name in ("Plain", "OwnSteps")
+        )
+    with pytest.raises(TrainerError, match=r"training\.localSteps: scikit-learn's estimators choose their own steps"):
+        check_support(plain)
+    assert check_support(own) is None

@@ -15,11 +15,12 @@ DENSE_MODELS: Final = ("linear", "logistic", "mlp", "poisson", "softmax")
 
 def vectorize_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield the first reason against the setting."""
-    if spec.training.vectorize and (reason := _reason(spec)):
+    if spec.training.vectorize and (reason := obstacle(spec)):
         yield Problem("spec.training.vectorize", f"{reason}; remove it")
 
 
-def _reason(spec: FederatedJobSpec) -> str | None:
+def obstacle(spec: FederatedJobSpec) -> str | None:
+    """Return why a job cannot have the setting, if its manifest shows that."""
     name, declared = spec.model.name, traits(spec)
     if has_formula(spec):
         return "a study with a formula trains nothing at the sites"

@@ -18,6 +18,7 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.meaning import check_adapter
 from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client.checks._first_round import first_round
+from fedjob_client.checks._groups import check_possible, tell_gain
 from fedjob_client.checks._rehearsal import survey_here
 from fedjob_client.checks.module_state import digests_of, own_modules
 from fedjob_client.checks.pair import _update_digest
@@ -86,6 +87,8 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
         preparation = job.call(index, _survey)
         base: Params = {}
         digest = ""
+        if config.training:
+            job.call(index, check_possible, preparation=preparation)
         if traits.trains:
             base, digest = _call_trainer(results, job, training, options)
         elif traits.fits_regression:  # a plain training gives it a model to evaluate
@@ -95,13 +98,19 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
         if traits.has_site_code:  # it starts again from the initial model, so with the state before that
             work = partial(_try_algorithm, preparation, training)
             results["algorithm"] = job.call(index, work, step=(0, 0), preparation=preparation)
+    hosting_problem = loader.hosting_problem
+    if options.host and not hosting_problem:
+        del job, loader  # there may be no memory for a second trainer
+        results |= tell_gain(options.host, base, preparation)
+    elif training.vectorize:
+        print("vectorize: possible, but it gains only where a host has several clients in a round; set clientsPerPod")
     return Trial(
         index=index,
         results=results,
         base=base,
         preparation=preparation,
         update_digest=digest,
-        hosting_problem=loader.hosting_problem,
+        hosting_problem=hosting_problem,
     )
 
 

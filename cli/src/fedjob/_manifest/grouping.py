@@ -1,0 +1,33 @@
+"""The host on which ``fedjob try`` measures whether ``training.vectorize`` pays."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from fedjob_operator.api._vector_rules import obstacle
+from fedjob_operator.api.resolve import clients_per_round, group_size, num_clients
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build.config import client_config
+from fedjob_operator.core.clients import client_group, clients_per_pod
+from fedjob_operator.core.observed import PodRole
+from fedjob_operator.core.rounds import training_config
+from fedjob_protocol.config import ClientConfig
+
+MAX_MEASURED_CLIENTS: Final = 32
+
+
+def host_to_measure(job: FederatedJob, index: int, import_path: str, chosen: Mapping[str, int]) -> ClientConfig | None:
+    """Return a host of a client's group with the clients that it has in a round; ``None`` if they are not several.
+
+    ``chosen`` is ``clientsPerPod`` for the groups that a run on this machine would pack by itself.
+    """
+    spec, group = job.spec, client_group(job, index)
+    if group.external is not None or obstacle(spec):
+        return None
+    hosted = min(chosen.get(group.name, clients_per_pod(group)), group_size(group))
+    selected = min(round(hosted * clients_per_round(spec) / num_clients(spec)), MAX_MEASURED_CLIENTS)
+    if selected < 2:
+        return None
+    first = next(entry.first for entry in job.status.layout if entry.group == group.name)
+    config = client_config(job, role=PodRole.CLIENT, index=first, trainer_path=import_path)
+    training = training_config(job, round_number=1, index=first)
+    return config.model_copy(update={"hosts": selected, "training": training, "baseline": None})

@@ -1,0 +1,41 @@
+"""What ``fedjob try`` says about ``training.vectorize``, with a clock that the test sets."""
+
+import os
+from types import SimpleNamespace
+from unittest import mock
+
+import pytest
+
+from fedjob_client.checks import _groups
+from tests.support.hosted import a_host_config, initial_model
+
+
+@pytest.mark.parametrize(
+    ("vectorize", "alone", "told"),
+    [
+        (None, 1.5, "in 1 s together, and in 1.5 s one by one; set spec.training.vectorize: true\n"),
+        (None, 1.1, ""),
+        (True, 1.1, "in 1 s together, and in 1.1 s one by one\n"),
+        (True, 0.5, "; the setting gains nothing here\n"),
+        (None, 3, ""),
+        (True, 3, "not measured, since 3 clients take more than 2 s\n"),
+    ],
+)
+def test_it_recommends_the_setting_only_if_it_pays(vectorize, alone, told, monkeypatch, capsys):
+    clock = SimpleNamespace(now=0.0, perf_counter=lambda: clock.now)
+
+    def taking(seconds, function):
+        def timed(*arguments):
+            clock.now += seconds
+            return function(*arguments)
+
+        return timed
+
+    monkeypatch.setattr(_groups, "time", clock)
+    monkeypatch.setattr(_groups, "trained", taking(alone / 3, _groups.trained))
+    monkeypatch.setattr(_groups, "train_lanes", taking(1, _groups.train_lanes))
+    host = a_host_config(training={"vectorize": vectorize})
+    with mock.patch.dict(os.environ):
+        _groups.tell_gain(host, initial_model(host), None)
+    printed = capsys.readouterr().out
+    assert printed.endswith(told) if told else not printed
