@@ -2,6 +2,7 @@
 
 import json
 import sys
+from contextlib import nullcontext
 
 import numpy as np
 
@@ -32,9 +33,25 @@ def kernels():
         for rows in (None, np.arange(2)):
             gradient(params, params, rows)
             launched.append(gradient_kernel(link, shape, gathers=rows is not None))
+    launched += [_launched_for_a_group(link) for link in LINKS]
     codes = [bytes(each.library.get_cubin().code) for kernel in launched for each in kernel.overloads.values()]
     # The architecture is a byte of the ELF header's flags: the first, or from version 8 of CUDA's ABI the second.
     return [[code[1:4].decode(), code[49 if code[8] >= 8 else 48]] for code in codes]
+
+
+def _launched_for_a_group(link):
+    from fedjob_client.builtin import make_model  # noqa: PLC0415
+    from fedjob_client.cuda._stacked_regressions import StackedRegressions, group_kernel  # noqa: PLC0415
+    from fedjob_client.models._stacked_batches import Plan, chunks  # noqa: PLC0415
+    from fedjob_client.trainer import TrainConfig  # noqa: PLC0415
+
+    model, config = make_model(link), TrainConfig(round=1)
+    kind = type("OnGpu", (StackedRegressions,), {"link": link, "on_device": nullcontext})
+    plan = Plan(examples=Split(x=np.ones((4, 3)), y=np.arange(4) % 2), class_weights=None, config=config)
+    with np.errstate(all="ignore"):  # nothing has written the results
+        descent = kind(model, model.init(None, (3,), 2), config, [None])
+        descent.run(next(chunks([plan], 1, model.dtype)), config.check_cancelled)
+    return group_kernel(link)
 
 
 def answers():

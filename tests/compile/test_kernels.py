@@ -37,7 +37,7 @@ def launch(tmp_path):
 
 @pytest.mark.parametrize(("cuda", "capability"), [(12, 60), (12, 80), (13, 75), (13, 120)])
 def test_every_kernel_compiles_to_machine_code(launch, cuda, capability):
-    assert launch("kernels", cuda, capability) == [["ELF", capability]] * (2 * len(CASES) + 2)
+    assert launch("kernels", cuda, capability) == [["ELF", capability]] * (2 * len(CASES) + 2 + 3)
 
 
 @pytest.mark.parametrize(
