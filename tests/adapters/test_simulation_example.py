@@ -4,8 +4,9 @@ import sys
 
 import pytest
 
+from fedjob import Job
 from tests.support.repository import ROOT
-from tests.support.runs import fedjob
+from tests.support.runs import Folder, fedjob
 
 EXAMPLE = ROOT / "examples" / "55-simulation"
 
@@ -18,3 +19,12 @@ def test_three_strategies_learn_different_models(tmp_path):
     assert list(curves) == ["FedAvg", "FedAvgM", "FedAdam"]
     assert len(set(curves.values())) == 3
     assert all(last > max(first, 0.4) for first, last in curves.values())
+
+
+@pytest.mark.timeout(600)
+def test_it_learns_the_same_with_clients_that_train_together(tmp_path):
+    job = Job.from_yaml(EXAMPLE / "job.yaml").replace(rounds=5)
+    loop = job.run(tmp_path / "loop").rounds()[-1]
+    runs = [job.replace(vectorize=True, clients_per_pod=each).run(tmp_path / str(each)) for each in (500, 1000)]
+    assert runs[0].rounds()[-1]["loss"] == pytest.approx(loop["loss"], rel=1e-4)
+    assert Folder(tmp_path / "500").digests() == Folder(tmp_path / "1000").digests()

@@ -55,7 +55,7 @@ def run(subject, cell, root, rounds_before_kill=1):
         # For a survey warning. A study keeps the centre, as a quartile in the tail of a member is approximate.
         odd = (80 + 100 * (columns["weight"] - 80)).round() if subject.has_formula else columns["weight"] * 1000
         write_table(root / f"{name}.csv", columns | ({"weight": odd} if name == "north" else {}))
-    faults = _kills(cell, rounds_before_kill) if cell.fate == "killed" else ()
+    faults = _kills(subject, cell, rounds_before_kill) if cell.fate == "killed" else ()
     settings = environment_of(faults, root) if faults else {}
     address, certificate = f"127.0.0.1:{free_port()}", str(make_certificate(root))
     listen = ("--listen", address, "--tls-cert", certificate) if cell.place == "member" else ()
@@ -78,11 +78,16 @@ def run(subject, cell, root, rounds_before_kill=1):
         return Outcome(job.finish(), job.output, job.folder, len(list(root.glob("fuse-*"))))
 
 
-def _kills(cell, rounds):
+def _kills(subject, cell, rounds):
     """Kill a client that has done its work but not sent it, and then the aggregator that has all answers."""
     trainings = (rounds + 1) * (2 if cell.place == "host" else 1)
     return (
-        Fault(program=f"client-{VICTIM}", point="train", when="after", nth=trainings),
+        Fault(
+            program=f"client-{VICTIM}",
+            point="lane" if "vectorize" in subject.training else "train",
+            when="after",
+            nth=trainings,
+        ),
         Fault(program="aggregator", point="commit", nth=rounds + 2),
     )
 

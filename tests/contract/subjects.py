@@ -7,6 +7,7 @@ from fedjob_protocol.algorithms import Analysis, Traits
 from fedjob_protocol.builtin import STRATEGIES, TRAITS
 
 _ALONE = {"localBaseline": True}
+_TOGETHER = {"vectorize": True}
 _SMOKER = {"name": "smoker", "categories": [0, 1]}
 
 
@@ -72,6 +73,9 @@ SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
     "state, and alone": Subject("FedAvg", TRAITS["FedAvg"], {}, "own_code:Momentum", training=_ALONE),
     "Scaffold, and alone": Subject("Scaffold", TRAITS["Scaffold"], training=_ALONE),
     "Newton, and alone": Subject("Newton", TRAITS["Newton"], warnings={"SiteConfounds"}, training=_ALONE),
+    "together": Subject("FedProx", TRAITS["FedProx"], {"mu": 0.1, "clipNorm": 1}, training=_TOGETHER),
+    "Median, together": Subject("Median", TRAITS["Median"], training=_TOGETHER),
+    "Scaffold, together and alone": Subject("Scaffold", TRAITS["Scaffold"], training=_TOGETHER | _ALONE),
     "own algorithm": Subject("own_code:Cooling", Traits()),
     "own analysis": Subject(
         "own_analysis:Quantiles",

@@ -98,6 +98,7 @@ POINTS: Final[Mapping[str, Point]] = {
     "survey": Point(CLIENT, "fedjob_client.tasks._answering_site:AnsweringSite.summary"),
     "train": Point(CLIENT, "fedjob_client.tasks.training:train"),
     "query": Point(CLIENT, "fedjob_protocol.algorithms._step:RoundStep.answer_query"),
+    "lane": Point(CLIENT, "fedjob_client.tasks._together:lane_of"),
     "epoch": Point(CLIENT, "fedjob_client.local.training:TrainingProgress.on_epoch"),
     "upload": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.upload", flushes=True),
     "upload body": Point(CLIENT, "fedjob_client.tasks._session:UpdatePayload.write", flushes=True),

@@ -64,6 +64,7 @@ class _Shortcuts(NamedTuple):
     clients: int | None
     clients_per_round: int | str | None
     clients_per_pod: int | None
+    vectorize: bool | None
 
 
 def _table_parameters(given: Mapping[str, Any]) -> dict[str, Any]:
@@ -112,6 +113,7 @@ class Job:
         clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`. Default: all.
         clients_per_pod: Clients that share a pod or process, in all groups that are not external. Default: 1 on a
             cluster; `run` chooses more if a process for each would not fit.
+        vectorize: Let the clients of a process [train together](../simulation.md#clients-that-train-together).
         **spec: [Fields of the spec](federatedjob.md), as for `replace`.
     """
 
@@ -129,6 +131,7 @@ class Job:
         clients: int | None = None,
         clients_per_round: int | str | None = None,
         clients_per_pod: int | None = None,
+        vectorize: bool | None = None,
         **spec: Any,
     ) -> None:
         start = {"model": {"name": "own"}} if trainer else {}
@@ -137,7 +140,7 @@ class Job:
         self._code = Code(self.folder)
         if clients is None and not {"client_groups", "clientGroups"} & spec.keys():
             raise UsageError("a job needs clients=N, or client_groups=[…]; to read a manifest, use Job.from_yaml")
-        shortcuts = _Shortcuts(name, trainer, clients, clients_per_round, clients_per_pod)
+        shortcuts = _Shortcuts(name, trainer, clients, clients_per_round, clients_per_pod, vectorize)
         self._change((), shortcuts, spec)
 
     @classmethod
@@ -301,6 +304,7 @@ class Job:
         clients: int | None = None,
         clients_per_round: int | str | None = None,
         clients_per_pod: int | None = None,
+        vectorize: bool | None = None,
         **spec: Any,
     ) -> Self:
         """Return a changed copy.
@@ -312,19 +316,20 @@ class Job:
             clients: Number of clients, if there is one group.
             clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`.
             clients_per_pod: Clients that share a pod or process, in all groups that are not external.
+            vectorize: Let the clients of a process [train together](../simulation.md#clients-that-train-together).
             **spec: Fields of the spec, in camelCase or snake_case. A mapping is merged, a list is replaced, and `None`
                 restores the default. `strategy="FedAdam"` sets the name of a section; a new name drops its parameters.
                 The name of a strategy may be your class: `strategy={"name": Mine, "parameters": {"rate": 2}}`.
         """
         job = copy.copy(self)
-        job._change(overrides, _Shortcuts(name, trainer, clients, clients_per_round, clients_per_pod), spec)
+        job._change(overrides, _Shortcuts(name, trainer, clients, clients_per_round, clients_per_pod, vectorize), spec)
         has_other_study = study_parameters(job.spec) != study_parameters(self.spec)
         if job.spec.data != self.spec.data or job.spec.model != self.spec.model or has_other_study:
             job.notes = ()
         return job
 
     def _change(self, overrides: Sequence[str], shortcuts: _Shortcuts, spec: Any) -> None:
-        name, trainer, clients, clients_per_round, clients_per_pod = shortcuts
+        name, trainer, clients, clients_per_round, clients_per_pod, vectorize = shortcuts
         if not all(isinstance(each, str) for each in overrides):
             raise UsageError('changes are keyword arguments, such as rounds=3, or texts, such as "spec.rounds=3"')
         if "strategy" in spec:
@@ -333,6 +338,8 @@ class Job:
         document = merged(self.to_dict(), changes, FederatedJob)
         if clients_per_round is not None:
             document = merged(document, {"spec": {"roundPolicy": {"clientsPerRound": clients_per_round}}}, FederatedJob)
+        if vectorize is not None:
+            document = merged(document, {"spec": {"training": {"vectorize": vectorize}}}, FederatedJob)
         groups = document["spec"].setdefault("clientGroups", [{"name": "clients"}])
         groups = [group for group in groups if isinstance(group, dict)] if isinstance(groups, list) else []
         if clients is not None:

@@ -11,6 +11,7 @@ from typing import Any, Final
 from fedjob._errors import ManifestError, ProgramError, UsageError
 from fedjob._local.processes import module_command, run_module
 from fedjob._manifest.checks import missing_paths, problems_here
+from fedjob._manifest.grouping import host_to_measure
 from fedjob._manifest.reading import with_layout
 from fedjob._observer import option, warn
 from fedjob_operator.adapters.kube.admission import cluster_demands
@@ -95,6 +96,7 @@ def trial_settings(
         evaluates=bool(evaluation_modes(job.spec)),
         evaluator_has_data=job.spec.evaluation.data is not None,
         leaks=_leak_check(job, index, import_path, hosting),
+        host=host_to_measure(job, index, import_path, hosting.chosen),
     )
     arguments = [_training(job, index).model_dump_json(by_alias=True), options.model_dump_json(by_alias=True)]
     return arguments, {**FIXED_HASH_SEED, **os.environ, **gpus_variable(group.gpus), CONFIG_VARIABLE: config}

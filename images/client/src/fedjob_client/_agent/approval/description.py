@@ -173,9 +173,10 @@ def _training(analysis: Analysis) -> Iterator[str]:
     others |= {"trainer": training.parameters}
     others |= {"mixedPrecision": training.mixed_precision, "gradientAccumulation": training.gradient_accumulation}
     others |= {"updateType": training.update_type, "localBaseline": training.local_baseline}
-    others |= {"vectorize": training.vectorize}
     if given := {name: value for name, value in others.items() if value}:
         yield f"Further settings of the training: {_literal(given)}"
+    if training.vectorize:
+        yield "The training is vectorized, which changes only its rounding. It uses no rows of other sites."
     weights = "equally" if analysis.weighting is Weighting.UNIFORM else "by their numbers of rows"
     strategy = config.site_algorithm.name if config.traits.has_site_code else analysis.strategy
     yield f"The coordinator says that it combines the sites {weights}, with {_literal(strategy)}."
