@@ -553,7 +553,8 @@ class RoundService:
         self, command: Fold | AddSum | AddMasked, staged: Sink, folding: "asyncio.Future[None]"
     ) -> None:
         """Report the end of a fold, even if the client has disconnected."""
-        await asyncio.wait([folding])
+        if not folding.done():  # a small one is
+            await asyncio.wait([folding])
         if command.round > 0:
             staged.close()
         if self._lost_if_failed(folding, round=command.round, attempt=command.attempt):
