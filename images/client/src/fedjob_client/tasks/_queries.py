@@ -125,8 +125,9 @@ class QuerySession:
         task, work = self._task, self._work
         for client in (each for each in task.clients if each not in self._respondents):
             self._client, prepare = client, partial(work.respondent, task=task, model=model)
+            # Without a step: that would undo the trainer's state of a closing answer which is kept for this attempt.
             outcome = await self._turns.call(
-                client, work.title, prepare, step=work.step, columns=task.columns, preparation=model.preparation
+                client, work.title, prepare, columns=task.columns, preparation=model.preparation
             )
             self._respondents[client] = self._succeeded(outcome)
         if self._make_masking is not None:
