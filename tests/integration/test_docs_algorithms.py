@@ -2,13 +2,14 @@
 
 import re
 import runpy
+import statistics
 
 from fedjob_client.testing import simulate
 from tests.support.cohorts import cohorts, write_table
 from tests.support.repository import ROOT
 from tests.support.runs import Folder, fedjob
 
-ANALYSIS, ITS_TEST, MANIFEST, TRAINING = re.findall(
+ANALYSIS, ITS_TEST, MANIFEST, TRAINING, QUERIES = re.findall(
     r"```\w+\n(.*?)```", (ROOT / "docs/algorithms.md").read_text(), re.DOTALL
 )
 
@@ -37,3 +38,8 @@ def test_the_training_algorithm_learns_that_age_is_a_risk(tmp_path):
     algorithm = executed(tmp_path, TRAINING)["ByLoss"]()
     state = simulate(algorithm, cohorts(), rounds=20, model="logistic", parameters={"label": "ill"}).state
     assert state.preparation.terms[state.model["w"].argmax()].name == "age"
+
+
+def test_the_queries_find_the_pooled_median(tmp_path):
+    (text,) = simulate(executed(tmp_path, QUERIES)["Median"](), cohorts()).results
+    assert float(text.text) == statistics.median_low(age for site in cohorts().values() for age in site["age"])
