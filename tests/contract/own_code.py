@@ -3,7 +3,7 @@
 import numpy as np
 
 from fedjob_client.trainer import Update
-from fedjob_protocol.algorithms import Algorithm, Mean, Sum, Table
+from fedjob_protocol.algorithms import Algorithm, Mean, Query, Sum, Table, Traits
 
 
 class Momentum:
@@ -60,3 +60,27 @@ class Cooling(Algorithm):
 
     def report(self, state):
         return [Table(title="Losses", columns=["round", "loss"], rows=enumerate(state.arrays["losses"], 1))]
+
+
+class Asking(Algorithm):
+    """Trains, and shortens its step by the share of heavy patients, whom it finds with queries."""
+
+    traits = Traits(has_queries=True)
+
+    def queries(self, state):
+        rows, limit = (yield Query((), {"limit": 0})), 128.0 * state.round
+        while 2 * (heavy := (yield Query((), {"limit": limit}))) < rows:
+            limit *= 0.75
+        return state.with_arrays(share=heavy / rows)
+
+    def answer(self, state, query, site):
+        if "weights" not in site.cache:
+            site.cache["weights"] = site.table.numbers("weight")
+        return (site.cache["weights"] > query.arrays["limit"]).sum()
+
+    def ask(self, state):
+        return {"update": Mean()}
+
+    def update(self, state, totals):
+        share = state.arrays["share"]
+        return state.replace(model={name: old + share * totals["update"][name] for name, old in state.model.items()})

@@ -9,7 +9,7 @@ import pytest
 from tests.support.cohorts import COLUMNS, cohorts, write_table
 from tests.support.faults.points import Fault, environment_of
 from tests.support.repository import ROOT
-from tests.support.runs import live_run, manifest, write_manifest
+from tests.support.runs import fedjob, live_run, manifest, write_manifest
 
 SITES = ("north", "south", "lake")
 ASKED = ["weight", "age"]
@@ -115,3 +115,9 @@ def test_clients_that_take_turns_are_refused(tmp_path):
     code, live = run(tmp_path, clientPods="PerRound")
     assert code != 0
     assert "cannot take turns" in " ".join(live.output.split())
+
+
+def test_a_trial_runs_the_queries_of_one_client(tmp_path):
+    done = fedjob("try", write_job(tmp_path), cwd=tmp_path)
+    assert done.returncode == 0, done.stderr
+    assert "queries: 8 in round 1; the answers have 106 integers, the largest 17" in done.stdout

@@ -17,7 +17,7 @@ _LENGTH_BYTES: Final = 4
 
 def count_of(query: Query) -> int:
     """Return the number of values in an answer."""
-    return int(np.prod(query.shape))
+    return math.prod(query.shape) if isinstance(query.shape, tuple) else query.shape
 
 
 def encode_query(number: int, query: Query | None, roster: Roster | None = None) -> bytes:

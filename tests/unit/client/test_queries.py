@@ -3,11 +3,16 @@
 import numpy as np
 import pytest
 
+from fedjob_client.checks._channels import channel_lines
 from fedjob_client.local._site_cache import SiteCache
+from fedjob_client.program.service import load_job
+from fedjob_client.settings import Settings
 from fedjob_client.testing import simulate
 from fedjob_client.trainer import Update
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Analysis, DisclosureError, Query, Sum, Traits
 from fedjob_protocol.algorithms._queries import MAX_ANSWER_VALUES, MAX_QUERIES
+from fedjob_protocol.config import ClientConfig
+from tests.support.cohorts import cohort, write_table
 from tests.support.queries import Medians
 
 VALUES = np.round(np.random.default_rng(0).normal(50, 20, (2, 61)), 3)
@@ -174,3 +179,11 @@ def test_a_model_grows_only_with_the_trait_and_gets_no_other_names():
     for algorithm in (Fixed(), Renaming()):
         with pytest.raises(AlgorithmError, match="other tensors than the model has"):
             simulate(algorithm, [Empty()], rounds=1)
+
+
+def test_a_site_can_list_the_queries_of_its_first_round(tmp_path):
+    data = {"name": "table", "path": str(write_table(tmp_path / "a.csv", cohort(0)))}
+    algorithm = {"name": "tests.support.queries:Medians", "parameters": {"columns": ["age"]}, "traits": Medians.traits}
+    config = ClientConfig(job_uid="j", job_name="j", name="a", model={"name": "none"}, data=data, algorithm=algorithm)
+    lines = [*channel_lines(config, load_job(config, Settings()).trainer)]
+    assert "    values up to each edge (7 in round 1 with this site alone, of at most 17 integers)" in lines

@@ -132,8 +132,8 @@ def create_app(settings: Settings, service: Service) -> Application:
     is_for_people = settings.token is None or settings.sessions
     routers = [  # those with the most requests first
         *([member_routes(service, desk)] if settings.groups else []),
-        v1_routes(service),
         query_routes(service),
+        v1_routes(service),
         clients_routes(service),
         health_routes(service),
         *([page_routes(service, desk)] if is_for_people else []),

@@ -56,6 +56,8 @@ from fedjob_protocol.wire import Xxh3Digest
 
 SMALL_BODY_BYTES: Final = 256 << 10
 """Bodies up to this are received whole and verified on the event loop: faster than the switch to a thread."""
+INLINE_ANSWER_BYTES: Final = 4 << 20
+"""The same for answers to queries, which are only hashed and added."""
 PIECE_BYTES: Final = 512 << 10
 """Size of the pieces that are hashed and then scanned: small enough to stay in the CPU's cache."""
 BLOCKS_PER_TURN: Final = 8
@@ -341,9 +343,9 @@ def _where(header: Header, position: int) -> tuple[str, list[int]]:
 
 
 class Reception:
-    """Moves a body through a sink and a verifier, in threads of ``workers``."""
+    """Moves a body through a sink and a verifier, in threads of ``workers``; without any, on the event loop."""
 
-    def __init__(self, sink: Sink, verifier: BodyVerifier[object], workers: Executor) -> None:
+    def __init__(self, sink: Sink, verifier: BodyVerifier[object], workers: Executor | None) -> None:
         self.received_bytes = 0
         self._sink = sink
         self._verifier = verifier
@@ -385,7 +387,10 @@ class Reception:
             self._sink.close()
 
     def _work(self) -> None:
-        if self._working is None and self._error is None and self._sink.ready_bytes():
+        if self._workers is None:
+            for block in iter(self._sink.take, None):
+                self._verifier.feed(block)
+        elif self._working is None and self._error is None and self._sink.ready_bytes():
             self._working = self._workers.submit(self._take)
             asyncio.wrap_future(self._working).add_done_callback(self._worked)
 
@@ -561,7 +566,9 @@ class UploadReceiver:
         if length != expected:
             raise Refusal(ErrorCode.WRONG_SHAPE, f"the answer has {length} bytes, its query needs {expected}")
         async with self._turn(party, incoming):
-            return (await self._verified(headers.digest, MaskedVerifier(), length, body, incoming))[1]
+            is_inline = length <= INLINE_ANSWER_BYTES
+            verified = self._verified(headers.digest, MaskedVerifier(), length, body, incoming, is_inline=is_inline)
+            return (await verified)[1]
 
     @asynccontextmanager
     async def _turn(self, sender: int | range, incoming: Incoming) -> AsyncIterator[None]:
@@ -590,7 +597,14 @@ class UploadReceiver:
         return SumsCheck(self._delta, check) if self._has_exact_sums else check
 
     async def _verified(
-        self, digest: str, verifier: BodyVerifier[Content_co], length: int, body: RequestBody, incoming: Incoming
+        self,
+        digest: str,
+        verifier: BodyVerifier[Content_co],
+        length: int,
+        body: RequestBody,
+        incoming: Incoming,
+        *,
+        is_inline: bool = False,
     ) -> tuple[Content_co, Sink]:
         if length <= SMALL_BODY_BYTES:
             content = memoryview(await body.read())
@@ -603,7 +617,7 @@ class UploadReceiver:
             sink = self._area.open(length)
         except OSError as error:
             raise Refusal(ErrorCode.STORAGE_FULL, f"the upload cannot be staged: {error}") from error
-        reception = Reception(sink, verifier, self._workers)
+        reception = Reception(sink, verifier, None if is_inline and len(sink.space()) == length else self._workers)
         watch = asyncio.create_task((self._watch_pieces if body.is_resumable else self._watch)(reception, incoming))
         try:
             await body.move(reception, length)

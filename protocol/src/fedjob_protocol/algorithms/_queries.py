@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from fedjob_protocol.accumulator import Sums
 from fedjob_protocol.algorithms._channels import Query
 from fedjob_protocol.algorithms._interface import Algorithm, AlgorithmError, State
 from fedjob_protocol.algorithms._tensors import as_floats
@@ -53,7 +54,7 @@ def _constant(name: str, value: object) -> Array:
     return array
 
 
-def checked_answer(query: Query, value: object) -> Array:
+def checked_answer(query: Query, value: object) -> Sums:
     """Return a site's answer as int64, not copied if it is that. An error names no value."""
     array = np.asarray(value)
     if array.dtype.kind not in "iu" or not np.can_cast(array.dtype, np.int64):
@@ -77,7 +78,7 @@ class QueryRun:
         self.state: State | None = None
         """The generator's result, once it has returned."""
 
-    def advance(self, total: Array | None) -> Query | None:
+    def advance(self, total: Sums | None) -> Query | None:
         """Pass on the total of the last query, if there was one; return the next query, or ``None`` at the end."""
         if self._generator is None:
             generator: object = self._algorithm.queries(self._first)

@@ -8,6 +8,7 @@ from typing import Final
 import numpy as np
 from pydantic import TypeAdapter
 
+from fedjob_protocol.accumulator import Sums
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query, Result, Site, State, Totals
 from fedjob_protocol.algorithms._averaging import Averaging, RobustAveraging
 from fedjob_protocol.algorithms._checkpoint import stored
@@ -70,14 +71,14 @@ class RoundStep:
             self.layout = Layout(algorithm.ask(state), self._schema, algorithm.traits)
         self._queries = QueryRun(algorithm, state)
 
-    def next_query(self, total: Array | None) -> Query | None:
+    def next_query(self, total: Sums | None) -> Query | None:
         """Take the last total, or ``None`` to begin anew; return the next query, or ``None`` at the end."""
         if total is None:
             self._queries = QueryRun(self.algorithm, self.state)
         with wrap_errors(self.algorithm):
             return self._queries.advance(total)
 
-    def answer_query(self, query: Query, site: Site) -> Array:
+    def answer_query(self, query: Query, site: Site) -> Sums:
         """Return a site's integers, which may be the algorithm's own buffer. Its exceptions pass."""
         return checked_answer(query, self.algorithm.answer(self.state, query, site))
 

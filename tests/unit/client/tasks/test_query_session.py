@@ -25,7 +25,7 @@ BROKEN = TransferError("cut", retryable=True)
 class Party:
     """Stands in for the trainers and the aggregator. ``responses`` follow each request in turn."""
 
-    max_model_bytes, title, step, preparation = 100, "round 1", (1, 0), None
+    max_model_bytes, title, preparation = 100, "round 1", None
 
     def __init__(self, *responses):
         self.responses, self.sent, self.calls = list(responses), [], []
@@ -89,7 +89,7 @@ async def test_an_answer_of_a_cancelled_run_is_the_one_that_is_sent():
 async def test_an_answer_beyond_the_limit_of_the_site_is_not_computed():
     party = Party(encode_query(1, checked_query(Query(13))))
     for _ in range(2):
-        with pytest.raises(QueryFailedError, match="limits.maxModelBytes: .* 104 bytes, the limit is 100"):
+        with pytest.raises(QueryFailedError, match=r"limits\.maxModelBytes: .* 104 bytes, the limit is 100"):
             await party.run()
     assert not party.calls
 

@@ -4,8 +4,8 @@ import numpy as np
 
 from fedjob_aggregator.storage.disk import Sink
 from fedjob_protocol._query_format import count_of
+from fedjob_protocol.accumulator import Sums
 from fedjob_protocol.algorithms import AlgorithmError, Query
-from fedjob_protocol.tensors import Array
 
 
 class QueryTotal:
@@ -13,11 +13,11 @@ class QueryTotal:
 
     def __init__(self, query: Query) -> None:
         self._query = query
-        self._sum: Array | None = None
+        self._sum: Sums | None = None
         self._error: Exception | None = None
 
     def add(self, answer: Sink) -> None:
-        """Add an answer of the right length. Raises `OSError` or `MemoryError`, and then has no total."""
+        """Add an answer of the right length. If the disk or the memory fails, `total` raises that."""
         try:
             is_first, at = self._sum is None, 0
             if self._sum is None:
@@ -31,9 +31,8 @@ class QueryTotal:
                 at += values.size
         except (OSError, MemoryError) as error:
             self._error = error
-            raise
 
-    def total(self) -> Array:
+    def total(self) -> Sums:
         """Return the sum of all answers; raise `AlgorithmError` if it is garbage."""
         if self._error is not None:
             raise self._error

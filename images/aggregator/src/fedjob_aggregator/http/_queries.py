@@ -37,6 +37,7 @@ from fedjob_protocol.http_application import (
 )
 
 _BYTES: Final = {"schema": {"type": "string", "format": "binary"}}
+_SESSION_HEADERS: Final = {field: f"fedjob-{field.replace('_', '-')}".encode() for field in Session.model_fields}
 _PARAMETERS: Final = [
     ROUND,
     parameter("clients", "path", "Index of the client, or the range of a host, such as `250-499`.", kind="string"),
@@ -86,12 +87,10 @@ def query_routes(service: Service) -> APIRouter:
 
 
 def _message_of(request: Request) -> tuple[Sender, int]:
-    name, headers = request.path_params["clients"], request.headers
+    name, headers = request.path_params["clients"], dict(request.headers.raw)
     clients = named_range(name) or range(first := whole_number(name, "the client", MAX_CLIENT), first + 1)
     try:
-        given = Session.model_validate(
-            {at: headers.get(f"fedjob-{at.replace('_', '-')}") for at in Session.model_fields}
-        )
+        given = Session.model_validate({field: headers.get(header) for field, header in _SESSION_HEADERS.items()})
     except ValidationError as error:
         raise Refusal(ErrorCode.BAD_REQUEST, describe(error)) from None
     reference = TaskReference(job_uid=given.job_uid, term=given.term, attempt=given.attempt, boot_id=given.boot_id)

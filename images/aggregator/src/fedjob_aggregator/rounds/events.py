@@ -273,7 +273,7 @@ class AddMasked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AddAnswer:
-    """Add an answer to the total of the current query; if that fails, report `SumsLost`."""
+    """Add an answer to the total of the current query. If that fails, `NextQuery` does."""
 
     round: int
     attempt: int

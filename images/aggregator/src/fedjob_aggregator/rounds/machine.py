@@ -376,7 +376,7 @@ def _join(state: State, event: Join) -> Step:
     is_own = clients == {client for client in sender.clients if client in current.participants}
     if not is_own or any(not clients.isdisjoint(each.clients) for each in others.values()):
         raise Refusal(ErrorCode.BAD_REQUEST, f"party {sender.party} must join with all its participants, and no others")
-    is_stated = ready is not None and (ready.party, set(ready.examples)) == (sender.party, clients)
+    is_stated = ready is not None and (ready.party, frozenset(ready.examples)) == (sender.party, clients)
     if not (is_stated if current.parties else ready is None):
         raise Refusal(ErrorCode.BAD_REQUEST, "a party joins with its own signed key if, and only if, the job has masks")
     parties = {**others, sender.party: Respondent(clients=clients, session=sender.session, ready=ready)}

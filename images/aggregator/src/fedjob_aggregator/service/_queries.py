@@ -5,13 +5,11 @@ import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
 
 from fedjob_aggregator.aggregation._query_totals import QueryTotal
 from fedjob_aggregator.metrics import MetricsRecorder
 from fedjob_aggregator.rounds.admission import Sender, admit_answer, check_respondent
 from fedjob_aggregator.rounds.events import (
-    AddAnswer,
     Event,
     Join,
     NextQuery,
@@ -22,7 +20,7 @@ from fedjob_aggregator.rounds.events import (
 )
 from fedjob_aggregator.rounds.state import State
 from fedjob_aggregator.storage.disk import Sink
-from fedjob_aggregator.uploads import Incoming, RequestBody, UploadHeaders, UploadReceiver
+from fedjob_aggregator.uploads import INLINE_ANSWER_BYTES, Incoming, RequestBody, UploadHeaders, UploadReceiver
 from fedjob_aggregator.writer import Writer
 from fedjob_protocol._query_api import Joining
 from fedjob_protocol._query_format import count_of, encode_query
@@ -31,9 +29,6 @@ from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.privacy.identities import is_signed
 from fedjob_protocol.tensors import xxh3_of
-
-INLINE_BYTES: Final = 4 << 20
-"""Answers up to this are added on the event loop: faster than the switch to a thread."""
 
 _log = logging.getLogger(__name__)
 
@@ -93,19 +88,20 @@ class QueryDesk:
 
     async def following(self, sender: Sender, number: int, seconds: float) -> EncodedQuery | None:
         """Return the query after a party's message; ``None`` if there is none within some seconds."""
+        is_pending = True
 
-        def is_pending() -> bool:
+        def waits() -> bool:
+            nonlocal is_pending
+            if self._is_stopping:
+                raise Refusal(ErrorCode.UNAVAILABLE, "the aggregator is stopping")
             _, queries = check_respondent(self._state(), sender)
-            if queries.number == number and sender.party in queries.answered:
-                return True
-            if queries.number != number + 1:
+            is_pending = queries.number == number and sender.party in queries.answered
+            if not is_pending and queries.number != number + 1:
                 raise Refusal(ErrorCode.ROUND_CONFLICT, f"query {queries.number} is open, and has no such answer")
-            return False
+            return is_pending
 
-        await wait_while(lambda: is_pending() and not self._is_stopping, self._changed, seconds)
-        if self._is_stopping:
-            raise Refusal(ErrorCode.UNAVAILABLE, "the aggregator is stopping")
-        return None if is_pending() else self._query
+        await wait_while(waits, self._changed, seconds)
+        return None if is_pending else self._query
 
     def wake(self) -> None:
         """Let the waiting parties see that the attempt has changed."""
@@ -118,26 +114,16 @@ class QueryDesk:
 
     # Commands of the machine
 
-    def add(self, command: AddAnswer) -> None:
+    def add(self) -> None:
         """Add the answer that was offered. The writer keeps the order, so it is added before the total is read."""
         answer, total, self._offered = self._offered, self._total, None
         assert answer is not None
         assert total is not None
-        if answer.total_bytes <= INLINE_BYTES:
-            added: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-            try:
-                total.add(answer)
-                added.set_result(None)
-            except (OSError, MemoryError) as error:
-                added.set_exception(error)
+        if answer.total_bytes <= INLINE_ANSWER_BYTES:
+            total.add(answer)
+            answer.close()
         else:
-            added = self._writer.perform(partial(total.add, answer))
-        added.add_done_callback(partial(self._added, command, answer))
-
-    def _added(self, command: AddAnswer, answer: Sink, added: "asyncio.Future[None]") -> None:
-        answer.close()
-        if not added.cancelled() and (error := added.exception()):
-            self._apply(SumsLost(round=command.round, attempt=command.attempt, message=f"the sums are lost: {error!r}"))
+            self._writer.perform(partial(total.add, answer)).add_done_callback(lambda _: answer.close())
 
     def ask(self, command: NextQuery) -> None:
         """Let the algorithm compute the next query."""

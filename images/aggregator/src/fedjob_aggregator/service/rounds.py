@@ -16,7 +16,7 @@ from fedjob_aggregator.aggregation.strategy_loader import load_for_round, sum_ru
 from fedjob_aggregator.members.registry import Registrations
 from fedjob_aggregator.metrics import MetricsRecorder
 from fedjob_aggregator.replica import Replica
-from fedjob_aggregator.rounds.events import AddAnswer, NextQuery
+from fedjob_aggregator.rounds.events import AddAnswer, NextQuery, OfferAnswer, QueryPosed
 from fedjob_aggregator.rounds.machine import (
     AddMasked,
     AddSum,
@@ -485,7 +485,8 @@ class RoundService:
         self._log_failures(before.current, event)
         futures = [future for command in following.commands if (future := self._perform(command)) is not None]
         if before.current is not self.state.current or before.last is not self.state.last:
-            self._changed.set()
+            if not isinstance(event, OfferAnswer | QueryPosed):  # no view shows them
+                self._changed.set()
             if self.state.current is not None and self.state.current.state is RoundState.ABANDONED:
                 self._writer.end_round()
         return futures
@@ -518,7 +519,7 @@ class RoundService:
                 folding = self._writer.add_masked(self._offered)
                 return asyncio.create_task(self._finish_fold(command, self._offered.staged, folding))
             case AddAnswer():
-                self.queries.add(command)
+                self.queries.add()
             case NextQuery():
                 self.queries.ask(command)
             case StartPhase():

@@ -2,19 +2,23 @@
 
 import math
 from collections.abc import Iterator
+from contextlib import suppress
 
 from fedjob_client.checks._rehearsal import survey_here
-from fedjob_client.errors import SettingsError
+from fedjob_client.errors import ClientError, SettingsError
+from fedjob_client.local._simulation import run_rounds
 from fedjob_client.local.training import checked_params
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Trainer
-from fedjob_protocol.algorithms import AlgorithmError, Channel, Each, State
+from fedjob_protocol._query_format import count_of
+from fedjob_protocol.algorithms import AlgorithmError, Channel, Each, Query, State
 from fedjob_protocol.algorithms._averaging import as_algorithm
 from fedjob_protocol.algorithms._loading import load
 from fedjob_protocol.algorithms._step import RoundStep
 from fedjob_protocol.algorithms._tensors import Tensors
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.tables.preparation import Preparation
 
 
 def channel_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:
@@ -34,8 +38,24 @@ def channel_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:
         return
     yield f"{title}, and the number of examples:"
     yield from (f"  {key}: {_described(channel)}" for key, channel in channels.items())
+    if config.traits.has_queries:
+        yield from _query_lines(config, trainer, preparation)
     if name not in STRATEGIES:
         yield "  that is its own description of round 1; later rounds may ask for more, so read its code"
+
+
+def _query_lines(config: ClientConfig, trainer: Trainer, preparation: Preparation | None) -> Iterator[str]:
+    """Yield the queries of round 1 as they would be with this site alone: each depends on the totals before it."""
+    sizes = dict[str, list[int]]()
+
+    def note(query: Query) -> None:
+        sizes.setdefault(query.about or "not described", []).append(count_of(query))
+
+    with suppress(AlgorithmError, ClientError):  # the other sites may make up for what this one lacks
+        run_rounds(as_algorithm(load(config.site_algorithm)), [trainer], preparation, rounds=1, on_query=note)
+    yield f"  and before them its answers to queries{'' if sizes else ', which need the other sites'}"
+    for about, counts in sizes.items():
+        yield f"    {about} ({len(counts)} in round 1 with this site alone, of at most {max(counts)} integers)"
 
 
 def _described(channel: Channel) -> str:

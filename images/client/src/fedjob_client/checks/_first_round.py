@@ -5,6 +5,7 @@ from typing import Any
 from fedjob_client.errors import SettingsError
 from fedjob_client.local._simulation import run_rounds
 from fedjob_client.trainer import Trainer
+from fedjob_protocol._query_format import count_of
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.algorithms._averaging import as_algorithm
 from fedjob_protocol.algorithms._loading import load
@@ -17,11 +18,21 @@ def first_round(
     config: ClientConfig, trainer: Trainer, preparation: Preparation | None, training: TrainingConfig
 ) -> dict[str, Any]:
     """Take the round, and return the algorithm's name and the titles of its results. The user's exceptions pass."""
-    settings = config.site_algorithm
+    settings, sizes = config.site_algorithm, list[int]()
     try:
-        outcome = run_rounds(as_algorithm(load(settings)), [trainer], preparation, rounds=1, training=training)
+        outcome = run_rounds(
+            as_algorithm(load(settings)),
+            [trainer],
+            preparation,
+            rounds=1,
+            training=training,
+            on_query=lambda query: sizes.append(count_of(query)),
+        )
     except AlgorithmError as error:
         if error.__cause__ is not None:
             raise
         raise SettingsError(f"{error} (`try` runs one client)") from None
+    if sizes:
+        answers = f"the answers have {sum(sizes)} integers, the largest {max(sizes)}"
+        print(f"queries: {len(sizes)} in round 1; {answers}")  # noqa: T201 - the output of the command
     return {"name": settings.name, "results": [result.title for result in outcome.results]}

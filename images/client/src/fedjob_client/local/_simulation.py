@@ -17,7 +17,7 @@ from fedjob_client.local.encoding import EncodedUpdate, arrays_of
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, _train_once, checked_params
 from fedjob_client.trainer import Array, Params, Trainer
-from fedjob_protocol.accumulator import Accumulator, NumpyKernels
+from fedjob_protocol.accumulator import Accumulator, NumpyKernels, Sums
 from fedjob_protocol.aggregator_api import ROUND_KEY, SCALE_BITS, Weighting
 from fedjob_protocol.algorithms import UPDATE, Algorithm, AlgorithmError, Query, Result, State, Totals
 from fedjob_protocol.algorithms._checkpoint import restored
@@ -60,6 +60,7 @@ def run_rounds(
     training: TrainingConfig = _DEFAULT_TRAINING,
     weighting: Weighting = Weighting.EXAMPLES,
     participants: Callable[[int], Iterable[int]] | None = None,
+    on_query: Callable[[Query], object] = lambda _: None,
 ) -> Simulation:
     """Run until the algorithm ends or ``rounds`` are over. The seed in ``training`` is the job's."""
     traits, first = algorithm.traits, trainers[0]
@@ -80,7 +81,7 @@ def run_rounds(
             state, counted = restored(traits, number, model, arrays, base.metadata, preparation)
             step, answers, weights = RoundStep(algorithm, state.replace(statistics=statistics), counted), {}, {}
             if traits.has_queries:
-                run_queries(step, [site(base, None).respondent(algorithm, number) for site in sites])
+                _run_queries(step, [site(base, None).respondent(algorithm, number) for site in sites], on_query)
             for index in sorted(participants(number)) if participants else range(len(trainers)):
                 upload = _answer(algorithm, trainers[index], base, number, index, training, sites[index])
                 if upload.examples or not step.layout.keeps_updates:
@@ -95,10 +96,13 @@ def run_rounds(
     return Simulation(state=after.state.replace(model=base.params, arrays=kept), results=after.results)
 
 
-def run_queries(step: RoundStep, respondents: Sequence[Callable[[Query], Array]]) -> None:
+def _run_queries(
+    step: RoundStep, respondents: Sequence[Callable[[Query], Sums]], on_query: Callable[[Query], object]
+) -> None:
     """Put all queries of a round to some sites."""
     query = step.next_query(None)
     while query is not None:
+        on_query(query)
         total = np.zeros(query.shape, np.int64)
         for respond in respondents:
             total += respond(query)

@@ -16,7 +16,8 @@ from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.personal import Folder
 from fedjob_client.tables._rows import PreparedRows, smallest_group
 from fedjob_client.tables.trainer import TableTrainer
-from fedjob_client.trainer import Array, Params, Trainer
+from fedjob_client.trainer import Params, Trainer
+from fedjob_protocol.accumulator import Sums
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError, Query, Training
 from fedjob_protocol.algorithms._checkpoint import restored
@@ -64,14 +65,14 @@ class ClientSite:
         self._cache, self.threads = cache or SiteCache(), threads
         self._is_querying = False
 
-    def respondent(self, algorithm: Algorithm, number: int) -> Callable[[Query], Array]:
+    def respondent(self, algorithm: Algorithm, number: int) -> Callable[[Query], Sums]:
         """Check the site's limits, and return what answers the queries of a round. Both raise as `answer` does."""
         self._cache.is_used = self._is_querying = True
         with _as_client_errors():
             step = self._step(algorithm, number)
             algorithm.check_disclosure(step.state, self)
 
-        def respond(query: Query) -> Array:
+        def respond(query: Query) -> Sums:
             vars(self).pop("memory", None)  # only the changes of `contribute` count
             try:
                 with _as_client_errors():

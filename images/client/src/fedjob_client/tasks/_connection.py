@@ -137,6 +137,7 @@ class Connection:
         seconds: float,
         other_job: ModelOrigin | None = None,
         about: Outgoing | None = OTHER,
+        expect_bytes: int = EXPECT_BYTES,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Send a request and yield its successful response.
 
@@ -154,7 +155,7 @@ class Connection:
                     **target,
                     data=payload_of(body, limit) if isinstance(body, EncodedUpdate) else body,
                     headers={**headers, SITE_HEADER: self.site_pass} if self.site_pass else headers,
-                    expect100=isinstance(body, EncodedUpdate) and body.size > EXPECT_BYTES,
+                    expect100=isinstance(body, EncodedUpdate) and body.size > expect_bytes,
                     timeout=aiohttp.ClientTimeout(
                         sock_connect=CONNECT_SECONDS,
                         sock_read=None if isinstance(body, EncodedUpdate) else SILENCE_SECONDS,

@@ -22,8 +22,8 @@ from fedjob_client.tables.trainer import TableTrainer, prepare
 from fedjob_client.tasks._answering_site import AnsweringSite
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.training import initial_for, train_for
-from fedjob_client.trainer import Array
 from fedjob_protocol._step_api import StepTask
+from fedjob_protocol.accumulator import Sums
 from fedjob_protocol.algorithms import DisclosureError, Query
 from fedjob_protocol.algorithms._averaging import as_algorithm
 from fedjob_protocol.algorithms._known_statistics import STATISTICS
@@ -35,7 +35,7 @@ from fedjob_protocol.client_api import InitTask, TrainTask
 class Respondent:
     """One client, ready for the queries of a round."""
 
-    answer: Callable[[Query], Array]
+    answer: Callable[[Query], Sums]
     has_rows: bool
 
 

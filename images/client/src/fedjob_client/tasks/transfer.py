@@ -7,6 +7,7 @@ import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from http import HTTPStatus
+from typing import Final
 
 import aiohttp
 import tenacity
@@ -35,6 +36,9 @@ from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tensors import xxh3_of
 
 __all__ = ["Transfer", "TransferError", "open_session", "training_header"]
+
+EXPECT_ANSWER_BYTES: Final = 16 << 20
+"""An answer to a query is rarely refused, and all parties would wait for the round trip of ``100 Continue``."""
 
 
 class Transfer(Connection):
@@ -203,7 +207,9 @@ class Transfer(Connection):
         if self.piece_bytes is not None and body.size > self.piece_bytes:
             await self._put(url, headers, body, seconds=seconds, about=about)
         else:
-            async with self._request("PUT", self._url(url), headers, body, seconds=seconds, about=about) as response:
+            async with self._request(
+                "PUT", self._url(url), headers, body, seconds=seconds, about=about, expect_bytes=EXPECT_ANSWER_BYTES
+            ) as response:
                 query = await _query_in(response)
         self._recorder.sent_bytes.inc(body.size)
         return query
