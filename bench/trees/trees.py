@@ -54,9 +54,7 @@ def compare(systems: Systems, rows: int, options: argparse.Namespace, smaller: S
     plain, masked = outcomes[PLAIN], outcomes[MASKED]
     checks = [
         Check(name="AUC below the pooled XGBoost", value=areas[POOLED] - areas[PLAIN], unit="", goal=0.01),
-        Check(
-            name="predictions that masks change", value=np.count_nonzero(plain.scores != masked.scores), unit="", goal=0
-        ),
+        Check(name="predictions that masks change", value=int(np.sum(plain.scores != masked.scores)), unit="", goal=0),
     ]
     if smaller:
         checks += [

@@ -8,11 +8,14 @@ from fedjob_operator.adapters.local import trainer_libraries
 from fedjob_operator.api.resolve import built_in_model
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
+from fedjob_protocol._trees.parameters import BOOSTING
 from fedjob_protocol.forkserver import ForkServer
 from fedjob_protocol.tables.summary import IMAGES
 
 GPU_DEVICES: Final = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd")
 """Of NVIDIA's driver, of WSL, and of ROCm."""
+OF_TREES: Final = ("fedjob_protocol._trees.preloaded", "fedjob_client.data.reading.formats", "pandas")
+"""If pandas is installed, pyarrow imports it when it converts a column."""
 
 
 def libraries_of(job: FederatedJob, import_path: str) -> list[str]:
@@ -27,8 +30,11 @@ def built_in_libraries(job: FederatedJob) -> list[str]:
 
 
 def preload(forks: ForkServer, job: FederatedJob, import_path: str) -> None:
-    """Have the libraries imported while the aggregators start, which need none of them."""
+    """Have the libraries imported while the aggregators start, which need none of them except for trees."""
     if all(group.external for group in job.spec.client_groups) and not needs_evaluator(job):
+        return
+    if built_in_model(job.spec).algorithm == BOOSTING:
+        forks.load(OF_TREES)
         return
     forks.load_later(shared_libraries(job, import_path), after_starts=job.spec.aggregator.replicas)
 

@@ -5,14 +5,15 @@ defines to the bit, so a row's result depends on neither the processor nor its p
 which spares the test for negative ones. All is in one file, because Numba's cache notices changes of no other.
 """
 
+# mypy: disable-error-code="untyped-decorator"
+
 import math
 from typing import Any, Final
 
 import numba
 import numpy as np
-from numba import types
-from numba.core.cgutils import ir
-from numba.extending import intrinsic
+from llvmlite import ir  # type: ignore[import-untyped]  # comes with Numba
+from numba import extending, types
 
 from fedjob_protocol._trees.forest import Array
 
@@ -32,8 +33,10 @@ LN2: Final = 0.6931471805599453
 EXP_TERMS: Final = tuple(1 / math.factorial(power) for power in range(10, -1, -1))
 LOG_TERMS: Final = tuple(2 / power for power in range(17, 0, -2))
 
-kernel = numba.njit(nogil=True, cache=True, error_model="numpy", no_cfunc_wrapper=True)
-helper = numba.njit(error_model="numpy", no_cpython_wrapper=True, no_cfunc_wrapper=True, forceinline=True)
+njit: Any = numba.njit
+intrinsic: Any = extending.intrinsic
+kernel = njit(nogil=True, cache=True, error_model="numpy", no_cfunc_wrapper=True)
+helper = njit(error_model="numpy", no_cpython_wrapper=True, no_cfunc_wrapper=True, forceinline=True)
 
 
 @intrinsic

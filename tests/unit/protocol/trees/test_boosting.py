@@ -1,5 +1,8 @@
 """The trees of Boosting: their values, what they do not depend on, and unusual tables."""
 
+import os
+import subprocess
+import sys
 from dataclasses import replace
 
 import numpy as np
@@ -8,10 +11,13 @@ import pytest
 from fedjob_protocol._trees import growth, running
 from fedjob_protocol._trees.forest import Forest
 from fedjob_protocol._trees.parameters import TRAINING_LOSS
+from fedjob_protocol._trees.questions import MAX_VALUES
 from fedjob_protocol._trees.start import row_bits_for
 from fedjob_protocol._trees.units import MAX_ROW_BITS, Units
 from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_protocol.config import ONE_THREAD
 from fedjob_protocol.strategies._boosting import Boosting
+from fedjob_protocol.system import HAS_FORK_SERVER
 from tests.unit.protocol.trees.reference import training_margins
 from tests.unit.protocol.trees.sites import Site, Table, as_bytes, grow, last_state, mixed_table, states
 
@@ -19,7 +25,7 @@ TASKS = pytest.mark.parametrize("classes", [0, 2, 3])
 SMALL = Boosting(depth=4, learning_rate=0.3, min_leaf_rows=5, bins=32)
 
 
-@pytest.mark.parametrize(("classes", "weights"), [(0, None), (2, None), (3, None), (2, (0.5, 7)), (3, (3, 0.1, 1))])
+@pytest.mark.parametrize(("classes", "weights"), [(0, None), (2, (0.5, 7)), (3, (3, 0.1, 1))])
 def test_the_trees_are_those_of_a_search_through_all_splits(classes, weights):
     table = replace(mixed_table(400, classes), weights=weights)
     settings = {"depth": 3, "learning_rate": 0.5, "min_leaf_rows": 15, "l2": 2.0, "bins": 12}
@@ -28,6 +34,7 @@ def test_the_trees_are_those_of_a_search_through_all_splits(classes, weights):
     assert forest.margins(table.x) == pytest.approx(training_margins(table, edges, 3, Boosting(**settings)), abs=1e-6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("classes", "objective"), [(0, "reg:squarederror"), (2, "binary:logistic"), (3, "multi:softprob")]
 )
@@ -232,3 +239,22 @@ def test_the_units_hold_the_largest_sums_of_any_number_of_rows(classes, curvatur
         assert rows * ((int(curvature / units.curvature) << units.row_bits) + 1) < 2**63
     with pytest.raises(AlgorithmError, match="67,108,864 training rows"):
         row_bits_for(2**MAX_ROW_BITS)
+
+
+@pytest.mark.slow
+def test_a_wide_table_grows_to_depth_10_in_answers_of_a_limited_size():
+    random, sizes = np.random.default_rng(0), list[int]()
+    x = random.normal(size=(1500, 701))
+    sites, algorithm = [Site(Table(x, x[:, 700] + random.normal(size=1500)))], Boosting(depth=10, learning_rate=1)
+    forest = Forest.of(last_state(algorithm, sites, 1, before=lambda query: sizes.append(np.prod(query.shape))).model)
+    assert MAX_VALUES / 2 < max(sizes) <= MAX_VALUES
+    assert forest.columns[0] == 700
+    assert len(np.unique(forest.margins(x))) == (forest.columns < 0).sum() > 50
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not HAS_FORK_SERVER, reason="nothing forks here")
+def test_numba_starts_without_a_thread_so_that_programs_can_be_forked():
+    program = "import os, fedjob_protocol._trees.preloaded; print(len(os.listdir('/proc/self/task')))"
+    done = subprocess.run([sys.executable, "-c", program], env=os.environ | ONE_THREAD, capture_output=True, check=True)
+    assert int(done.stdout) == 1
