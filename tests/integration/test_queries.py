@@ -61,7 +61,7 @@ def digests(tmp_path_factory):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("per_pod", "spec"),
-    [(1, {}), (2, {}), (1, MASKED), (2, MASKED), (1, {"aggregator": {"replicas": 3}, "privacy": {"tls": {}}})],
+    [(1, {}), (2, {}), (1, MASKED), (2, MASKED), (1, {"aggregator": {"replicas": 3}, "privacy": {"tls": True}})],
     ids=["plain", "hosts", "masked", "masked hosts", "standbys and TLS"],
 )
 def test_kills_at_a_query_change_no_digest_and_count_as_no_failure(per_pod, spec, digests, tmp_path):
