@@ -41,7 +41,7 @@ class HostedClients:
         is_wrapped = config.model.exclude or config.data.name in ("csv", *SURVEYED)
         self._blank = BlankTrainer(None if is_wrapped else trainer_class(config), self._loader.construct, self._cache)
         self._residents: dict[int, Loaded] = {}
-        """Clients whose state is in no folder."""
+        """Clients whose state is in no folder, or whose algorithm has a cache."""
 
     def call(
         self,
@@ -62,7 +62,9 @@ class HostedClients:
         except BaseException:
             self._loader.bases.clear()
             raise
-        if step is not None and not loaded.is_disposable:
+        # A trainer that may have a state has to be created within a step, so one that only answers queries is dropped.
+        may_stay = step is not None or (loaded.site_cache.is_used and self._loader.profile.keeps_nothing)
+        if may_stay and not loaded.is_disposable:
             self._residents[index] = loaded
         is_unchanged = is_training(step) and index not in self._residents and loaded.keeper.has_no_state
         self._cache.release(is_unchanged=is_unchanged)
