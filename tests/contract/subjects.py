@@ -77,6 +77,7 @@ SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
     "Median, together": Subject("Median", TRAITS["Median"], training=_TOGETHER),
     "Scaffold, together and alone": Subject("Scaffold", TRAITS["Scaffold"], training=_TOGETHER | _ALONE),
     "own algorithm": Subject("own_code:Cooling", Traits()),
+    "own queries": Subject("own_code:Asking", Traits(has_queries=True), trainer="own_code:Momentum"),
     "own analysis": Subject(
         "own_analysis:Quantiles",
         Analysis.traits,
