@@ -346,7 +346,7 @@ def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[st
     if request.privacy is not None:
         spec["privacy"] = merged({}, request.privacy, Privacy)
     document: dict[str, Any] = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "study"}, "spec": spec}
-    document = apply_overrides(document, request.overrides)
-    if is_forest and as_object(as_object(document.get("spec")).get("evaluation")).get("modes") == []:
-        without_early_stopping(document["spec"])
-    return document
+    changed: dict[str, Any] = apply_overrides(document, request.overrides)
+    if is_forest and as_object(as_object(changed.get("spec")).get("evaluation")).get("modes") == []:
+        without_early_stopping(changed["spec"])
+    return changed

@@ -57,8 +57,8 @@ async def _records(get: Callable[[str], Awaitable[bytes]], last: int, whole: set
 def _point(record: RoundRecord) -> RoundRecord:
     """Keep the overall metrics, and the counts that decide whether they may be shown."""
     sums = {name: value for name, value in (record.sums or {}).items() if name in ("yes", "no")}
-    dropped = {"participants": [], "contributors": [], "client_evaluations": [], "spread": {}, "fingerprint": {}}
-    return record.model_copy(update={**dropped, "sums": sums})
+    by_site = {name: list[object]() for name in ("participants", "contributors", "client_evaluations")}
+    return record.model_copy(update={**by_site, "spread": {}, "fingerprint": {}, "sums": sums})
 
 
 def _formatted(job: FederatedJob, records: Sequence[RoundRecord], model: bytes | None) -> dict[JobFile, bytes]:
