@@ -58,5 +58,5 @@ def _try_out(kind: type[StackedDescent], model: Model) -> None:
     for each in (kind, StackedDescent):
         descent = each(model, params, config, [None] * len(plans))
         results.append([*descent.run(chunk, config.check_cancelled), *descent.params.values()])
-    if not all(np.allclose(*pair, rtol=CLOSE, atol=CLOSE) for pair in zip(*results, strict=True)):
+    if not all(np.allclose(one, other, CLOSE, CLOSE) for one, other in zip(*results, strict=True)):
         raise GpuUnavailableError("the results of a group differ between this GPU and the CPU; please report this")
