@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 import torch
 from torch import nn
+from torch.utils.data import DataLoader, RandomSampler, TensorDataset
 
 from fedjob_client.torch._vectorized import batches, group, wide
 from fedjob_client.torch._vectorized.recording import Library
@@ -138,6 +139,27 @@ def test_odd_sizes_and_threads_leave_the_bits_independent(inputs, hidden, batch)
     assert_independent(host, host.together(CLIENTS))
     assert torch.get_num_threads() == 3
     torch.set_num_threads(1)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        lambda _, generator: {"shuffle": True, "generator": generator, "drop_last": True},
+        lambda *_: {},
+        lambda *_: {"shuffle": True},
+        lambda *_: {"shuffle": True, "generator": torch.default_generator},
+        lambda rows, generator: {"sampler": RandomSampler(rows, num_samples=31, generator=generator)},
+        lambda rows, generator: {"sampler": RandomSampler(rows, replacement=True, generator=generator)},
+    ],
+    ids=["drop last", "in order", "without a generator", "global generator", "more rows", "with replacement"],
+)
+def test_each_way_to_shuffle_gives_the_loop_s_batches_and_masks(options):
+    class Shuffled(ZOO["layer norm and dropout"]):
+        def make_loader(self, split, batch_size, generator=None):
+            rows = TensorDataset(*self.examples())
+            return DataLoader(rows, batch_size, **options(rows, generator))
+
+    assert_like_the_loop(Host(Shuffled, local_steps=7), [1, 4])
 
 
 def test_lanes_can_be_trained_again():

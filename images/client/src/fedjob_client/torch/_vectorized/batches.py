@@ -12,6 +12,8 @@ from fedjob_client.torch.shortcuts import in_whole_batches
 
 GATHERED_BYTES: Final = 1 << 20
 """Rows are taken from a ``TensorDataset`` in pieces of about this size."""
+_WORKERS_SEED: Final = torch.empty((), dtype=torch.int64, device="cpu")
+"""A ``DataLoader`` draws it in each epoch, also without workers."""
 
 
 def is_indexed(loader: Any) -> bool:
@@ -23,22 +25,27 @@ def is_indexed(loader: Any) -> bool:
 
 def indexed_epoch(loader: Any) -> Iterator[Any]:
     """Yield the batches of such a loader, with the same use of random numbers. Nothing else holds their memory."""
-    torch.empty((), dtype=torch.int64, device="cpu").random_(
-        generator=loader.generator
-    )  # as a DataLoader, for its workers
-    order, size, tensors = (
-        torch.tensor(list(loader.sampler), dtype=torch.int64),
-        loader.batch_size,
-        loader.dataset.tensors,
-    )
+    _WORKERS_SEED.random_(generator=loader.generator)
+    order, size, tensors = _order(loader.sampler), loader.batch_size, loader.dataset.tensors
     if loader.drop_last:
         order = order[: len(order) - len(order) % size]
-    if not len(order):
-        return
-    row_bytes = sum(item.nbytes // len(item) for item in tensors)
-    rows = size * max(1, GATHERED_BYTES // max(1, size * row_bytes))
-    for piece in order.split(rows) if rows < len(order) else (order,):
-        yield from map(list, zip(*(item.index_select(0, piece).split(size) for item in tensors), strict=True))
+    total = order.shape[0]
+    rows = size * max(1, GATHERED_BYTES // max(1, size * sum(item.nbytes // (item.shape[0] or 1) for item in tensors)))
+    for first in range(0, total, rows):
+        piece = order if rows >= total else order[first : first + rows]
+        sizes = [min(size, total - at) for at in range(first, min(total, first + rows), size)]
+        parts = [item.index_select(0, piece).split_with_sizes(sizes) for item in tensors]
+        yield from map(list, zip(*parts, strict=True))
+
+
+def _order(sampler: Any) -> Any:
+    """Return the rows of an epoch, for the usual shuffle without a list in between."""
+    rows, generator = len(sampler.data_source), getattr(sampler, "generator", None)
+    if generator is None or sampler.replacement or sampler.num_samples != rows:
+        return torch.tensor(list(sampler), dtype=torch.int64, device="cpu")
+    order = torch.randperm(rows, generator=generator, device="cpu")
+    torch.randperm(rows, generator=generator, device="cpu")  # the sampler draws a second one, and uses none of it
+    return order
 
 
 def watched_epoch(loader: Iterable[Any], model: Any) -> Iterator[Any]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 import numpy as np
@@ -13,7 +14,7 @@ from fedjob_client.torch.tensors import _borrowed, tensors_of
 from fedjob_client.trainer import Params
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Layout:
     """A round's model. Tied tensors have several names, and one block."""
 
@@ -53,6 +54,10 @@ class Layout:
             params=params,
         )
 
+    @cached_property
+    def _shaped(self) -> list[Any]:
+        return [block.as_strided(ref.shape, ref.strides) for ref, block in zip(self.refs, self.start, strict=True)]
+
     def tensors(self, model: Any) -> list[Any]:
         """Return the tensor of each block in a client's module."""
         found = []
@@ -70,17 +75,15 @@ class Layout:
     def load(self, model: Any) -> list[Any]:
         """Copy the round's model into a client's module, and return its tensors."""
         tensors = self.tensors(model)
+        if [tensor.shape for tensor in tensors] != [ref.shape for ref in self.refs]:
+            raise refusal("the modules of the clients differ in their shapes")
         with torch.no_grad():
-            for tensor, ref, block in zip(tensors, self.refs, self.start, strict=True):
-                if tensor.shape != ref.shape:
-                    raise refusal("the modules of the clients differ in their shapes")
-                tensor.copy_(block.as_strided(ref.shape, ref.strides))
+            torch._foreach_copy_(tensors, self._shaped)  # noqa: SLF001 - has no public name
         return tensors
 
     def check_loaded(self, model: Any) -> None:
         """Raise `SettingsError` if a client's module no longer has the round's model."""
-        pairs = zip(self.tensors(model), self.refs, self.start, strict=True)
-        if not all(torch.equal(item, block.as_strided(ref.shape, ref.strides)) for item, ref, block in pairs):
+        if not all(map(torch.equal, self.tensors(model), self._shaped)):
             raise refusal("make_loader or its loader changes the module's tensors")
 
     def flat(self, slot: int, array: Any) -> Any:
