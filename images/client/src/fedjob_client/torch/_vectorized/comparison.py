@@ -48,7 +48,8 @@ def _compare(trainer: Any, layout: Layout, library: Library, batch: Any, rows: i
         inputs = [*tensors, *(reach.tensors[number] for number in recording.constants)]
         inputs += [draw.ref.empty().copy_(draw.run()) for draw in program.draws]
         replay = Replay.of(program, layout.refs, is_wide=False, descends=False)
-        gradients, metrics = replay.run([block.clone() for block in layout.start], list(map(block_of, inputs)), 0.0)
+        bound = replay.bind([block.clone() for block in layout.start])
+        gradients, metrics = replay.run(bound, list(map(block_of, inputs)), 0.0)
     state, buffers = layout.tensors(trainer.model), [(item, item.clone()) for item in trainer.model.buffers()]
     expected, loss, measure = step_of(trainer, [state[slot] for slot in layout.learned], batch)
     numbers = {"loss": loss, **measure()}

@@ -78,7 +78,7 @@ class Layout:
         if [tensor.shape for tensor in tensors] != [ref.shape for ref in self.refs]:
             raise refusal("the modules of the clients differ in their shapes")
         with torch.no_grad():
-            torch._foreach_copy_(tensors, self._shaped)  # noqa: SLF001 - has no public name
+            torch._foreach_copy_(tensors, self._shaped)
         return tensors
 
     def check_loaded(self, model: Any) -> None:

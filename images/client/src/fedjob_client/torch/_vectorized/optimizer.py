@@ -1,7 +1,7 @@
 """The models of several clients as rows, and the steps of ``torch.optim``'s SGD, Adam and AdamW on them."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import torch
@@ -20,6 +20,8 @@ class Rows:
     others: dict[tuple[str, int], Any]
     """Moments, sums of gradients and corrections, by their kind and their block."""
     steps: list[int]
+    bound: dict[Any, dict[int, Any]] = field(default_factory=dict)
+    """For the latest replays, their views of the values."""
 
     def take(self, lanes: Sequence[int]) -> "Rows":
         """Copy some clients."""

@@ -2,10 +2,14 @@
 
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import torch
+from torch.utils import deterministic
+
+_FLAGS: Final[Any] = deterministic
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +83,8 @@ class Program:
     key: bytes
     """Equal for programs that compute the same from their inputs."""
     calls: Sequence[Call]
-    inputs: Sequence[int]
-    """The blocks of the batch's tensors, the client's constants and the draws."""
+    inputs: Sequence[Ref]
+    """The batch's tensors, the client's constants and the draws."""
     literals: Mapping[int, Any]
     """The blocks of tensors that the code spells out."""
     draws: Sequence[Draw]
@@ -110,6 +114,16 @@ def block_of(tensor: Any) -> Any:
 def storage_id(tensor: Any) -> int:
     """Return a number for a tensor's memory. Empty tensors have no address."""
     return int(tensor.untyped_storage()._cdata)  # noqa: SLF001 - has no public name
+
+
+@contextmanager
+def new_memory(*, is_filled: bool) -> Iterator[None]:
+    """Choose whether the deterministic mode fills each new tensor with NaN, which takes time."""
+    before, _FLAGS.fill_uninitialized_memory = _FLAGS.fill_uninitialized_memory, is_filled
+    try:
+        yield
+    finally:
+        _FLAGS.fill_uninitialized_memory = before
 
 
 def leaves(value: Any) -> Iterator[Any]:

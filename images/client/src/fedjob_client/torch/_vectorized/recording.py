@@ -130,7 +130,7 @@ def _recorded(trainer: Any, layout: Layout, reach: Reach, batch: Any, rows: int)
     program = Program(
         key=xxhash.xxh3_128_digest(repr((calls, layouts, literals, recorder.draws, gradients, metrics)).encode()),
         calls=calls,
-        inputs=[*(block.slot for block in inputs), *(draw.ref.slot for draw in recorder.draws)],
+        inputs=[*layouts, *(draw.ref for draw in recorder.draws)],
         literals=recorder.literals,
         draws=recorder.draws,
         gradients=gradients,

@@ -2,25 +2,32 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import torch
-from torch.utils import deterministic
 
 from fedjob_client.torch._vectorized.program import Call, Program, Ref, leaves
 from fedjob_client.torch._vectorized.wide import WIDTH, rule_for
 
 aten: Final = torch.ops.aten
-_BOUND: Final = {
-    op: getattr(torch, op.overloadpacket.__name__)
-    for op in (
-        *(aten.addmm.default, aten.mm.default, aten.bmm.default, aten.relu.default, aten.sum.dim_IntList),
-        *(aten.mean.default, aten.argmax.default, aten.eq.Tensor, aten.mul.Tensor, aten.add.Tensor),
-        *(aten._log_softmax.default, aten._log_softmax_backward_data.default, aten.ones_like.default),  # noqa: SLF001
-    )
-} | {aten.addmm_.default: torch.Tensor.addmm_, aten.add_.Tensor: torch.Tensor.add_}
-"""Frequent operations as PyTorch's functions, which take their arguments several times as fast."""
+_BOUND: Final = (
+    {
+        op: getattr(torch, op.overloadpacket.__name__)
+        for op in (
+            *(aten.addmm.default, aten.mm.default, aten.bmm.default, aten.relu.default, aten.sum.dim_IntList),
+            *(aten.mean.default, aten.argmax.default, aten.eq.Tensor, aten.mul.Tensor, aten.add.Tensor),
+            *(aten._log_softmax.default, aten._log_softmax_backward_data.default),  # noqa: SLF001
+        )
+    }
+    | {aten.addmm_.default: torch.Tensor.addmm_, aten.add_.Tensor: torch.Tensor.add_}
+    | {
+        op: op
+        for op in (aten.nll_loss_forward.default, aten.nll_loss_backward.default, aten.threshold_backward.default)
+    }
+)
+"""Frequent operations whose results always have the recorded layout, each in the form that is called fastest."""
 _Getter: TypeAlias = Callable[[dict[int, Any]], Any]
 
 
@@ -31,23 +38,37 @@ class _Instruction(NamedTuple):
     """For the arguments with tensors."""
     named: dict[str, Any]
     named_getters: list[tuple[str, _Getter]]
+    slot: int | None
+    """The block of a single result that needs no check."""
     results: list[tuple[int, Ref, bool]]
+    """Otherwise: position, layout, and whether that is contiguous."""
     freed: list[int]
 
 
 class Replay:
-    """A program, prepared to run. With ``descends``, it ends with a step of plain SGD in place of the gradients."""
+    """A program, prepared to run. With ``descends``, it ends with a step of plain SGD in place of the gradients.
+
+    Creating a view takes as long as a small operation, so those that outlast a step are made only once, by `bind`.
+    """
 
     def __init__(self, program: Program, state: Sequence[Ref], *, is_wide: bool, descends: bool) -> None:
-        self._program, self._is_wide = program, is_wide
+        self._program, self._is_wide, self._state = program, is_wide, len(state)
         calls, updates = _descending(program, state) if descends else (list(program.calls), [])
-        self._created = {ref.slot: ref for call in calls for ref in call.results if ref}
+        written = {slot for call in calls for slot in call.written}
+        self._inputs = [ref.slot for ref in program.inputs]
+        self._changed = written.intersection([*self._inputs, *program.literals])
+        self._whole = {ref for call in calls for ref in call.results if ref}
+        self._whole |= {ref for ref in program.inputs if ref.is_contiguous}
+        self._windows: dict[Ref, int] = {}
+        """Those on the model, with numbers below 0."""
+        ones = [call for call in calls if call.op is aten.ones_like.default and _created(call).slot not in written]
+        self._ones = [_created(call) for call in ones]
+        calls = [call for call in calls if call not in ones]
         gradients = {} if descends else {slot: _flat(ref) for slot, ref in program.gradients.items()}
         metrics = [ref for ref in program.metrics.values() if isinstance(ref, Ref)]
         self._gradients = {slot: self._getter(ref) for slot, ref in gradients.items()}
         self._metrics = [self._getter(ref) for ref in metrics]
-        self._changed = {slot for call in calls for slot in call.written}.intersection(program.inputs)
-        needed = {ref.slot for ref in (*gradients.values(), *metrics)}
+        needed = {*range(len(state)), *(ref.slot for ref in (*gradients.values(), *metrics))}
         instructions = []
         for call in reversed([*calls, *updates]):
             used = {ref.slot for ref in (*call.refs, *call.results) if ref}
@@ -64,50 +85,56 @@ class Replay:
         replay: Replay = program.replays[is_wide, descends]
         return replay
 
-    def run(self, state: Sequence[Any], inputs: Sequence[Any], rate: float) -> tuple[dict[int, Any], list[Any]]:
-        """Return the gradients as blocks with the clients as the first axis, and the metrics that are tensors."""
-        # The deterministic mode would fill each result with NaN first.
-        fills, deterministic.fill_uninitialized_memory = deterministic.fill_uninitialized_memory, False  # type: ignore[attr-defined, unused-ignore]
-        try:
-            return self._run(state, inputs, rate)
-        finally:
-            deterministic.fill_uninitialized_memory = fills  # type: ignore[attr-defined, unused-ignore]
-
-    def _run(self, state: Sequence[Any], inputs: Sequence[Any], rate: float) -> tuple[dict[int, Any], list[Any]]:
-        blocks = dict(enumerate(state))
-        blocks.update(zip(self._program.inputs, inputs, strict=True))
-        for slot in self._changed:  # a lane may be trained again
-            blocks[slot] = blocks[slot].clone()
+    def bind(self, state: Sequence[Any]) -> dict[int, Any]:
+        """Return the tensors that all steps on some blocks of a model use."""
+        blocks, lanes = dict(enumerate(state)), (WIDTH,) if self._is_wide else ()
+        bound = {number: self._window(ref)(blocks) for ref, number in self._windows.items()}
         for slot, literal in self._program.literals.items():
-            blocks[slot] = literal.reshape(1, -1).repeat(WIDTH if self._is_wide else 1, 1)
+            bound[slot] = literal.reshape(1, -1).repeat(WIDTH if self._is_wide else 1, 1)
+        for ref in self._ones:
+            ones = torch.ones((*lanes, ref.span), dtype=ref.dtype, device=ref.device)
+            bound[ref.slot] = self._window(ref)({ref.slot: ones})
+        return bound
+
+    def run(self, bound: dict[int, Any], inputs: Sequence[Any], rate: float) -> tuple[dict[int, Any], list[Any]]:
+        """Return the gradients as blocks with the clients as the first axis, and the metrics that are tensors."""
+        blocks = bound | dict(zip(self._inputs, inputs, strict=True))
+        for changed in self._changed:  # a lane may be trained again
+            blocks[changed] = blocks[changed].clone()
         for instruction in self._updates:
             instruction.named["alpha"] = -rate
         conformed = _conformed_wide if self._is_wide else _conformed
-        for function, template, getters, named, named_getters, results, freed in self._instructions:
+        for function, template, getters, named, named_getters, slot, results, freed in self._instructions:
             args = template.copy()
             for position, getter in getters:
                 args[position] = getter(blocks)
             if named_getters:
                 named = named | {name: getter(blocks) for name, getter in named_getters}  # noqa: PLW2901
             found = function(*args, **named)
-            if results:
-                found = (found,) if isinstance(found, torch.Tensor) else list(leaves(found))
+            if slot is not None:
+                blocks[slot] = found
+            elif results:
+                found = found if isinstance(found, tuple | list) else (found,)
                 for position, ref, is_contiguous in results:
                     blocks[ref.slot] = conformed(found[position], ref, is_contiguous)
-            for slot in freed:
-                del blocks[slot]
+            for unused in freed:
+                del blocks[unused]
         lanes = WIDTH if self._is_wide else 1
         gradients = {slot: getter(blocks).view(lanes, -1) for slot, getter in self._gradients.items()}
         return gradients, [getter(blocks) for getter in self._metrics]
 
     def _instruction(self, call: Call, freed: list[int]) -> _Instruction:
         function = rule_for(call) if self._is_wide else _BOUND.get(call.op, call.op)
+        is_bound = not self._is_wide and call.op in _BOUND
+        if not (self._is_wide or is_bound) and len(call.op._schema.returns) > 1:  # noqa: SLF001 - has no public name
+            function = partial(_flattened, function)
         return _Instruction(
             function,
             list(call.args),
             [(position, self._getter(item)) for position, item in enumerate(call.args) if _has_ref(item)],
             dict(call.named),
             [(name, self._getter(item)) for name, item in call.named.items() if _has_ref(item)],
+            _created(call).slot if is_bound and len(call.results) == 1 and call.results[0] else None,
             [(position, ref, ref.is_contiguous) for position, ref in enumerate(call.results) if ref],
             freed,
         )
@@ -118,9 +145,12 @@ class Replay:
             return lambda blocks: [getter(blocks) for getter in getters]
         if not isinstance(value, Ref):
             return lambda _: value
-        slot, shape, strides, offset = value.slot, value.shape, value.strides, value.offset
-        if self._created.get(slot) == value:
-            return itemgetter(slot)
+        if value.slot < self._state:
+            return itemgetter(self._windows.setdefault(value, -1 - len(self._windows)))
+        return itemgetter(value.slot) if value in self._whole else self._window(value)
+
+    def _window(self, ref: Ref) -> _Getter:
+        slot, shape, strides, offset = ref.slot, ref.shape, ref.strides, ref.offset
         if self._is_wide:
             return lambda blocks: (block := blocks[slot]).as_strided(
                 (WIDTH, *shape), (block.stride(0), *strides), block.storage_offset() + offset
@@ -128,6 +158,14 @@ class Replay:
         if offset:
             return lambda blocks: (block := blocks[slot]).as_strided(shape, strides, block.storage_offset() + offset)
         return lambda blocks: blocks[slot].as_strided(shape, strides)
+
+
+def _flattened(op: Any, *args: Any, **named: Any) -> list[Any]:
+    return list(leaves(op(*args, **named)))
+
+
+def _created(call: Call) -> Ref:
+    return next(filter(None, call.results))
 
 
 def _conformed(tensor: Any, ref: Ref, is_contiguous: bool) -> Any:  # noqa: FBT001 - called for each operation
@@ -158,10 +196,10 @@ def _descending(program: Program, state: Sequence[Ref]) -> tuple[list[Call], lis
         at = next((at for at, call in enumerate(calls) if call.op is aten.mm.default and _is(call, gradient)), None)
         changing = {*range(len(state)), *(each for call in calls[at:] for each in call.written)}
         if at is None or uses.count(gradient.slot) > 1 or any(ref.slot in changing for ref in calls[at].refs):
-            updates.append(Call(aten.add_.Tensor, (_flat(state[slot]), _flat(gradient)), {"alpha": -0.5}, (), (slot,)))
+            updates.append(Call(aten.add_.Tensor, (state[slot], gradient), {"alpha": -0.5}, (), (slot,)))
         else:
             product = calls.pop(at)
-            weights = replace(product.results[0], slot=slot)  # type: ignore[type-var]
+            weights = replace(_created(product), slot=slot)
             updates.append(Call(aten.addmm_.default, (weights, *product.args), {"alpha": -0.5}, (), (slot,)))
     return calls, updates
 

@@ -23,7 +23,7 @@ class Tally:
     def add(self, batches: Mapping[int, Batch], tensors: Sequence[Any]) -> None:
         """Take the metrics of a replay: single numbers, or one for each lane."""
         self._unread.append((batches, tensors))
-        if len(self._unread) == UNREAD_STEPS or not tensors or tensors[0].is_cpu:
+        if len(self._unread) == UNREAD_STEPS:
             self._read()
 
     def epochs(self, lane: int, count: int) -> list[Metrics]:

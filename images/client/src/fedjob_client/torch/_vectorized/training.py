@@ -3,16 +3,19 @@
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, Final
 
 import torch
 
 from fedjob_client.torch._vectorized.layout import Layout
 from fedjob_client.torch._vectorized.optimizer import Optimizer, Rows
+from fedjob_client.torch._vectorized.program import new_memory
 from fedjob_client.torch._vectorized.replay import Replay
 from fedjob_client.torch._vectorized.steps import Batch, Flush
 from fedjob_client.torch._vectorized.tally import Tally
 from fedjob_client.torch._vectorized.wide import WIDTH
+
+BOUND_REPLAYS: Final = 16
 
 
 class Training:
@@ -25,8 +28,9 @@ class Training:
     def alone(self, steps: Iterable[Batch | Flush], correction: Mapping[int, Any]) -> Rows:
         """Train one client, as lane 0."""
         rows = self._optimizer.start([correction])
-        for step in steps:
-            self._step(rows, {0: step}, is_wide=False)
+        with new_memory(is_filled=False):
+            for step in steps:
+                self._step(rows, {0: step}, is_wide=False)
         return rows
 
     def together(
@@ -40,7 +44,7 @@ class Training:
         rows = self._optimizer.start([*corrections, *[{}] * (WIDTH - len(lanes))])
         result = rows.take(range(len(lanes)))
         queues = {lane: deque(steps) for lane, steps in enumerate(lanes) if steps}
-        with _one_thread():
+        with _one_thread(), new_memory(is_filled=False):
             while queues:
                 check_cancelled()
                 alike: defaultdict[Any, dict[int, Any]] = defaultdict(dict)
@@ -75,8 +79,12 @@ class Training:
         if is_wide:
             inputs = [torch.stack(blocks) for blocks in zip(*(step.inputs for step in padded), strict=True)]
         replay = Replay.of(first.program, self._layout.refs, is_wide=is_wide, descends=optimizer.is_plain)
-        with torch.no_grad():
-            gradients, metrics = replay.run(rows.values, inputs, optimizer.rate)
+        if replay not in rows.bound:
+            if len(rows.bound) == BOUND_REPLAYS:
+                rows.bound.clear()
+            rows.bound[replay] = replay.bind(rows.values)
+        with torch.inference_mode():
+            gradients, metrics = replay.run(rows.bound[replay], inputs, optimizer.rate)
             self.tally.add(steps, metrics)
             if optimizer.accumulates:
                 optimizer.add(rows, gradients, [max(step.rows, 1) for step in padded])

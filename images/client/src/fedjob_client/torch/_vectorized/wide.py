@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 
 import torch
 
-from fedjob_client.torch._vectorized.program import Call, Ref, leaves, resolved, storage_id
+from fedjob_client.torch._vectorized.program import Call, Ref, leaves, new_memory, resolved, storage_id
 
 WIDTH: Final = 32
 """PyTorch's loops take two SIMD vectors at a time, at most 32 floats, and compute the rest with other code, which may
@@ -216,7 +216,7 @@ def _is_even(call: Call, rule: Rule) -> bool:
     """Return whether a rule gives the operation's result, with the same bits in each place and beside NaN."""
     generator = torch.Generator().manual_seed(0)
     try:
-        with warnings.catch_warnings():
+        with warnings.catch_warnings(), new_memory(is_filled=True):
             warnings.filterwarnings("error", ".*performance drop.*")  # vmap would loop, and without copies
             return all(_passes(call, rule, generator, trial) for trial in range(TRIALS))
     except torch.OutOfMemoryError:
