@@ -89,7 +89,7 @@ class Comparison:
         for points in zip(*curves.values(), strict=True):
             cells = (f"{point.mean:.1f} [{point.low:.1f} - {point.high:.1f}]" for point in points)
             lines.append(f"  {points[0].round:>5}" + "".join(f"{cell:>24}" for cell in cells))
-        lines += [row.line() for row in (*self.times(), *self.ratios())]
+        lines += [row.line() for row in self.times()] + [check.line() for check in self.ratios()]
         if self.agrees() is None:
             return "\n".join([*lines, "  no verdict: it needs two seeds or more"])
         verdict = f"  the curves {'agree' if self.agrees() else 'DO NOT AGREE'} within the spread of the seeds"

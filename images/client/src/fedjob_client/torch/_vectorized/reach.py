@@ -24,6 +24,7 @@ from typing import Any, Final, Generic
 import numpy as np
 import torch
 import xxhash
+from typing_extensions import override
 
 from fedjob_client.torch._vectorized.program import storage_id
 from fedjob_client.torch._vectorized.refusals import check_layer, refusal
@@ -59,9 +60,11 @@ class _Same:
     def __init__(self, value: Any) -> None:
         self.value = value
 
+    @override
     def __eq__(self, other: object) -> bool:
         return isinstance(other, _Same) and other.value is self.value
 
+    @override
     def __hash__(self) -> int:
         return id(self.value)
 
@@ -160,7 +163,7 @@ class _Walk:
         self.positions: list[int] = []
 
     def value(self, value: Any) -> None:
-        kind = type(value)
+        kind: Any = type(value)
         if kind in _ATOMS:
             self.tokens.append(value)
         elif kind is bool or kind is int or kind is float:
@@ -216,7 +219,7 @@ class _Walk:
         if array.dtype.hasobject:
             self._items(array.ravel().tolist())
         else:
-            self.tokens.append(xxhash.xxh3_128_digest(np.ascontiguousarray(array).reshape(-1).view(np.uint8)))
+            self.tokens.append(xxhash.xxh3_128_digest(np.ascontiguousarray(array).reshape(-1).view(np.uint8).data))
 
     def _layer(self, layer: Any) -> None:
         check_layer(layer)
@@ -277,7 +280,7 @@ class _Walk:
         self._class(kind, is_called=True)
 
     def _object(self, value: Any) -> None:
-        kind = type(value)
+        kind: Any = type(value)
         self._class(kind)
         attributes = list(getattr(value, "__dict__", {}).items())
         attributes += [(name, getattr(value, name, None)) for name in _slots(kind)]

@@ -55,6 +55,7 @@ def _renumbered(call: Call) -> Call:
 def _tried(call: Call) -> Rule:
     if not call.refs:
         return partial(_once, call.op)
+    own: Rule | None
     if torch.Tag.pointwise in call.op.tags or call.op in _POINTWISE:
         own = _pointwise(call)
     else:
