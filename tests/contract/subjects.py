@@ -62,7 +62,9 @@ SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
     "Study with random intercepts": _study("ill ~ smoker + weight + (1 | .site)", {"name": "ill"}),
     "Study of an order": _study("ordered(ward, levels = c('main', 'east', 'west')) ~ smoker + weight", model="ordinal"),
     "trees of several classes": Subject(
-        "Boosting", TRAITS["Boosting"], outcome={"label": "year", "classes": [2019, 2020, 2021, 2022]}
+        "Boosting",
+        TRAITS["Boosting"],
+        outcome={"label": "year", "classes": [2019, 2020, 2021, 2022], "ignore": ["ill"]},
     ),
     "trees of a number": Subject(
         "Boosting", TRAITS["Boosting"], cohort="linear", outcome={"label": "cost", "numeric": ["cost"]}
