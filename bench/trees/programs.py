@@ -67,11 +67,13 @@ def run_fedjob(files: list[Path], trees: int, test: Any, folder: Path, *, masked
     return Outcome(trees=(last - first).total_seconds(), command=seconds, processor=processor, scores=scores)
 
 
-def run_xgboost(files: list[Path], trees: int, test: Any, folder: Path, *, python: Path, federated: bool) -> Outcome:
+def run_xgboost(
+    files: list[Path], trees: int, test: Any, folder: Path, *, python: Path, federated: bool, matrix: str
+) -> Outcome:
     """Run XGBoost with all cores, on the pooled rows or with a worker for each file."""
     import xgboost  # noqa: PLC0415 - the help needs none
 
-    task = {"files": [*map(str, files)], "trees": trees, "federated": federated, "quantiles": True}
+    task = {"files": [*map(str, files)], "trees": trees, "federated": federated, "matrix": matrix}
     program = [str(python), "-P", str(Path(__file__).with_name("xgboost_program.py")), json.dumps(task)]
     seconds, processor = _execute([*OWN_NETWORK, *program] if federated else program, folder)
     scores = xgboost.Booster(model_file=folder / "model.json").inplace_predict(test, predict_type="margin")

@@ -93,9 +93,13 @@ def main() -> None:
         parser.error("use at least 10000 rows and one tree")
     require_linux()
     xgboost = partial(run_xgboost, python=install_xgboost(options.environment))
+    kinds: Systems = {name: partial(xgboost, federated=True, matrix=name) for name in ("DMatrix", "QuantileDMatrix")}
+    trial = measure(kinds, options.rows // 5, 1, options.folder)
+    matrix = min(trial, key=lambda name: trial[name].trees)
+    xgboost = partial(xgboost, matrix=matrix)
     systems: Systems = {PLAIN: partial(run_fedjob, masked=False), MASKED: partial(run_fedjob, masked=True)}
     systems |= {FEDERATED: partial(xgboost, federated=True), POOLED: partial(xgboost, federated=False)}
-    machine = describe() | {"xgboost": XGBOOST_VERSION}
+    machine = describe() | {"xgboost": f"{XGBOOST_VERSION} with {matrix}, the faster in a trial"}
     print(", ".join(f"{name} {value}" for name, value in machine.items()), flush=True)
     measure({PLAIN: systems[PLAIN]}, 1000, 2, options.folder)  # compiles the kernels
     smaller = compare(systems, options.rows // 10, options, None)

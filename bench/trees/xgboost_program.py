@@ -33,7 +33,7 @@ def _train(files: list[str], threads: int, task: dict[str, Any]) -> None:
     x, labels = np.ascontiguousarray(table[:, :-1]), table[:, -1]
     xgboost.collective.broadcast("all have read their files", 0)
     began = time.perf_counter()
-    kind = xgboost.QuantileDMatrix if task["quantiles"] else xgboost.DMatrix
+    kind = getattr(xgboost, task["matrix"])
     settings = {"objective": "binary:logistic", "tree_method": "hist", "max_depth": 6, "eta": 0.1, "nthread": threads}
     model = xgboost.train(settings, kind(x, labels, nthread=threads), task["trees"])
     seconds = time.perf_counter() - began
