@@ -2,17 +2,16 @@
 
 import ctypes
 import json
-import math
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Final
 
 from fedjob_protocol import _gpu_driver
+from fedjob_protocol._cgroups import memory_limits, usable_cores
 from fedjob_protocol._gpus import like_the_first
 
 DRIVER_SECONDS: Final = 60.0
@@ -31,13 +30,7 @@ class Machine:
 
 def this_machine(root: Path = Path("/")) -> Machine:
     """Return the size of this machine, by CPU affinity and the cgroups (version 1 or 2) below ``root``."""
-    affinity = getattr(os, "sched_getaffinity", None)
-    cores, memory = len(affinity(0)) if affinity else os.cpu_count() or 1, _physical_bytes()
-    for folder in _cgroups(root):
-        for names in (["cpu.max"], ["cpu.cfs_quota_us", "cpu.cfs_period_us"]):
-            if len(quota := _limits(folder, names)) == 2:
-                cores = min(cores, math.ceil(quota[0] / quota[1]))
-        memory = min([memory, *_limits(folder, ["memory.max", "memory.limit_in_bytes"])])
+    cores, memory = usable_cores(root), min([_physical_bytes(), *memory_limits(root)])
     return Machine(cores=cores, memory_bytes=memory, gpu_bytes=_gpu_bytes() if _gpu_driver.may_have_gpus() else ())
 
 
@@ -48,24 +41,6 @@ def _gpu_bytes() -> tuple[int, ...]:
         found = json.loads(subprocess.run(command, capture_output=True, check=True, timeout=DRIVER_SECONDS).stdout)  # noqa: S603 - our own program
         return tuple(found[ordinal][1] for ordinal in like_the_first([name for name, _ in found]))
     return ()
-
-
-def _cgroups(root: Path) -> Iterator[Path]:
-    """Yield the folders of this process's cgroups and of their parents, whose limits apply, too."""
-    with suppress(OSError, ValueError):
-        for line in (root / "proc/self/cgroup").read_text(encoding="utf-8").splitlines():
-            _, controllers, path = line.split(":", 2)
-            own = PurePosixPath(path.lstrip("/"))
-            yield from (root / "sys/fs/cgroup" / controllers / each for each in (own, *own.parents))
-
-
-def _limits(folder: Path, names: list[str]) -> list[int]:
-    """Return the positive numbers in some files. Without a limit, a file is missing, or has ``max`` or -1."""
-    words: list[str] = []
-    for name in names:
-        with suppress(OSError):
-            words += (folder / name).read_text(encoding="ascii").split()
-    return [int(word) for word in words if word.isdecimal() and int(word) > 0]
 
 
 def _physical_bytes() -> int:

@@ -21,6 +21,8 @@ from fedjob_client.site import NO_SITE, Site
 from fedjob_client.site._authority import server_context
 from fedjob_client.site._job_policy import need_of_agent
 from fedjob_client.site.proxies import Proxy
+from fedjob_protocol._cgroups import usable_cores
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.code_settings import ARCHIVE_VARIABLE, ConfigWithCode
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device, Role
 from fedjob_protocol.options import NO_OPTION, CommaSeparated, ServerSettings, between
@@ -36,6 +38,13 @@ NUMBA_OCCUPANCY_VARIABLE: Final = "NUMBA_CUDA_LOW_OCCUPANCY_WARNINGS"
 """Numba warns of problems that are too small to keep a GPU busy; there is nothing wrong with them."""
 
 
+class _Unstated(int):
+    """A default that can be told from the same number in an option."""
+
+
+_ONE_BY_DEFAULT: Final = _Unstated(1)
+
+
 @dataclass(frozen=True, kw_only=True)
 class Settings(ServerSettings):
     """Settings of one client process."""
@@ -48,8 +57,8 @@ class Settings(ServerSettings):
     the first free one]"""
     device: Device = Device.AUTO
     """Where to train; auto uses a GPU if there is one, gpu requires it."""
-    threads: Annotated[int, between(1, 256)] = 1
-    """Threads for your own trainer, or for the model cnn."""
+    threads: Annotated[int, between(1, 256), Parameter(show_default=False)] = _ONE_BY_DEFAULT
+    """Threads for your own trainer, or for the models cnn and trees. [default: 1; for trees, all cores]"""
     server_urls: Annotated[CommaSeparated, Parameter(name="--server-url", env_var="SERVER_URL")] = ()
     """Aggregator to register with; several addresses of one server are separated by commas. [default: none; with
     --client-url http://127.0.0.1:5000]"""
@@ -81,6 +90,11 @@ class Settings(ServerSettings):
     def tls(self) -> PodTls | None:
         """Credentials of a pod in a job with TLS, which only the environment has."""
         return PodTls.read(os.environ, is_required=self.require_tls)
+
+    def threads_for(self, config: ClientConfig) -> int:
+        """Return the threads of a job. Trees take all cores by default, since their bits do not depend on that."""
+        is_forest = not config.trainer and model_traits(config.model.name).is_forest
+        return usable_cores() if is_forest and self.threads is _ONE_BY_DEFAULT else int(self.threads)
 
     def serving_context(self) -> ssl.SSLContext | None:
         """Return the context to serve with; ``None`` without TLS, and for a model server, which anyone may call."""

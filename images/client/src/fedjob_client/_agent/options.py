@@ -75,7 +75,7 @@ class AgentOptions(CommandSettings):
     device: Device | None = None
     """Where to train; auto uses a GPU if there is one, gpu requires it. [default: auto]"""
     threads: Annotated[int | None, between(1, 256)] = None
-    """Threads of each job, for your own trainer or the model cnn. [default: 1]"""
+    """Threads of each job, for your own trainer or the models cnn and trees. [default: 1; for trees, all cores]"""
 
     def given(self) -> dict[str, object]:
         """Return those that are set, as fields of the enrolment."""

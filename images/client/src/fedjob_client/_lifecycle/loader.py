@@ -222,7 +222,7 @@ class TrainerLoader:
             device=config.device,
             role=config.role,
             is_member=bool(settings.server_urls),
-            threads=settings.threads,
+            threads=settings.threads_for(config),
             max_model_bytes=config.max_model_bytes,
             column_order=column_order(config),
             disclosure=settings.site.statistics if settings.server_urls else OWN_CLIENT,

@@ -1,0 +1,28 @@
+"""The threads that a client gives its job."""
+
+import pytest
+
+from fedjob_client import command, settings
+from fedjob_protocol.config import ClientConfig
+
+
+@pytest.mark.parametrize(
+    ("model", "options", "variable", "threads"),
+    [
+        ("trees", [], None, 7),
+        ("trees", ["--threads", "1"], None, 1),
+        ("trees", [], "1", 1),
+        ("trees", [], "3", 3),
+        ("cnn", [], None, 1),
+        ("cnn", ["--threads", "2"], None, 2),
+    ],
+)
+def test_only_trees_take_all_cores_and_only_without_the_option(model, options, variable, threads, monkeypatch):
+    monkeypatch.setattr(settings, "usable_cores", lambda: 7)
+    monkeypatch.delenv("FEDJOB_THREADS", raising=False)
+    if variable:
+        monkeypatch.setenv("FEDJOB_THREADS", variable)
+    given = command.main.parse_args([*options, "--device", "cpu"])[1].arguments["options"]
+
+    config = ClientConfig(job_uid="j", job_name="j", name="a-0", model={"name": model}, data={"name": "table"})
+    assert given.threads_for(config) == threads
