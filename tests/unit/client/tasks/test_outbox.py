@@ -117,3 +117,35 @@ def test_single_updates_stay_within_their_budget(monkeypatch):
         outbox.single_answered(client)
     outbox.direct(range(4), None)
     assert (list(outbox.singles), list(outbox.missing)) == ([0, 1], [2, 3])
+
+
+@pytest.mark.parametrize("clip_norm", [None, 1.5])
+@pytest.mark.parametrize("size", [1, 9001, 40_000])
+def test_a_stack_adds_the_same_integers_and_entries_as_single_updates(size, clip_norm):
+    rule = SumRule(scale_bits=30, weighting="Examples", max_weight=7, participants=12, clip_norm=clip_norm)
+    rows = np.random.default_rng(size).normal(0, size**-0.5, (12, size + 3)) * np.geomspace(0.01, 100, 12)[:, None]
+    rows[3, 0], rows[4, -1], rows[5, 1] = np.nan, -np.inf, 1e12
+    updates = {
+        client: encode_update({"a": row[:3], "w": row[3:]}, client, TrainingReport(metrics={"loss": client}))
+        for client, row in enumerate(rows.astype(np.float32))
+    }
+    single, together = Outbox(), Outbox()
+    for outbox in (single, together):
+        outbox.direct(range(11), rule)
+    together.add_stack(updates)
+    assert list(together.missing) == [3, 4, 5]
+    for outbox in (single, together):
+        for client, each in updates.items():
+            outbox.add(client, each, TENSORS)
+    assert together.open.entries == single.open.entries
+    assert together.open.accumulator.sums.tobytes() == single.open.accumulator.sums.tobytes()
+    assert list(together.singles) == list(single.singles) == [3, 4, 5]
+    assert any(entry.clipped_norm for entry in together.open.entries.values()) == bool(clip_norm)
+
+
+def test_large_or_unlike_updates_are_not_stacked():
+    large = encode_update({"w": np.ones(70_000, np.float32)}, 1, TrainingReport())
+    for updates in ({0: large, 1: large}, {0: update(1), 1: large}):
+        outbox = an_outbox()
+        outbox.add_stack(updates)
+        assert (outbox.open, list(outbox.missing)) == (None, [0, 1, 2, 3])

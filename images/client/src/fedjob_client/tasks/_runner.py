@@ -158,6 +158,10 @@ class Runner:
     async def _store(self, outcomes: Mapping[int, tuple[Any, str | None] | TrainerFailed]) -> None:
         self._computed.update(outcomes)
         async with self._storing:
+            results = {client: each[0] for client, each in outcomes.items() if not isinstance(each, TrainerFailed)}
+            if len(results) > 1:
+                with suppress(MemoryError, ValueError):  # adding them one by one shows whose fault it is
+                    self.delivery.add_stack(results)
             for client in filter(self.delivery.missing.__contains__, outcomes):
                 if isinstance(outcome := outcomes[client], TrainerFailed):
                     self.delivery.fail(client, outcome)

@@ -2,6 +2,7 @@
 
 import asyncio
 from abc import ABC, abstractmethod
+from collections.abc import Mapping
 from typing import Any
 
 from fedjob_client.tasks.machine import TrainerFailed, failure_stands
@@ -61,6 +62,9 @@ class Delivery(ABC):
 
     def drop_delivered(self) -> None:  # noqa: B027 - most keep little
         """Free large answers that are kept for another attempt, which would then compute them again."""
+
+    def add_stack(self, results: Mapping[int, Any]) -> None:  # noqa: B027 - only sums gain from it
+        """Take those of a group's answers that need no `add` of their own. An error leaves all of them missing."""
 
     def terms(self) -> str | None:
         """Return the digest of the terms under which an answer was just computed, in the trainers' thread."""

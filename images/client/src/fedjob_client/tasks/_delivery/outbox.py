@@ -4,7 +4,7 @@ No I/O and no clock. Delivered results are kept for another attempt: all partial
 a budget. A client whose result is gone, or cannot be taken out of a sum, trains again and gets the same bits.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from fedjob_client.local.encoding import EncodedUpdate, schema_of
@@ -72,6 +72,16 @@ class Outbox:
                 return
         self.singles[client] = result
         del self.missing[client]
+
+    def add_stack(self, updates: Mapping[int, EncodedUpdate]) -> None:
+        """Take those updates of a group that the sum can add at once. The others stay missing."""
+        needed = {client: update for client, update in updates.items() if client in self.missing}
+        if self._rule is None or not needed:
+            return
+        target = self.open or PartialSum(schema_of(next(iter(needed.values()))), self._rule)
+        for client in target.add_stack(needed):
+            self.open = target
+            del self.missing[client]
 
     def seal(self) -> PartialSum | None:
         """Return the sum to upload, which no longer changes."""

@@ -1,8 +1,11 @@
 """Fold the updates of a host's clients as the aggregator would, and encode their sum."""
 
+from collections.abc import Mapping
+from itertools import compress
+
 import numpy as np
 
-from fedjob_client.local._folding import clipping_of, fold_update, largest_of
+from fedjob_client.local._folding import clip_rows, clipping_of, fold_update, largest_of, stacked, sum_of_rows
 from fedjob_client.local.encoding import EncodedUpdate, encoded_bytes
 from fedjob_client.tasks.transfer import training_header
 from fedjob_protocol.accumulator import Accumulator
@@ -22,21 +25,31 @@ class PartialSum:
 
     def add(self, client: int, update: EncodedUpdate) -> bool:
         """Add an update. Return ``False`` if it exceeds the sums, so that the aggregator has to judge it alone."""
-        rule = self.rule
-        most = min(fitting(rule.weight(update.examples), rule.participants, rule.scale_bits), LARGEST)
-        if update.examples > MAX_EXAMPLES or largest_of(update) > most:
+        if not self._fits(update.examples, largest_of(update)):
             return False
-        factor, norm = clipping_of(update, rule)
-        fold_update(self.accumulator, update, rule, factor)
-        self.entries[client] = SumEntry(
-            client=client,
-            examples=update.examples,
-            bytes=update.size,
-            digest=update.digest,
-            training=TrainingReport.model_validate_json(training_header(update.report)),
-            clipped_norm=norm,
-        )
+        factor, norm = clipping_of(update, self.rule)
+        fold_update(self.accumulator, update, self.rule, factor)
+        self.entries[client] = _entry(client, update, norm)
         return True
+
+    def add_stack(self, updates: Mapping[int, EncodedUpdate]) -> list[int]:
+        """Do as `add` for small updates at once, and return the clients that it has added. An error adds none."""
+        if (rows := stacked(list(updates.values()))) is None:
+            return []
+        largest = np.maximum(rows.max(axis=1), -rows.min(axis=1)).tolist()
+        fits = [self._fits(update.examples, value) for update, value in zip(updates.values(), largest, strict=True)]
+        clients, rows = list(compress(updates, fits)), rows if all(fits) else rows[fits]
+        norms = zip(clients, clip_rows(rows, self.rule), strict=True)
+        entries = self.entries | {client: _entry(client, updates[client], norm) for client, norm in norms}
+        weights = [self.rule.weight(updates[client].examples) for client in clients]
+        self.accumulator.add(0, sum_of_rows(rows, weights, self.rule))
+        self.entries = entries
+        return clients
+
+    def _fits(self, examples: int, largest: float) -> bool:
+        rule = self.rule
+        most = min(fitting(rule.weight(examples), rule.participants, rule.scale_bits), LARGEST)
+        return examples <= MAX_EXAMPLES and largest <= most  # false for NaN
 
     def merge(self, other: "PartialSum | None") -> "PartialSum":
         """Add a sum of other clients under the same rule; return this one."""
@@ -50,3 +63,14 @@ class PartialSum:
         sums = self.accumulator.sums.astype(SUM_TYPE, copy=False).view(np.uint8).data
         tail = SumEntries(entries=tuple(self.entries.values())).model_dump_json(by_alias=True).encode()
         return encoded_bytes(sums, memoryview(tail))
+
+
+def _entry(client: int, update: EncodedUpdate, norm: float | None) -> SumEntry:
+    return SumEntry(
+        client=client,
+        examples=update.examples,
+        bytes=update.size,
+        digest=update.digest,
+        training=TrainingReport.model_validate_json(training_header(update.report)),
+        clipped_norm=norm,
+    )

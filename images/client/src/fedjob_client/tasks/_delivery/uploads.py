@@ -1,7 +1,7 @@
 """Deliver the updates of a round to the aggregator: one by one, or as partial sums."""
 
 import math
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -151,6 +151,10 @@ class PartialSums(SingleUploads):
     @override
     async def add(self, client: int, result: EncodedUpdate, terms: str | None) -> None:
         self._outbox.add(client, result, schema_of(result))
+
+    @override
+    def add_stack(self, results: Mapping[int, EncodedUpdate]) -> None:
+        self._outbox.add_stack(results)
 
     @override
     async def send(self, seconds: float) -> None:
