@@ -58,8 +58,11 @@ class BlankTrainer:
         self._construct, self._cache, self._tries = construct, cache, MAX_TRIES if is_plain else 0
         self._blank: _Blank | None = None
 
-    def examples(self, config: ClientConfig, context: Callable[[], ClientContext]) -> int | None:
-        """Return the number that the client's own trainer would announce; ``None`` if it takes that one to tell."""
+    def examples(self, config: ClientConfig, context: Callable[[], ClientContext], *, follows: bool) -> int | None:
+        """Return the number that the client's own trainer would announce; ``None`` if it takes that one to tell.
+
+        With ``follows``, the generators are still as the last successful call has found them.
+        """
         blank, self._blank = self._blank, None
         if blank is None and not (self._tries and self._cache.of_another(config.index)):
             return None
@@ -72,7 +75,8 @@ class BlankTrainer:
                     return None
             trainer = blank.trainer
             give_context(trainer, context())
-            set_states(blank.generators)
+            if not follows:
+                set_states(blank.generators)
             count = announced_examples(trainer)
         except (Exception, SystemExit):  # noqa: BLE001 - the client's own trainer will report it
             return None

@@ -120,6 +120,10 @@ class StateKeeper:
             return self._profile.keeps_nothing and not (self._settings.is_declared or stores_itself(self._trainer))
         return self.problem is None
 
+    def hand_over(self) -> None:
+        """Let the next client that gets this trainer, which `has_no_state`, use its fingerprints."""
+        self._profile.unchanged = self._state.lasting_snapshot() if self._state else None
+
     def create(self, make: Callable[[], Trainer]) -> Trainer:
         """Create the trainer; within a step, with the state that the step starts from.
 

@@ -38,6 +38,8 @@ class TrainerProfile:
         """Attributes that the constructor creates differently each time. Only a host finds them out."""
         self.has_tried_group = False
         """True once a group of ``training.vectorize`` has trained in this process."""
+        self.unchanged: Snapshot | None = None
+        """The fingerprints of the trainer that a host has cached, which spare its next client from taking them."""
         self._modules = modules
         self._globals: dict[int, Any] = {}
         self._earlier: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()

@@ -39,6 +39,10 @@ class TrainerState:
         """Return a used trainer to a stored state; return false if that takes a new trainer."""
         return True
 
+    def lasting_snapshot(self) -> Snapshot | None:
+        """Return the fingerprints of the new trainer, if they hold for it as long as it keeps nothing."""
+        return None
+
 
 class ExplicitState(TrainerState):
     """The ``state_dict`` of a `Stateful` trainer. Its attributes are never looked at."""
@@ -88,6 +92,10 @@ class InferredState(TrainerState):
         profile = self._profile
         if kept.is_explicit:
             raise TypeError("it was stored by a Stateful trainer")
+        fresh, profile.unchanged = profile.unchanged, None
+        if fresh is not None and fresh.attributes.named["self"] is self._trainer and not kept.has_values:
+            self._fresh = fresh
+            return
         if not self._is_dropped:
             profile.find_globals(self._trainer)
 
@@ -125,6 +133,11 @@ class InferredState(TrainerState):
         except NotStorableError:
             return False
         return is_last_capture and _digests(now) == self._digests if kept.has_values else is_fresh
+
+    @override
+    def lasting_snapshot(self) -> Snapshot | None:
+        # A call may replace an object with an equal one, and stored states refer to objects by their identity.
+        return None if any(each.objects for each in self._fresh.prints.values()) else self._fresh
 
     def _snapshot(self) -> Snapshot:
         shared = {id(each.objects[position]) for each in self._fresh.prints.values() for position in each.shared}

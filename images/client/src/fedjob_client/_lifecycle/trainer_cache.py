@@ -66,8 +66,8 @@ class TrainerCache:
         """Return the fingerprint of the first other client, if that is known."""
         return next((likeness for other, likeness in self._likeness.items() if other != index), None)
 
-    def release(self, *, is_unchanged: bool) -> None:
-        """End a call; keep its trainer if it was a training that has neither found nor left any state."""
+    def release(self, *, is_unchanged: bool) -> bool:
+        """End a call; keep its trainer, and return true, if it was a training that neither found nor left a state."""
         (likeness, trainer), self._last = self._last, (None, None)
         if likeness is not None and is_unchanged:
             vars(trainer).pop("data", None)
@@ -76,6 +76,8 @@ class TrainerCache:
                     if item is not None:
                         item.grad = None
             self._trainers = {likeness: trainer}
+            return True
+        return False
 
     def likeness_of(self, trainer: Any) -> bytes | None:
         """Return a digest of all that a training depends on besides the context; ``None`` if that is not known."""

@@ -67,15 +67,19 @@ class HostedClients:
         if may_stay and not loaded.is_disposable:
             self._residents[index] = loaded
         is_unchanged = is_training(step) and index not in self._residents and loaded.keeper.has_no_state
-        self._cache.release(is_unchanged=is_unchanged)
+        if self._cache.release(is_unchanged=is_unchanged):
+            loaded.keeper.hand_over()
         return result
 
-    def known_examples(self, index: int) -> int | None:
-        """Return the number of a client's examples, if that needs no trainer of its own."""
+    def known_examples(self, index: int, *, follows: bool = False) -> int | None:
+        """Return the number of a client's examples, if that needs no trainer of its own.
+
+        ``follows``: nothing has run in this thread since this method returned a number.
+        """
         if index in self._residents or self._loader.profile.unstable:
             return None
         config = self._config_of(index)
-        return self._blank.examples(config, partial(self._loader.context, config))
+        return self._blank.examples(config, partial(self._loader.context, config), follows=follows)
 
     def _create(self, index: int, step: Step | None, make: Callable[[], Trainer], context: ClientContext) -> Trainer:
         if self._loader.profile.unstable or index in self._residents:  # such trainers are never the same

@@ -44,6 +44,7 @@ class LoadedHost:
         self.info = self.clients.call(config.index, _info).model_copy(update={"identity": identity})
         self._counted: dict[int, ClientCount] = {}
         self._counts = Answers[ClientCount]()
+        self._follows = False
 
     def observe(self, job: Loaded) -> None:
         """Note the device of a client that has trained. Before, it was only expected."""
@@ -66,7 +67,7 @@ class LoadedHost:
 
     def _count_some(self, turns: Turns, clients: Sequence[int]) -> None:
         """Count for the first client, and for further ones for a moment: a change of threads takes as long as one."""
-        end = time.monotonic() + COUNTING_SECONDS
+        end, self._follows = time.monotonic() + COUNTING_SECONDS, False
         for client in filterfalse(self._counted.__contains__, clients):
             outcome = turns.take(client, "counting the examples", partial(self._data_info, client))
             fields = {} if isinstance(outcome, TrainerFailed) else outcome
@@ -75,7 +76,9 @@ class LoadedHost:
                 return
 
     def _data_info(self, client: int) -> dict[str, Any]:
-        examples = self.clients.known_examples(client)
+        follows, self._follows = self._follows, False
+        examples = self.clients.known_examples(client, follows=follows)
+        self._follows = examples is not None
         return self.clients.call(client, data_info) if examples is None else {"examples": examples}
 
 

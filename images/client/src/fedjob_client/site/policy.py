@@ -203,6 +203,8 @@ class Site(Message):
 
     def shown_report(self, report: TrainingReport) -> TrainingReport:
         """Return a report of a training with the metrics that the server may learn."""
+        if self.report.metrics is None and report.notices != ():
+            return report
         epochs = tuple(self.shown(epoch) for epoch in report.epochs)
         tells_loss = self.report.metrics is None or any(map(is_loss, self.report.metrics))
         notices = tuple(item for item in report.notices or () if tells_loss or item != Notice.NON_FINITE_LOSS) or None

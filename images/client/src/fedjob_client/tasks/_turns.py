@@ -112,5 +112,9 @@ class Turns:
         """Overwrite the termination log; truncating it would take a commit of the file system's journal."""
         if self._log is not None:
             with suppress(OSError):
-                os.lseek(self._log, 0, os.SEEK_SET)
-                os.write(self._log, text.ljust(len(BUSY_WITH) + 8).encode())
+                data = text.ljust(len(BUSY_WITH) + 8).encode()
+                if hasattr(os, "pwrite"):
+                    os.pwrite(self._log, data, 0)
+                else:
+                    os.lseek(self._log, 0, os.SEEK_SET)
+                    os.write(self._log, data)

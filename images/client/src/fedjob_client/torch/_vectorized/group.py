@@ -108,7 +108,7 @@ class TorchGroup:
                 values = lanes[0].values
             else:
                 pending, corrections = [lane.pending for lane in lanes], [lane.correction for lane in lanes]
-                values = training.together(pending, corrections, self._is_wide, self._config.check_cancelled).values
+                values = training.together(pending, corrections, self._is_wide, self._config.check_cancelled)
                 for at, lane in enumerate(lanes):
                     for block, own in zip(values, lane.values or (), strict=False):
                         block[at] = own[0]

@@ -17,7 +17,7 @@ from abc import ABC
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cache, cached_property, partial
+from functools import cache, cached_property, lru_cache, partial
 from pathlib import PurePath
 from typing import Any, Final, Generic
 
@@ -52,6 +52,9 @@ class _Name(str):
     """The name of an attribute among the tokens."""
 
     __slots__ = ()
+
+
+_name: Final = lru_cache(4096)(_Name)
 
 
 class _Same:
@@ -166,8 +169,10 @@ class _Walk:
         kind: Any = type(value)
         if kind in _ATOMS:
             self.tokens.append(value)
-        elif kind is bool or kind is int or kind is float:
-            self.tokens.append((kind, repr(value)))  # 1 equals 1.0, and NaN not even itself
+        elif kind is bool or kind is int:
+            self.tokens.append((kind, value))  # 1 equals True
+        elif kind is float:
+            self.tokens.append((kind, repr(value)))  # 0.0 equals -0.0, and NaN not even itself
         elif kind is tuple:
             self._items(value)
         elif id(value) in self._seen:
@@ -201,8 +206,9 @@ class _Walk:
         self._named(getattr(value, "__dict__", {}).items())
 
     def _named(self, attributes: Iterable[tuple[str, Any]]) -> None:
+        tokens = self.tokens
         for name, item in attributes:
-            self.tokens.append(_Name(name))
+            tokens.append(_name(name))
             self.value(item)
 
     def _tensor(self, tensor: Any) -> None:
@@ -225,10 +231,12 @@ class _Walk:
         check_layer(layer)
         self._class(type(layer))
         attributes = vars(layer)
-        self._named([item for item in attributes.items() if item[0] not in MODULE_BOOKKEEPING])
+        if not MODULE_BOOKKEEPING.issuperset(attributes):
+            self._named([item for item in attributes.items() if item[0] not in MODULE_BOOKKEEPING])
         self.tokens.append(layer.training)
         for registry in ("_parameters", "_buffers", "_modules"):
-            self._named(attributes[registry].items())
+            if members := attributes[registry]:
+                self._named(members.items())
         self.tokens.append(None)  # its end
 
     def _function(self, function: Any) -> None:
@@ -284,7 +292,7 @@ class _Walk:
         self._class(kind)
         attributes = list(getattr(value, "__dict__", {}).items())
         attributes += [(name, getattr(value, name, None)) for name in _slots(kind)]
-        if all(base in _PASSIVE or self._code.is_own(base.__module__) for base in kind.__mro__):
+        if _PASSIVE.union(self._code.own_classes(kind)).issuperset(kind.__mro__):
             self._named(self._wanted(attributes))
         elif attributes and not isinstance(value, np.random.Generator) and not hasattr(value, "getstate"):
             self._named(attributes)

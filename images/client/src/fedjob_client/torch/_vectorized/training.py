@@ -39,11 +39,12 @@ class Training:
         corrections: Sequence[Mapping[int, Any]],
         is_wide: Callable[[Batch], bool],
         check_cancelled: Callable[[], None],
-    ) -> Rows:
-        """Train up to `WIDTH` clients. Each takes the batches that are not wide by itself."""
+    ) -> list[Any]:
+        """Train up to `WIDTH` clients, and return their models. Each takes the batches that are not wide by itself."""
         rows = self._optimizer.start([*corrections, *[{}] * (WIDTH - len(lanes))])
-        result = rows.take(range(len(lanes)))
         queues = {lane: deque(steps) for lane, steps in enumerate(lanes) if steps}
+        end_together = len(queues) == len(lanes) and len(set(map(len, lanes))) == 1
+        result = None if end_together else rows.take(range(len(lanes)))
         with _one_thread(), new_memory(is_filled=False):
             while queues:
                 check_cancelled()
@@ -59,9 +60,10 @@ class Training:
                 for steps in alike.values():
                     self._wide_step(rows, steps, waiting=[lane for lane in queues if lane not in steps])
                 if done := [lane for lane, queue in queues.items() if not queue]:
-                    result.put(done, rows.take(done))  # from now on their rows hold anything
+                    if result is not None:
+                        result.put(done, rows.take(done))  # from now on their rows hold anything
                     queues = {lane: queue for lane, queue in queues.items() if queue}
-        return result
+        return [block[: len(lanes)] for block in rows.values] if result is None else result.values
 
     def _wide_step(self, rows: Rows, steps: Mapping[int, Any], waiting: Sequence[int]) -> None:
         kept = rows.take(waiting) if waiting else None
