@@ -45,7 +45,7 @@ class NotAheadError(Cancelled):
 
 
 @runtime_checkable
-class EarlyGroup(Protocol):
+class EarlyGroup(Group, Protocol):
     """A group whose clients may leave their lanes for the group of the next round."""
 
     def early_lane(self, trainer: Any, config: TrainConfig) -> object:

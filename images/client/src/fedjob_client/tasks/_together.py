@@ -132,16 +132,15 @@ class GroupWork(Work):
         """Give a client its turn of the round after ``task``. If it raises, as for a state, nothing is stored."""
         assert task.config is not None
         settings, number = task.config.model_copy(update={"seed": seed}), task.round + 1
-        keeper, model = job.keeper, self._model
+        model = self._model
         given = TrainConfig(**vars(settings), round=number)
         group = self._groups.get(kind := _kind(job, given))
-        is_new = keeper.settings.is_dropped and keeper.has_no_state and keeper.since is None
-        if not (model and isinstance(group, EarlyGroup) and is_new and keeper.profile.has_tried_group):
+        if not (model and isinstance(group, EarlyGroup) and _is_blank(job) and job.keeper.profile.has_tried_group):
             raise NotAheadError
         lane, meaning = job.meaning.observed(job.trainer, partial(early_lane_of, group, job.trainer, given))
         client = _Client(job, model, number, None, _unchanged)
         client.complete = completion(job, model, number, settings, frozenset(), meaning)
-        if not keeper.has_no_state or keeper.since is not None:
+        if not _is_blank(job):
             raise NotAheadError
         return Early(client=client, kind=kind, lane=lane)
 
@@ -170,6 +169,11 @@ class GroupWork(Work):
 
 def _kind(job: Loaded, config: TrainConfig) -> object:
     return config.proximal_mu, config.correction is None, trainer_backend(job.trainer)
+
+
+def _is_blank(job: Loaded) -> bool:
+    """Return whether a client has never had a state, and its trainer serves only this call."""
+    return job.keeper.settings.is_dropped and job.keeper.has_no_state and job.keeper.since is None
 
 
 def _unchanged(update: EncodedUpdate) -> EncodedUpdate:
