@@ -23,6 +23,8 @@ _FORBIDDEN: Final = str.maketrans({"[": "(", "]": ")", "<": "_"})
 _WHOLE: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
 _INT64: Final = 15
 """XGBoost's code for the type of categories that are whole numbers."""
+_GAPS_OF_PANDAS: Final = frozenset({"None", "NA", "N/A", "n/a", "NULL", "null", "NaN", "nan", "<NA>", "#N/A", "#NA"})
+"""Words that `pandas.read_csv` takes for gaps by default."""
 _NO_PARENT: Final = 2**31 - 1
 _FLOAT: Final = np.finfo(np.float32)
 
@@ -162,9 +164,10 @@ def _tree(tree: Tree, inputs: Sequence[_Feature], features: int, shift: float) -
         children, gaps_go_left = [int(tree.left[node]), int(tree.right[node])], bool(tree.gaps_go_left[node])
         if (levels := tree.categories[node]) is not None:
             codes = inputs[tree.column[node]].codes
-            if not levels:  # XGBoost needs a category on the right
-                levels, children, gaps_go_left = tuple(range(len(codes))), children[::-1], not gaps_go_left
-            sets[at] = sorted(codes[level] for level in levels)
+            right = {codes[level] for level in levels}
+            if not gaps_go_left:  # XGBoost sends unknown codes left, also the -1 that pandas gives a gap
+                right, children, gaps_go_left = {*codes} - right, children[::-1], True
+            sets[at] = sorted(right) or [len(codes)]  # it needs a category on the right
         lefts.append(len(order) if children[0] >= 0 else -1)
         gaps.append(int(gaps_go_left))
         if children[0] >= 0:
@@ -229,6 +232,10 @@ def _notes(features: Sequence[_Feature], labels: Sequence[str], unused: Sequence
         yield f"write {OTHER} for any other value of {shortened(rare, 10)}"
     if wide := [name for name, values in coded.items() if not all(str(value).isascii() for value in values)]:
         found = f"XGBoost 3.2 cannot match the categories of {shortened(wide, 10)}, which have letters beyond ASCII"
-        yield f"{found}; pass the codes of all categories as numbers"
+        yield f"{found}; pass the codes of all categories in a NumPy array, with NaN or -1 for gaps"
+    for name, values in coded.items():
+        if words := sorted(_GAPS_OF_PANDAS.intersection(values)):
+            found = f"{words[0]!r} is a category of {name}, but pandas reads it as a gap"
+            yield f"{found}; read your table with keep_default_na=False and na_values=['']"
     if labels and list(labels) != [*map(str, range(len(labels)))]:
         yield f"classes, with codes from 0: {shortened(labels, 20)}"

@@ -97,6 +97,10 @@ def test_categories_are_matched_by_their_names(tmp_path, seed):
     stored = json.loads(case.booster.attr("categories"))
     assert stored == {name: list(frame[name].cat.categories) for name in categories}
 
+    codes = frame.assign(**{name: frame[name].cat.codes for name in categories})
+    assert (codes["Ward"] == -1).any()
+    case.check(xgboost.DMatrix(codes, nthread=1))
+
     for name in categories:
         frame[name] = frame[name].cat.reorder_categories(stored[name][::-1])
     case.check(xgboost.DMatrix(frame, enable_categorical=True, nthread=1))
@@ -114,6 +118,14 @@ def test_categories_beyond_ascii_work_as_codes_and_are_never_confused(tmp_path):
         case.check(xgboost.DMatrix(frame, enable_categorical=True))
     case.check(xgboost.DMatrix(frame.assign(town=frame["town"].cat.codes)))
     assert any("beyond ASCII" in note for note in case.notes)
+
+
+def test_a_category_that_pandas_reads_as_a_gap_is_noted(tmp_path):
+    rng = np.random.default_rng(0)
+    case = Case(tmp_path, {"drug": rng.choice(["None", "A", "B", ""], ROWS)} | labels(rng, 0), rng)
+    assert any("'None' is a category of drug" in note for note in case.notes)
+    frame = pd.read_csv(tmp_path / "all.csv", keep_default_na=False, na_values=[""]).drop(columns="label")
+    case.check(xgboost.DMatrix(frame.astype("category"), enable_categorical=True))
 
 
 def test_the_notes_say_how_the_table_has_to_change(tmp_path):
