@@ -207,7 +207,10 @@ REFUSED = {
     "condition": (scaled_by(lambda _, outputs: 1 if outputs.sum() > 0 else 2), "or a condition"),
     "caught": (scaled_by(caught), "values of a tensor"),
     "numpy": (scaled_by(lambda _, outputs: float(outputs.detach().numpy().max())), r"through \.numpy"),
-    "list": (scaled_by(lambda _, outputs: outputs.tolist()[0][0]), r"through \.tolist"),
+    "list": (
+        scaled_by(lambda _, outputs: outputs.tolist()[0][0]),
+        r"through \.tolist.*refusals\.py, line \d",
+    ),
     "mask": (with_loss(lambda outputs, targets: outputs[targets > 0].sum()), "the operation index"),
     "counter": (with_model(lambda: Counting(7, 3)), "changes calls"),
     "kept outputs": (

@@ -14,11 +14,11 @@ from tests.support.hosted import a_host_config, initial_model
     ("vectorize", "alone", "told"),
     [
         (None, 1.5, "in 1 s together, and in 1.5 s one by one; set spec.training.vectorize: true\n"),
-        (None, 1.1, ""),
+        (None, 1.1, "; the setting would gain little\n"),
         (True, 1.1, "in 1 s together, and in 1.1 s one by one\n"),
         (True, 0.5, "; the setting gains nothing here\n"),
-        (None, 3, ""),
-        (True, 3, "not measured, since 3 clients take more than 2 s\n"),
+        (None, 2.4, "2 clients in 1 s together, and in 1.6 s one by one; set spec.training.vectorize: true\n"),
+        (None, 9, "take more than 2 s; compare some rounds with and without spec.training.vectorize\n"),
     ],
 )
 def test_it_recommends_the_setting_only_if_it_pays(vectorize, alone, told, monkeypatch, capsys):
@@ -38,4 +38,4 @@ def test_it_recommends_the_setting_only_if_it_pays(vectorize, alone, told, monke
     with mock.patch.dict(os.environ):
         _groups.tell_gain(host, initial_model(host), None)
     printed = capsys.readouterr().out
-    assert printed.endswith(told) if told else not printed
+    assert printed.endswith(told)

@@ -3,8 +3,9 @@
 import sys
 import sysconfig
 from collections.abc import Iterable
+from inspect import currentframe
 from pathlib import Path
-from traceback import walk_tb
+from traceback import walk_stack, walk_tb
 from types import FrameType
 from typing import Final
 
@@ -26,6 +27,18 @@ def located(error: BaseException, modules: Iterable[str]) -> str:
         first = error.errors()[0]
         text = f"{'.'.join(map(str, (error.title, *first['loc'])))}: {first['msg']}"
     return f"{type(error).__name__}: {' '.join(text.split())[:500]}{place}"
+
+
+def calling_place(skipped: str) -> str:
+    """Return the file and line at which the user's code, perhaps through a library, has called a module of ours."""
+    for frame, line in walk_stack(currentframe()):
+        if frame.f_globals.get("__name__") in (__name__, skipped):
+            continue
+        if _package(frame) in _ENGINE:
+            break
+        if not (file := frame.f_code.co_filename).startswith(_LIBRARIES):
+            return f" ({Path(file).name}, line {line})"
+    return ""
 
 
 def is_raised_by(error: BaseException, modules: Iterable[str]) -> bool:

@@ -24,7 +24,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.tables.preparation import Preparation
 
 MAX_SECONDS: Final = 2.0
-"""Time for the trainings of all clients. Those that take longer are busy with arithmetic, which a group has too."""
+"""Time for one pass over the clients. It has as many of them as took half of this, one by one."""
 PASSES: Final = 3
 """The first fills caches."""
 WORTHWHILE: Final = 1.25
@@ -45,22 +45,24 @@ def tell_gain(host: ClientConfig, base: Params, preparation: Preparation | None)
         if kind := trainer_class(host):
             check_class(kind)
         with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
-            alone, together = _Race(host, Path(folder), base, preparation).seconds()
+            count, alone, together = _Race(host, Path(folder), base, preparation).seconds()
     except Cancelled:
-        if is_set:
-            print(f"vectorize: possible; not measured, since {host.hosts} clients take more than {MAX_SECONDS:g} s")
+        why = f"not measured, since a few clients take more than {MAX_SECONDS:g} s"
+        print(f"vectorize: possible; {why}; compare some rounds with and without spec.training.vectorize")
         return {}
     except Exception:
         if is_set:
             raise
         return {}  # nobody has asked for it
     gain = alone / together
-    found = f"a host trains {host.hosts} clients in {together:.2g} s together, and in {alone:.2g} s one by one"
+    found = f"a host trains {count} clients in {together:.2g} s together, and in {alone:.2g} s one by one"
     if is_set:
         print(f"vectorize: {found}{'; the setting gains nothing here' if gain < 1 else ''}")
     elif gain >= WORTHWHILE:
         print(f"vectorize: {found}; set spec.training.vectorize: true")
-    return {"vectorize": {"clients": host.hosts, "seconds_together": together, "seconds_one_by_one": alone}}
+    else:
+        print(f"vectorize: {found}; the setting would gain little")
+    return {"vectorize": {"clients": count, "seconds_together": together, "seconds_one_by_one": alone}}
 
 
 class _Race:
@@ -72,13 +74,14 @@ class _Race:
         self._call = partial(self._clients.call, step=(1, 0), preparation=preparation)
         self._correction: Params | None = {} if host.traits.needs_sgd else None
         self._group: Group | None = None
-        self._end = 0.0
+        self._indices, self._end = self._clients.indices, 0.0
 
-    def seconds(self) -> tuple[float, float]:
-        """Return the best times one by one, and together. Raises `Cancelled` if they take too long."""
-        self._call(self._clients.indices[0], lambda job: try_group(job, self._training, self._base))
+    def seconds(self) -> tuple[int, float, float]:
+        """Return a number of clients, and their best times one by one and together. Raises `Cancelled` if too slow."""
+        self._call(self._indices[0], lambda job: try_group(job, self._training, self._base))
+        self._timed(self._choose_clients)
         passes = [(self._timed(self._one_by_one), self._timed(self._together)) for _ in range(PASSES)]
-        return min(alone for alone, _ in passes), min(together for _, together in passes)
+        return len(self._indices), min(alone for alone, _ in passes), min(together for _, together in passes)
 
     def _timed(self, train: Callable[[], None]) -> float:
         began = time.perf_counter()
@@ -94,18 +97,26 @@ class _Race:
         if time.perf_counter() > self._end:
             raise Cancelled("the measurement takes too long")
 
+    def _choose_clients(self) -> None:
+        for count, index in enumerate(self._indices, 1):
+            self._call(index, self._train)
+            if count > 1 and time.perf_counter() > self._end - MAX_SECONDS / 2:
+                self._indices = self._indices[:count]
+                return
+
     def _one_by_one(self) -> None:
-        for index in self._clients.indices:
-            self._call(
-                index, lambda job: trained(job.trainer, lent(job.trainer, self._base, "train"), self._config(job))
-            )
+        for index in self._indices:
+            self._call(index, self._train)
+
+    def _train(self, job: Loaded) -> None:
+        trained(job.trainer, lent(job.trainer, self._base, "train"), self._config(job))
 
     def _together(self) -> None:
         lanes, self._group = list[Lane](), None
-        for index in self._clients.indices:
+        for index in self._indices:
             group, lane = self._call(index, self._lane)
             lanes += [lane] if lane else []
-            if lanes and (len(lanes) == group.width or index == self._clients.indices[-1]):
+            if lanes and (len(lanes) == group.width or index == self._indices[-1]):
                 train_lanes(group, lanes)
                 lanes = []
 

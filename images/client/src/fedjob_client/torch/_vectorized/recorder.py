@@ -14,6 +14,7 @@ from typing_extensions import override
 from fedjob_client.errors import SettingsError
 from fedjob_client.torch._vectorized.program import Call, Draw, Ref, block_of, leaves, span_of, storage_id
 from fedjob_client.torch._vectorized.refusals import refusal
+from fedjob_protocol.algorithms._tracebacks import calling_place
 
 aten: Final = torch.ops.aten
 _FILLING: Final = frozenset({"bernoulli_", "uniform_", "normal_", "random_", "exponential_"})
@@ -106,7 +107,7 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
 
     def refuse(self, cause: str, remedy: str | None = None) -> SettingsError:
         """Return a refusal, and keep it."""
-        self.problem = self.problem or refusal(cause, remedy)
+        self.problem = self.problem or refusal(cause + calling_place(__name__), remedy)
         return self.problem
 
     @override
