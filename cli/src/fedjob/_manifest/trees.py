@@ -6,9 +6,11 @@ from typing import Any, Final
 from fedjob._manifest.rehearsal import Rehearsal
 from fedjob_operator.api.types import as_object
 from fedjob_protocol._trees.parameters import TreeParameters
+from fedjob_protocol.errors import shortened
 
 TREES: Final = 100
 PATIENCE: Final = 20
+MAX_NAMED: Final = 10
 LEAST_HELD_OUT: Final = 30
 """With fewer held-out rows, chance would decide where boosting stops."""
 
@@ -38,7 +40,8 @@ def fitted_to_tables(spec: dict[str, Any], found: Rehearsal) -> Iterator[str]:
         return
     classes = len(found.preparation.classes)
     each = ", so each round adds a tree for each" * (classes > 2)
-    yield f"the trees predict {f'{classes} classes' if classes else 'a number'}{each}"
+    names = shortened(found.preparation.classes, MAX_NAMED)
+    yield f"the trees predict {f'{classes} classes ({names})' if classes else 'a number'}{each}"
     held_out = sum(site.summary.held_out for site in found.survey.sites)
     if held_out < LEAST_HELD_OUT and without_early_stopping(spec):
         yield f"early stopping is off, as it needs at least {LEAST_HELD_OUT} held-out rows"

@@ -14,6 +14,7 @@ from fedjob_protocol.tables.summary import Outcome, SurveyedSite
 
 MAX_CODES: Final = 10
 """The most whole numbers that are taken for classes."""
+FEW_ROWS: Final = 10
 AS_VALUES: Final = "list the label in data.parameters.numeric"
 AS_CLASSES: Final = "list the label in data.parameters.categorical"
 UNSTATED: Final = f"list its classes in data.parameters.classes, or to predict a number, {AS_VALUES}"
@@ -37,11 +38,17 @@ def needs_values(sites: Sequence[SurveyedSite]) -> bool:
 
 
 def doubts(sites: Sequence[SurveyedSite]) -> Iterator[str]:
-    """Yield a warning if numbers are taken for more than two classes, which could be scores or counts."""
-    first, told = sites[0].summary, in_order(level_rows(site.summary.label for site in sites))
-    if first.label_guess and first.design.outcome is Outcome.CLASSES and len(told) > 2 and all(map(is_number, told)):
+    """Yield a warning about more than two classes, which could be scores or counts, or include a misspelt one."""
+    first, rows = sites[0].summary, level_rows(site.summary.label for site in sites)
+    told = in_order(rows)
+    if not first.label_guess or first.design.outcome is not Outcome.CLASSES or len(told) <= 2:
+        return
+    if all(map(is_number, told)):
         found = f"the label {first.label.name!r} has only the whole numbers {shortened(told, MAX_CODES)}"
         yield f"{found}, so they count as classes; for a score or a count, {AS_VALUES}; otherwise, {AS_CLASSES}"
+    elif min(rows.values()) < FEW_ROWS:
+        found = f"the label {first.label.name!r} has {len(told)} classes, of which one has fewer than {FEW_ROWS} rows"
+        yield f"{found}; if it is misspelt, correct it; otherwise list the classes in data.parameters.classes"
 
 
 def notes(sites: Sequence[SurveyedSite]) -> Iterator[str]:

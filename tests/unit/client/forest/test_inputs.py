@@ -89,6 +89,14 @@ def test_the_labels_of_all_sites_decide_the_task(tmp_path, parts, labels, classe
         assert sorted(np.concatenate([each.prepared_rows().outcome for each in sites])) == sorted(labels)
 
 
+@pytest.mark.parametrize(("typos", "is_stated", "warns"), [(3, False, True), (12, False, False), (3, True, False)])
+def test_a_tiny_third_class_may_be_a_typo(tmp_path, typos, is_stated, warns):
+    labels = ["godo" if row < typos else ("good", "bad")[row % 2] for row in range(ROWS)]
+    stated = {"classes": ["bad", "godo", "good"]} if is_stated else {}
+    survey, _, _ = surveyed(tmp_path, {"x": NOISE, "label": labels}, SPREADS[0], **stated)
+    assert any("if it is misspelt" in line for line in survey.warnings) == warns
+
+
 def test_a_restarted_site_follows_the_model(tmp_path):
     _, preparation, _ = surveyed(tmp_path, {"x": NOISE, "label": [row // 5 for row in range(ROWS)]}, SPREADS[1])
     restarted = site(tmp_path / "site-1.csv")
