@@ -3871,8 +3871,8 @@ spec:
                         DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
                         ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
                         NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller,
-                        NothingLearned, ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered,
-                        SiteMissing or Study.
+                        NothingLearned, ObjectiveReversed, ClassesDiffer, UpdateNotDelivered,
+                        EvaluationNotDelivered, SiteMissing or Study.
                       maxLength: 1024
                       type: string
                     round:

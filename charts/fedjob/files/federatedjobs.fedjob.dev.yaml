@@ -2787,7 +2787,7 @@ spec:
                         StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit, DataChanged, CodeChanged,
                         CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored, UnweightedEvaluation,
                         UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned,
-                        ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or Study.
+                        ObjectiveReversed, ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or Study.
                       type: string
                       maxLength: 1024
                     round:

@@ -5,6 +5,7 @@ from typing import Final
 
 from pydantic.alias_generators import to_camel
 
+from fedjob_operator.api._objective import reversed_objective
 from fedjob_operator.api.problems import Problem, field_names
 from fedjob_operator.api.resolve import algorithm_title, built_in_model
 from fedjob_operator.api.spec import FederatedJobSpec, Training
@@ -18,8 +19,16 @@ _INSTEAD: Final = {
     "epochs": "the number of trees is spec.rounds",
     "parameters": f"its settings are in {_PARAMETERS}",
 }
+_OF_XGBOOST: Final = {
+    **dict.fromkeys(("n_estimators", "num_boost_round", "trees"), "spec.rounds"),
+    **dict.fromkeys(("eta", "learning_rate"), "learningRate"),
+    **dict.fromkeys(("lambda", "reg_lambda"), "l2"),
+    "max_depth": "depth",
+    "max_bin": "bins",
+    "early_stopping_rounds": "spec.stop.patienceRounds",
+}
 _RULED_ELSEWHERE: Final = frozenset(
-    {"gradient_accumulation", "local_baseline", "local_steps", "mixed_precision", "update_type"}
+    {"gradient_accumulation", "local_baseline", "local_steps", "mixed_precision", "update_type", "vectorize"}
 )
 """Other rules refuse these, and not only for trees."""
 
@@ -34,6 +43,12 @@ def pairing_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         model = MODEL_OF_ALGORITHM[name]
         remedy = f"set spec.model.name to {model} and name no trainer, or use another strategy"
         yield Problem("spec.strategy.name", f"{name} works only with the built-in model {model}; {remedy}")
+
+
+def foreign_names(spec: FederatedJobSpec) -> list[Problem]:
+    """Return the parameters of trees that have the names of other libraries, each with ours."""
+    names = [name for name in spec.model.parameters if name in _OF_XGBOOST and built_in_model(spec).is_forest]
+    return [Problem(f"{_PARAMETERS}.{name}", f"unknown field; set {_OF_XGBOOST[name]} instead") for name in names]
 
 
 def ignored_settings(spec: FederatedJobSpec) -> Iterator[Problem]:
@@ -52,5 +67,7 @@ def ignored_settings(spec: FederatedJobSpec) -> Iterator[Problem]:
     for path, data in {"spec": spec.data, **groups}.items():
         if data and (data.parameters or {}).get("classWeights"):
             yield Problem(f"{path}.data.parameters.classWeights", f"{title} counts all rows alike; remove it")
+    if problem := reversed_objective(spec):  # other jobs only warn, since they ran in earlier releases
+        yield Problem("spec.objective.mode", problem)
     if spec.evaluation.gpus:
         yield Problem("spec.evaluation.gpus", f"{title} uses no GPU; remove it")

@@ -17,6 +17,7 @@ from fedjob_operator.api._federation_rules import federation_contradictions, una
 from fedjob_operator.api._pretrained_rules import built_in_optimizers, pretrained_problems
 from fedjob_operator.api._step_rules import local_steps_problems
 from fedjob_operator.api._torch_rules import torch_problems
+from fedjob_operator.api._tree_rules import foreign_names
 from fedjob_operator.api._vector_rules import vectorize_problems
 from fedjob_operator.api.privacy_rules import privacy_contradictions, privacy_problems
 from fedjob_operator.api.problems import UNKNOWN, Problem, field_names, not_built_in, path_of, problems_of, show
@@ -93,7 +94,7 @@ def builtin_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     """
     built_in = [(index, group) for index, group in enumerate(spec.client_groups) if group.trainer is None]
     if built_in:
-        yield from _named("spec.model", spec.model.name, spec.model.parameters, MODELS)
+        yield from foreign_names(spec) or _named("spec.model", spec.model.name, spec.model.parameters, MODELS)
     overrides = {f"spec.clientGroups[{index}].data": group.data for index, group in built_in if group.external is None}
     readers = list(overrides.values())
     if spec.client_groups[0].trainer is None:  # the evaluator uses the trainer of the first group

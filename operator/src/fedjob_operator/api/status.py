@@ -159,7 +159,7 @@ class JobWarning(Answer):
     StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
     DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
-    TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned, ClassesDiffer,
+    TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer,
     UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or Study."""
     round: RoundNumber
     """The first round with it."""

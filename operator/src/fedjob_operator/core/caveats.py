@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from fedjob_operator.api._objective import reversed_objective
 from fedjob_operator.api.resolve import has_formula, is_secure, takes_mean, traits
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import MAX_WARNINGS, JobWarning
@@ -71,6 +72,8 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     if record.round and job.spec.training.update_type and is_secure(job.spec):
         found = "spec.training.updateType rounds the updates, but a secure sum has 8 bytes for each value of any type"
         yield "UpdatesNotSmaller", f"{found}; remove it, unless you compare this job with one without secure sums"
+    if problem := reversed_objective(job.spec):
+        yield "ObjectiveReversed", problem
     yield from doubts(job, record)
     yield from fine_tuning_warnings(job, record)
     yield from site_warnings(job, record)
