@@ -32,8 +32,8 @@ def process(config, folder=None):
         return Turns(HostedClients(config, settings) if config.hosts else load_job(config, settings), None)
 
 
-def updates(turns, base, training, *, clients=None, number=1, begin=None, **model):
-    """Return each client's update or failure. ``begin`` may replace the task, and sees its work."""
+def updates(turns, base, training, *, clients=None, number=1, **model):
+    """Return each client's update or failure."""
     clients = list(turns.clients.indices if clients is None else clients)
     origin = {"round": number - 1, "digest": "sha256:" + "a" * 64, "modelUrl": URL}
     fields = {"origin": origin, "destination": DESTINATION, "config": training, "clients": clients}
@@ -41,7 +41,7 @@ def updates(turns, base, training, *, clients=None, number=1, begin=None, **mode
     task = StepTask.model_validate({"jobUid": "job-1", "round": number, "seeds": seeds, **fields})
     loaded = LoadedModel(digest=origin["digest"], round=number - 1, params=base, **model)
     work = (GroupWork if training.get("vectorize") else RoundWork)(task, Site(), MetricsRecorder(), lambda *_: None)
-    task, found = begin(task, work) if begin else task, {}
+    found = {}
     with mock.patch.dict(os.environ):
         while missing := [client for client in clients if client not in found]:
             if isinstance(work, GroupWork):

@@ -57,8 +57,6 @@ class StepTask(Message):
     """Target of a host's partial sums, or of a party's statement that it is ready."""
     queries: QueryPlan | None = Field(default=None, exclude_if=is_absent)
     """Set if the clients answer queries first."""
-    upcoming: Clients | None = Field(default=None, exclude_if=is_absent)
-    """With ``training.vectorize``: a host's likely clients of the next round, whose batches it may prepare."""
 
     @field_validator("question")
     @classmethod

@@ -108,13 +108,3 @@ def test_the_status_does_not_grow_with_the_number_of_clients():
         return len(job.status.model_dump_json())
 
     assert size(10_000) < size(1000) + 150, "one more digit for each participant"
-
-
-def test_a_host_that_trains_together_learns_its_clients_of_the_next_round():
-    def told(job):
-        tasks = of_type(settled(job.in_round(1, 1, 2, 3, 9), READY.round(1, sum_rule=RULE))[1], StartTask)
-        return [item.task.model_dump(mode="json").get("upcoming") for item in tasks]
-
-    together = JOB.having(training={"vectorize": True})
-    assert told(together.having(rounds=2)) == [[0, 1, 2, 3], [8, 9]]
-    assert told(together.having(rounds=1)) == told(JOB.having(rounds=2)) == [None, None]

@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol, runtime_checkable
 
-from fedjob_client.errors import Cancelled
 from fedjob_client.trainer import Metrics, Params, TrainConfig
 
 
@@ -38,18 +37,6 @@ class Group(Protocol):
 
     def train(self, lanes: Sequence[Any]) -> StackedUpdates:
         """Train from 1 to `width` clients. It may be called several times, and runs in no client's turn."""
-
-
-class NotAheadError(Cancelled):
-    """A client's turn may depend on the round's model or on a state, so it cannot be taken early."""
-
-
-@runtime_checkable
-class EarlyGroup(Group, Protocol):
-    """A group whose clients may leave their lanes for the group of the next round."""
-
-    def early_lane(self, trainer: Any, config: TrainConfig) -> object:
-        """Do as `Group.lane` without the values of the model; raise `NotAheadError` if it needs them."""
 
 
 @runtime_checkable

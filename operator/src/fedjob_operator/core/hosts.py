@@ -81,16 +81,6 @@ def countings_ahead(context: Context, number: int) -> list[CountExamples]:
     return countings(context, tuple(clients), is_ahead=True)
 
 
-def upcoming(context: Context, pod: PodView, number: int) -> tuple[int, ...] | None:
-    """Return a host's participants of the round after this one, if it trains them together and they are known."""
-    spec, hosted = context.spec, hosted_clients(context.job, pod.role, pod.index)
-    if not (hosted and spec.training.vectorize) or has_on_demand_pods(spec):
-        return None
-    if context.seen.direction or number >= spec.rounds:
-        return None
-    return tuple(index for index in draw(context, round_number=number + 1, resample=0) if index in hosted) or None
-
-
 def api_of(context: Context, pod: PodView) -> ClientApi:
     """Return the routes at which a ready pod takes steps."""
     info = context.seen.infos.get(pod.incarnation)

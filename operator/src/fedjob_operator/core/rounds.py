@@ -51,16 +51,7 @@ from fedjob_operator.core.convergence import concluded
 from fedjob_operator.core.csv_columns import intended_columns, with_columns
 from fedjob_operator.core.divergence import describe_divergence, recovered
 from fedjob_operator.core.evaluation import evaluate
-from fedjob_operator.core.hosts import (
-    announced,
-    api_of,
-    by_pod,
-    countings,
-    countings_ahead,
-    has_hosts,
-    is_host,
-    upcoming,
-)
+from fedjob_operator.core.hosts import announced, api_of, by_pod, countings, countings_ahead, has_hosts, is_host
 from fedjob_operator.core.inventory import UNREACHABLE_AFTER, permanent_reason
 from fedjob_operator.core.leadership import await_standbys
 from fedjob_operator.core.observed import MAX_MESSAGE, PodRole, PodView, after
@@ -754,7 +745,6 @@ def _training_work(
         "sum_url": root + sum_path,
         "masked_attempt": current.attempt if is_masked else None,
         "queries": _query_plan(context, current, pod) if traits(job.spec).has_queries else None,
-        "upcoming": upcoming(context, pod, number),
     }
 
 

@@ -71,10 +71,6 @@ class HostedClients:
             loaded.keeper.hand_over()
         return result
 
-    def is_resident(self, index: int) -> bool:
-        """Return whether a client's trainer stays in memory."""
-        return index in self._residents
-
     def known_examples(self, index: int, *, follows: bool = False) -> int | None:
         """Return the number of a client's examples, if that needs no trainer of its own.
 

@@ -1,6 +1,5 @@
 """Admit the steps of one job, and give each its work, its delivery and a runner."""
 
-import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
@@ -17,7 +16,6 @@ from fedjob_client.secure.party import Session
 from fedjob_client.site import Site
 from fedjob_client.site._outgoing import training_in
 from fedjob_client.tasks import machine
-from fedjob_client.tasks._ahead import Ahead
 from fedjob_client.tasks._delivery.interface import Delivery, now
 from fedjob_client.tasks._delivery.replies import Replies
 from fedjob_client.tasks._delivery.uploads import PartialSums, SingleUploads, SumPace
@@ -56,12 +54,9 @@ class Steps:
     """Called with a client's job and its update, in the trainers' thread; with ``None`` if a group computes that."""
     guard: MandateGuard | None = None
     """Set if the site has approved an analysis."""
-    ahead: Ahead | None = None
-    """Set at a host."""
     round: Runner | None = field(default=None, init=False)
     statistic: Runner | None = field(default=None, init=False)
     _pace: SumPace = field(default_factory=SumPace, init=False)
-    _looking_ahead: asyncio.Task[None] | None = field(default=None, init=False)
 
     def post(self, posted: StepTask) -> Runner:
         """Start a step, or accept a new request for the current one.
@@ -123,8 +118,7 @@ class Steps:
 
     async def close(self) -> None:
         """Cancel everything. A training stops at its next check."""
-        running = [each for runner in (self.round, self.statistic) if runner for each in runner.cancel()]
-        await cancel_all([*running, *filter(None, [self._looking_ahead])])
+        await cancel_all([each for runner in (self.round, self.statistic) if runner for each in runner.cancel()])
 
     def _check_roster(self, task: RosterTask) -> None:
         if self.guard is not None:
@@ -175,20 +169,12 @@ class Steps:
     def _run(self, runner: Runner | None, posted: StepTask) -> Runner:
         task = _task_of(posted)
         following = machine.accept(runner.task if runner else None, task)
-        is_new = runner is None or runner.task.work != task.work
-        if self.ahead is not None and not (is_new and trains_together(posted)):
-            self.ahead.spoil(posted.clients)
-        if runner is None or is_new:
+        if runner is None or runner.task.work != task.work:
             if runner is not None:
                 runner.cancel()
             work = GuardedWork(self._work(posted), self.guard) if self.guard else self._work(posted)
             masking = partial(QueryMasks, self.handshake, self._check_roster) if self.handshake else None
             runner = Runner(task, work, self._delivery(posted), self.turns, self.transfer, make_masking=masking)
-            if self.ahead is not None and isinstance(work, GroupWork):
-                self.ahead.begin(posted, work)
-                if self._looking_ahead is not None:
-                    self._looking_ahead.cancel()
-                self._looking_ahead = asyncio.create_task(_after(runner, self.ahead))
         runner.redirect(following)
         return runner
 
@@ -233,11 +219,6 @@ class Steps:
         return (
             view.model_copy(update={"epoch": 0}) if self.config.privacy and self.config.privacy.differential else view
         )
-
-
-async def _after(runner: Runner, ahead: Ahead) -> None:
-    if runner.posted.upcoming and await runner.wait(runner.task.deadline - now()):
-        await ahead.run()
 
 
 def _task_of(posted: StepTask) -> machine.Task:

@@ -31,7 +31,6 @@ from fedjob_client.site._job_policy import mandate_of
 from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.site._studies import in_words, study_in
 from fedjob_client.site.audit import Proof
-from fedjob_client.tasks._ahead import Ahead
 from fedjob_client.tasks._turns import Turns
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.trainer_thread import Worker
@@ -101,7 +100,6 @@ class Service:
             turns = Turns(host.clients, os.environ.get(TERMINATION_LOG_VARIABLE), worker=self.worker)
             self._take_steps(turns, host.config, host.config, host.party)
             self.steps.observe = lambda job, _: host.observe(job)
-            self.steps.ahead = Ahead(host.config, turns, host.clients.is_resident)
         elif loaded is not None:
             self._begin(loaded, loaded.config, party_of(loaded.config, settings))
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, cast
 
-from fedjob_client._vectorized import EarlyGroup, Group, StackedUpdates, Vectorizable
+from fedjob_client._vectorized import Group, StackedUpdates, Vectorizable
 from fedjob_client.errors import Cancelled, ClientError, GpuFailedError, SettingsError
 from fedjob_client.gpu import named
 from fedjob_client.local.training import announced_examples
@@ -55,12 +55,6 @@ def lane_of(group: Group, trainer: Trainer, config: TrainConfig) -> Lane | None:
                 return None
         raise
     return Lane(content=content, seconds=time.perf_counter() - began)
-
-
-def early_lane_of(group: EarlyGroup, trainer: Trainer, config: TrainConfig) -> Lane:
-    """Return a client's lane for the next round; raise `NotAheadError` if that needs the round's model."""
-    began = time.perf_counter()
-    return Lane(content=group.early_lane(trainer, config), seconds=time.perf_counter() - began)
 
 
 def train_lanes(group: Group, lanes: Sequence[Lane]) -> StackedUpdates:

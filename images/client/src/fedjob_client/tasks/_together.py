@@ -15,7 +15,7 @@ from typing_extensions import override
 
 from fedjob_client._baseline.training import train_alone
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._vectorized import EarlyGroup, Group, NotAheadError, StackedUpdates
+from fedjob_client._vectorized import Group, StackedUpdates
 from fedjob_client.differential.clients import clipped, zero_update
 from fedjob_client.differential.support import check_settings
 from fedjob_client.errors import Cancelled, GpuFailedError, NonFiniteError
@@ -28,7 +28,7 @@ from fedjob_client.randomness import privacy_source
 from fedjob_client.site import Site, check_epochs, check_steps
 from fedjob_client.tables.trainer import prepare
 from fedjob_client.tasks._completion import completion
-from fedjob_client.tasks._lanes import Lane, early_lane_of, group_of, lane_of, train_lanes
+from fedjob_client.tasks._lanes import Lane, group_of, lane_of, train_lanes
 from fedjob_client.tasks._training_checks import check_job, try_group
 from fedjob_client.tasks._turns import Turns
 from fedjob_client.tasks._work import Work
@@ -63,16 +63,6 @@ class Waiting:
     finish: Callable[[CheckedStack, int], EncodedUpdate]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Early:
-    """A client that has had its turn before its round."""
-
-    client: "_Client"
-    kind: object
-    """Of its group."""
-    lane: Lane
-
-
 class _Paused(BaseException):
     """Leaves an algorithm's `contribute` where it trains. Being pure, it is called again once the result is there."""
 
@@ -87,10 +77,6 @@ class GroupWork(Work):
         self.title, self.step, self.needs_state = f"round {task.round}: training", (task.round, 0), True
         self._observe = observe
         self._groups: dict[object, Group] = {}
-        self._model: LoadedModel | None = None
-        """Set once a client has left a lane, unless the model is too large for a group."""
-        self.early: Callable[[int], Early | None] = lambda _: None
-        """Takes the result of a client's early turn, if it has had one."""
 
     @override
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Waiting | EncodedUpdate:
@@ -118,41 +104,11 @@ class GroupWork(Work):
             train_alone(job, model, task.round, own, self._check_cancelled)
         self._recorder.trainings.labels(backend=client.backend).inc()
         self._observe(job)
-        if isinstance(result := client.result(), Waiting) and result.group.width > 1:
-            self._model = model
-        return result
-
-    @property
-    def has_early_turns(self) -> bool:
-        """True if the clients so far suggest that those of the next round can take an `early_turn`."""
-        is_plain = self._model is not None and self._model.preparation is None and privacy_source() is None
-        return is_plain and all(isinstance(group, EarlyGroup) for group in self._groups.values())
-
-    def early_turn(self, job: Loaded, task: StepTask, seed: int) -> Early:
-        """Give a client its turn of the round after ``task``. If it raises, as for a state, nothing is stored."""
-        assert task.config is not None
-        settings, number = task.config.model_copy(update={"seed": seed}), task.round + 1
-        model = self._model
-        given = TrainConfig(**vars(settings), round=number)
-        group = self._groups.get(kind := _kind(job, given))
-        if not (model and isinstance(group, EarlyGroup) and _is_blank(job) and job.keeper.profile.has_tried_group):
-            raise NotAheadError
-        lane, meaning = job.meaning.observed(job.trainer, partial(early_lane_of, group, job.trainer, given))
-        client = _Client(job, model, number, None, _unchanged)
-        client.complete = completion(job, model, number, settings, frozenset(), meaning)
-        if not _is_blank(job):
-            raise NotAheadError
-        return Early(client=client, kind=kind, lane=lane)
-
-    def resumed(self, client: int, model: LoadedModel) -> Waiting | None:
-        """Return what `compute` would, if the client has had an early turn, and its group is there."""
-        if not self._groups or (early := self.early(client)) is None or early.kind not in self._groups:
-            return None
-        self._recorder.trainings.labels(backend=early.client.backend).inc()
-        return early.client.resumed(model, self._leaving, self._groups[early.kind], early.lane)
+        return client.result()
 
     def _group_for(self, job: Loaded, params: Params, config: TrainConfig) -> Group:
-        if (kind := _kind(job, config)) not in self._groups:
+        kind = config.proximal_mu, config.correction is None, trainer_backend(job.trainer)
+        if kind not in self._groups:
             self._groups[kind] = group_of(job.trainer, params, config)
         return self._groups[kind]
 
@@ -165,19 +121,6 @@ class GroupWork(Work):
         self._recorder.model.values = update.report.metrics
         self._recorder.training_seconds.observe(update.report.train_seconds or 0.0)
         return update
-
-
-def _kind(job: Loaded, config: TrainConfig) -> object:
-    return config.proximal_mu, config.correction is None, trainer_backend(job.trainer)
-
-
-def _is_blank(job: Loaded) -> bool:
-    """Return whether a client has never had a state, and its trainer serves only this call."""
-    return job.keeper.settings.is_dropped and job.keeper.has_no_state and job.keeper.since is None
-
-
-def _unchanged(update: EncodedUpdate) -> EncodedUpdate:
-    return update
 
 
 class _Client:
@@ -230,19 +173,11 @@ class _Client:
         if self.answer is not None:
             return self._leaving(self.complete(self.answer))
         if self._lane is not None:
-            return self._waiting(self._group, self._lane)
+            return Waiting(
+                client=self._index, group=self._group, lane=self._lane, check=self._check, finish=self._finish
+            )
         nothing = {name: array[None] for name, array in self._base.params.items()}  # its values are ignored
         return self._finish(self._check(StackedUpdates(deltas=nothing, examples=[0], epochs=[()]), 0.0), 0)
-
-    def resumed(
-        self, base: LoadedModel, leaving: Callable[[EncodedUpdate], EncodedUpdate], group: Group, lane: Lane
-    ) -> Waiting:
-        """Return the outcome of an early turn, now that its round has begun."""
-        self._base, self._leaving = base, leaving
-        return self._waiting(group, lane)
-
-    def _waiting(self, group: Group, lane: Lane) -> Waiting:
-        return Waiting(client=self._index, group=group, lane=lane, check=self._check, finish=self._finish)
 
     def _check(self, stack: StackedUpdates, seconds: float) -> CheckedStack:
         return CheckedStack(stack, self._base.params, self._number, seconds=seconds, machine=hardware(self.backend))
@@ -281,12 +216,9 @@ def compute_group(
     for client in clients:
         if work.progress.is_cancelled:
             return {}
-        outcome: Outcome
-        if model and isinstance(work, GroupWork) and (resumed := work.resumed(client, model)):
-            outcome = resumed, terms()
-        else:
-            turn = partial(call, client, lambda job: (work.compute(job, task, model), terms()))
-            outcome = turns.take(client, work.title, turn)
+        outcome = turns.take(
+            client, work.title, partial(call, client, lambda job: (work.compute(job, task, model), terms()))
+        )
         if isinstance(outcome, TrainerFailed) or not isinstance(waiting := outcome[0], Waiting):
             outcomes[client] = outcome
             if not groups:  # nothing keeps it from being sent

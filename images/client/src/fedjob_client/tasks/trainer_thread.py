@@ -39,11 +39,6 @@ class Worker:
         self._pool = ThreadPoolExecutor(1, thread_name_prefix="worker")
         self._waiting: set[asyncio.Future[Any]] = set()
 
-    @property
-    def has_queue(self) -> bool:
-        """True if a call waits behind the running one."""
-        return len(self._waiting) > 1
-
     async def run(self, function: Callable[[], Result]) -> Result:
         """Return the result of a function.
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Final
 
-from fedjob_client._vectorized import NotAheadError, StackedUpdates
+from fedjob_client._vectorized import StackedUpdates
 from fedjob_client.gpu import named
 from fedjob_client.torch._vectorized.comparison import compare
 from fedjob_client.torch._vectorized.layout import Layout
@@ -73,7 +73,7 @@ class TorchGroup:
                 self._library.is_checked = compare(trainer, layout, self._library, config.batch_size)
         self.width = WIDTH if sum(ref.span for ref in layout.refs) <= self._limits.weights else 1
 
-    def lane(self, trainer: Any, config: TrainConfig, *, is_early: bool = False) -> Lane:
+    def lane(self, trainer: Any, config: TrainConfig) -> Lane:
         """List a client's steps. Take them at once if it gains nothing from the others, or if they are too many."""
         check_trainer(trainer, config)
         if type(trainer) is not self._kind:
@@ -84,7 +84,7 @@ class TorchGroup:
         given = {layout.slots[name]: array for name, array in (config.correction or {}).items() if name in layout.slots}
         correction = {slot: layout.flat(slot, array) for slot, array in given.items() if slot in layout.learned}
         with named("training on the GPU"), reproducible():
-            steps = Steps(trainer, config, layout, self._library, is_early=is_early)
+            steps = Steps(trainer, config, layout, self._library)
             rest = iter(steps)
             pending, is_complete = self._listed(rest) if self.width > 1 else ([], False)
             if is_complete:
@@ -95,16 +95,10 @@ class TorchGroup:
                     pending=pending,
                     correction=correction,
                 )
-            if is_early:
-                raise NotAheadError
             steps.copies, training = False, Training(layout, self._optimizer)
             values = training.alone(chain(pending, rest), correction).values
             metrics = training.tally.epochs(0, steps.epochs)
         return Lane(examples=steps.examples, epochs=steps.epochs, steps=steps.steps, values=values, metrics=metrics)
-
-    def early_lane(self, trainer: Any, config: TrainConfig) -> Lane:
-        """Implements `EarlyGroup`. Listed steps hold no weights, and recordings outlast a round."""
-        return self.lane(trainer, config, is_early=True)
 
     def train(self, lanes: Sequence[Lane]) -> StackedUpdates:
         """Train the clients that have not trained alone, and return the updates of all."""

@@ -1,17 +1,14 @@
 """The default loop of one client, as the steps that it would take. They are listed in that client's turn."""
 
 from collections.abc import Iterator
-from functools import partial
 from typing import Any, NamedTuple
 
 import torch
 
-from fedjob_client._vectorized import NotAheadError
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.randomness import seed_training
 from fedjob_client.torch._loop import on_device
 from fedjob_client.torch._vectorized.batches import copied, described, indexed_epoch, is_indexed, watched_epoch
-from fedjob_client.torch._vectorized.blind import without_weights
 from fedjob_client.torch._vectorized.layout import Layout
 from fedjob_client.torch._vectorized.program import Draw, Program, block_of
 from fedjob_client.torch._vectorized.reach import Reach
@@ -43,10 +40,7 @@ class Flush(NamedTuple):
 class Steps:
     """Mirrors `TorchTrainer.train` with the default ``fit``."""
 
-    def __init__(
-        self, trainer: Any, config: TrainConfig, layout: Layout, library: Library, *, is_early: bool = False
-    ) -> None:
-        self._is_early = is_early
+    def __init__(self, trainer: Any, config: TrainConfig, layout: Layout, library: Library) -> None:
         self._trainer, self._config, self._layout, self._library = trainer, config, layout, library
         self.copies = True
         """True if the steps have to stay valid when the trainer changes its tensors."""
@@ -63,7 +57,7 @@ class Steps:
         try:
             yield from self._fit()
         except ValueError as error:
-            if self._is_early or not str(error).endswith(_NOTHING_TO_SHUFFLE) or self._trainer.num_examples:
+            if not str(error).endswith(_NOTHING_TO_SHUFFLE) or self._trainer.num_examples:
                 raise
 
     def _fit(self) -> Iterator[Batch | Flush]:
@@ -74,12 +68,9 @@ class Steps:
         seed_training(config.seed)
         _to_training(trainer.model)
         versions = [item._version for item in state]  # noqa: SLF001 - has no public name
-        make = partial(trainer.make_loader, "train", config.batch_size, torch.Generator().manual_seed(config.seed))
-        loader = without_weights(trainer, make) if self._is_early else make()
-        self._is_indexed = is_indexed(loader)
-        if self._is_early and (not self._is_indexed or trainer._has_own("count")):  # noqa: SLF001 - more of its code
-            raise NotAheadError
+        loader = trainer.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
         size = trainer._epoch_size(loader) if config.local_steps else None  # noqa: SLF001 - as in fit
+        self._is_indexed = is_indexed(loader)
         for epoch in range(config.local_steps or config.epochs):
             before = self._count
             batches = indexed_epoch(loader) if self._is_indexed else watched_epoch(loader, trainer.model)
