@@ -1,6 +1,7 @@
 """The HTTP application of client and aggregator: requests, answers, errors and the OpenAPI document."""
 
 import asyncio
+import inspect
 import logging
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
@@ -241,6 +242,11 @@ class _Endpoint:
         await response(scope, receive, send)
 
 
+def _served(endpoint: Callable[..., Any]) -> Callable[..., Any]:
+    """Leave a plain function to Starlette, which runs it in a thread."""
+    return _Endpoint(endpoint) if inspect.iscoroutinefunction(endpoint) else endpoint
+
+
 class Application:
     """Serves routes: checks every request, and converts all errors to problems.
 
@@ -266,7 +272,7 @@ class Application:
         self.state = State()
         self._title, self._check = title, check
         self._described = [copy(route) for router in routers for route in router.routes if isinstance(route, APIRoute)]
-        served = [Route(route.path, _Endpoint(route.endpoint), methods=route.methods) for route in self._described]
+        served = [Route(route.path, _served(route.endpoint), methods=route.methods) for route in self._described]
         if is_documented:
             served.append(Route(OPENAPI_PATH, self._openapi))
         self.router = Router(served, lifespan=lifespan)

@@ -334,7 +334,7 @@ def _offered(monkeypatch):
         ("Unfinished", {}, "cannot be created: TypeError: Can't instantiate abstract class Unfinished"),
         ("Hoarder", {"names": [f"array{number}" for number in range(9)]}, "9 arrays in its state, the limit is 8"),
         ("Hoarder", {"names": ["../up"]}, "'../up' in its state is not a valid name"),
-        ("Missing", {}, "strategy 'Missing' is not known here; available: Broken, FedAdagrad"),
+        ("Missing", {}, "strategy 'Missing' is not known here; available: Boosting, Broken, FedAdagrad"),
     ],
 )
 def test_a_strategy_that_cannot_be_created_is_rejected_by_name(name, parameters, message):

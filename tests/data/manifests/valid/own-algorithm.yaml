@@ -17,5 +17,7 @@ spec:
       keepsMemory: false
       needsSgd: true
       fitsRegression: false
+      hasQueries: false
+      growsModel: false
   clientGroups:
   - {name: clients, replicas: 2}

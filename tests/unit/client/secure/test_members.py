@@ -62,7 +62,9 @@ async def test_the_aggregator_refuses_robust_strategies_and_plain_updates(tmp_pa
 
 async def test_the_reports_of_stored_inputs_reach_the_record_and_the_audit_log(tmp_path, monkeypatch):
     report = TrainingReport(metrics={"loss": 0.25}, notices=("SecretNoise",))
-    monkeypatch.setattr("fedjob_client.tasks.training.train", lambda *_: encode_update(update_of("lake", 1), 9, report))
+    monkeypatch.setattr(
+        "fedjob_client.tasks.training.train", lambda *_, **__: encode_update(update_of("lake", 1), 9, report)
+    )
     async with serving(tmp_path) as server:
         await server.open()
         await server.seeds((await server.train())["roster"])
