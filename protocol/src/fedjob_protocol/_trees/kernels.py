@@ -36,7 +36,7 @@ LOG_TERMS: Final = tuple(2 / power for power in range(17, 0, -2))
 njit: Any = numba.njit
 intrinsic: Any = extending.intrinsic
 kernel = njit(nogil=True, cache=True, error_model="numpy", no_cfunc_wrapper=True)
-helper = njit(error_model="numpy", no_cpython_wrapper=True, no_cfunc_wrapper=True, forceinline=True)
+inlined = njit(error_model="numpy", no_cpython_wrapper=True, no_cfunc_wrapper=True, forceinline=True)
 
 
 @intrinsic
@@ -91,7 +91,7 @@ def _same_bits(_: Any, value: Any) -> Any:
     return result(value), lambda context, builder, _, values: builder.bitcast(values[0], context.get_value_type(result))
 
 
-@helper
+@inlined
 def _exp(value: float) -> Any:
     """For values up to 0, with a relative error below 1e-12."""
     value = value if value > -700.0 else -700.0  # noqa: FURB136 - also replaces NaN
@@ -100,7 +100,7 @@ def _exp(value: float) -> Any:
     return _polynomial(rest, EXP_TERMS) * _same_bits((_same_bits(shifted) + 1023) << 52)
 
 
-@helper
+@inlined
 def _log(value: float) -> Any:
     """For values from 1, with an error below 1e-9."""
     bits = _same_bits(value)
@@ -109,7 +109,7 @@ def _log(value: float) -> Any:
     return _polynomial(ratio * ratio, LOG_TERMS) * ratio + ((bits >> 52) - 1023) * LN2
 
 
-@helper
+@inlined
 def _whole(value: float) -> Any:
     """Round a number below 2^51. Unlike a conversion, this has vector instructions on every processor."""
     return _same_bits(value + ROUNDER) - _same_bits(ROUNDER)
