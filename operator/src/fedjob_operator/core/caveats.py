@@ -72,8 +72,8 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     if record.round and job.spec.training.update_type and is_secure(job.spec):
         found = "spec.training.updateType rounds the updates, but a secure sum has 8 bytes for each value of any type"
         yield "UpdatesNotSmaller", f"{found}; remove it, unless you compare this job with one without secure sums"
-    if problem := reversed_objective(job.spec):
-        yield "ObjectiveReversed", problem
+    if reversal := reversed_objective(job.spec):
+        yield "ObjectiveReversed", reversal
     yield from doubts(job, record)
     yield from fine_tuning_warnings(job, record)
     yield from site_warnings(job, record)
