@@ -3885,7 +3885,7 @@ spec:
                   - round
                   - message
                   type: object
-                maxItems: 32
+                maxItems: 33
                 type: array
                 x-kubernetes-list-type: atomic
             type: object

@@ -2777,7 +2777,7 @@ spec:
               warnings:
                 description: 'Warnings about the result: one of each kind, and those of a study.'
                 type: array
-                maxItems: 32
+                maxItems: 33
                 items:
                   description: A way in which the result differs from what the manifest suggests.
                   type: object

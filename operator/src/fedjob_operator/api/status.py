@@ -36,7 +36,7 @@ MAX_RECENT_ROUNDS = 10
 MAX_CONTRIBUTORS = 1000
 """Maximum number of contributors in a row of `status.recentRounds`, so that the object stays small."""
 MAX_RESTARTED = 1000
-MAX_WARNINGS = 32
+MAX_WARNINGS = 33
 MAX_ENDED_PODS = 1000
 MAX_LOG = 16_384
 """Longest log in `status.endedPods`, in characters."""

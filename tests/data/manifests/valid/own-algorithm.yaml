@@ -17,7 +17,7 @@ spec:
       keepsMemory: false
       needsSgd: true
       fitsRegression: false
-      hasQueries: false
-      growsModel: false
+      hasQueries: true
+      growsModel: true
   clientGroups:
   - {name: clients, replicas: 2}
