@@ -43,6 +43,7 @@ def compared(path: Path) -> Section:
     frame = pd.read_csv(path, na_values="?", **settings).drop(columns=ignored)
     metric, theirs = pooled(frame, label, held_out(path, len(frame)))
     options = [f"--table={path}", f"--label={label}", "--model=trees", "--clients=3", *ALL_TREES]
+    options += [f"--set=spec.data.parameters.numeric=[{label}]"] * (metric == "r2")  # a score has few values
     ours = federated([*options, *(f"--ignore={name}" for name in ignored)])[metric]
     check = Check(name=f"{metric} below XGBoost's", value=theirs - ours, unit="", goal=GOAL_GAP)
     print(f"{path.name}\n  {metric:<10} fedjob {ours:.4f}   XGBoost {theirs:.4f}\n{check.line()}", flush=True)
