@@ -227,7 +227,7 @@ class TreeMetrics(Answer):
 
 
 class ColumnImportance(Answer):
-    """What the splits of one column add to boosted trees."""
+    """The contribution of one column's splits to boosted trees."""
 
     column: str
     gain: float

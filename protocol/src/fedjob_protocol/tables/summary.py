@@ -173,7 +173,7 @@ class SiteSummary(Answer):
     keeps_gaps: bool = Field(default=False, exclude_if=is_absent)
     """True if the job's model takes gaps and categories as they are."""
     label_guess: Literal["Site", "Survey"] | None = Field(default=None, exclude_if=is_absent)
-    """Who has chosen between classes and values, if neither the model nor the job says."""
+    """The source of the choice between classes and values, if neither the model nor the job says."""
     provenance: Provenance | None = Field(default=None, exclude_if=is_absent)
     """In a site's answer. The pooled survey has it apart from the figures."""
 

@@ -100,7 +100,7 @@ class StateKeeper:
 
     @property
     def profile(self) -> TrainerProfile:
-        """What the process knows about the trainer's class."""
+        """The process's knowledge of the trainer's class."""
         return self._profile
 
     @property

@@ -1,4 +1,4 @@
-"""What an algorithm keeps at a client to save work."""
+"""An algorithm's cache at a client."""
 
 from collections.abc import MutableMapping
 from typing import Any

@@ -85,7 +85,7 @@ class SiteTable:
     unreadable = 0
     """Pictures that cannot be read, or empty texts."""
     label_guess: Literal["Site", "Survey"] | None = None
-    """Who has chosen between classes and values, if neither the model nor the settings say."""
+    """The source of the choice between classes and values, if neither the model nor the settings say."""
 
     def __init__(
         self, config: DataConfig, model: str | None, kinds: Wanted | None = None, shared: SharedData | None = None

@@ -17,7 +17,7 @@ from fedjob_client.trainer import Params, TrainConfig, Trainer
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Lane:
-    """What a client has left for its group."""
+    """A client's input to its group."""
 
     content: object
     """The result of `Group.lane`."""

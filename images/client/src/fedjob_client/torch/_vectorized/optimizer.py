@@ -13,7 +13,7 @@ from fedjob_client.trainer import TrainConfig
 
 @dataclass(slots=True)
 class Rows:
-    """What some clients have during a training. Each tensor has a row for each client."""
+    """The state of some clients during a training. Each tensor has a row for each client."""
 
     values: list[Any]
     """The blocks of the model."""

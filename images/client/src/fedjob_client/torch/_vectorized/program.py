@@ -96,7 +96,7 @@ class Program:
     is_skipped: bool = False
     """True if BatchNorm refuses the batch, which has one row. Only the draws count then."""
     replays: dict[Any, Any] = field(default_factory=dict)
-    """What `replay` has prepared."""
+    """The plan that `replay` has prepared."""
 
 
 def span_of(shape: Sequence[int], strides: Sequence[int]) -> int:
