@@ -177,18 +177,18 @@ dist: ## Render the chart to dist/install.yaml (needs helm)
 requirements: ## Recompile requirements/*.txt (needs uv; ARGS=--upgrade updates versions)
 	requirements/compile $(ARGS)
 
-bench: $(VENV)/.dev ## Measure rounds, uploads, memory, standbys and regression side by side (docs/performance.md)
+bench: $(VENV)/.dev ## Measure rounds, uploads, memory, standbys and regression side by side (docs/reference/performance.md)
 	$(BIN)/python -m bench $(ARGS)
 
 clean: ## Remove the virtual environments and caches
 	rm -rf $(VENV) $(ADAPTERS) .cache .pytest_cache .mypy_cache .ruff_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
-##@ Release it (docs/releasing.md)
+##@ Release it (docs/contribute/releasing.md)
 .PHONY: release-record release-version release-images release-sign release-chart release-packages
 release-version: $(VENV)/.dev ## Write a new version into all files: NEW=0.2.0 (needs helm)
 	@test -n "$(NEW)" || { echo "name the new version: make release-version NEW=0.2.0"; exit 1; }
-	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/routes.py README.md charts docs/*.md examples images ':!docs/compatibility.md' ':!docs/performance.md' ':!images/*/src/*' \
+	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/routes.py README.md charts docs/*.md examples images ':!docs/reference/compatibility.md' ':!docs/reference/performance.md' ':!images/*/src/*' \
 	  | xargs sed -i.old "s/$$(sed 's/\./\\./g' VERSION)/$(NEW)/g"
 	find VERSION protocol README.md charts docs examples images -name '*.old' -delete
 	$(MAKE) --no-print-directory generate dist

@@ -1,6 +1,6 @@
 # The lab in containers: a server on 9000 and three clients on 8001 to 8003 that register with it.
 #   docker compose up --build
-# Then as in docs/lab.md. http://127.0.0.1:9000 has a button that starts a training session of all clients. Metrics of
+# Then as in docs/concepts/lab.md. http://127.0.0.1:9000 has a button that starts a training session of all clients. Metrics of
 # the clients for Prometheus are on 9191 to 9193. With GPUs: -f compose.yaml -f compose.gpu.yaml
 # With curves of all trainings in Grafana, on http://127.0.0.1:3000/d/fedjob:
 #   docker compose --profile monitoring up --build

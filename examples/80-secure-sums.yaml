@@ -1,6 +1,6 @@
 # Secure sums: the aggregator sees only the total of five clients. Without `privacy`, the digest is the same.
 #   fedjob run examples/80-secure-sums.yaml
-# docs/privacy.md says what this hides, and what it does not.
+# docs/consortium/privacy.md says what this hides, and what it does not.
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata:

@@ -1,4 +1,4 @@
-# Publishes a version when its tag is pushed: docs/releasing.md.
+# Publishes a version when its tag is pushed: docs/contribute/releasing.md.
 name: release
 
 on:
@@ -33,7 +33,7 @@ jobs:
           version="$(cat VERSION)"
           test "$GITHUB_REF_NAME" = "v$version" || { echo "::error::the tag is $GITHUB_REF_NAME, VERSION is $version"; exit 1; }
           grep -q "^## $version - 20" CHANGELOG.md || { echo "::error::CHANGELOG.md has no dated section for $version"; exit 1; }
-          test -n "$REGISTRY" || { echo "::error::set the repository's variable REGISTRY: docs/releasing.md"; exit 1; }
+          test -n "$REGISTRY" || { echo "::error::set the repository's variable REGISTRY: docs/contribute/releasing.md"; exit 1; }
 
   ci:
     name: Tests

@@ -31,7 +31,7 @@ LOOP_RATES: Final = {"images": 0.002}
 TABLE: Final = """\
 | base and data | federated | pooled | the sites alone | time of the job | time of the pooled loop |
 | --- | --- | --- | --- | --- | --- |"""
-"""As in docs/performance.md."""
+"""As in docs/reference/performance.md."""
 
 
 def fedjob(folder: Path, *arguments: str) -> float:

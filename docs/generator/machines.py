@@ -13,8 +13,8 @@ def state_machine() -> str:
     return page(
         "State machines",
         "Both tables are defined in the code: "
-        "[`fedjob_protocol/round.py`](../protocol/src/fedjob_protocol/round.py) and "
-        "[`core/conditions.py`](../operator/src/fedjob_operator/core/conditions.py). "
+        "[`fedjob_protocol/round.py`](../../protocol/src/fedjob_protocol/round.py) and "
+        "[`core/conditions.py`](../../operator/src/fedjob_operator/core/conditions.py). "
         "A transition that is not listed is refused.",
         "## A round",
         fence("mermaid", _round_diagram()),

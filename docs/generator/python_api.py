@@ -16,7 +16,7 @@ WIDTH = 110
 def python_api() -> str:
     """Return the page."""
     names = dict.fromkeys([*FIRST, *sorted(fedjob.__all__, key=lambda name: name.endswith(("Error", "Warning")))])
-    blocks = ["Everything that `import fedjob` offers. The [guide](../python.md) has examples."]
+    blocks = ["Everything that `import fedjob` offers. The [guide](../training/python.md) has examples."]
     for name in names:
         (node,) = ast.parse(inspect.getsource(getattr(fedjob, name))).body
         assert isinstance(node, ast.ClassDef | ast.FunctionDef)

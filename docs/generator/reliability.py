@@ -1,4 +1,4 @@
-"""The table of ``docs/reliability.md``, from the results of fault runs that are committed beside it."""
+"""The table of ``docs/concepts/reliability.md``, from the results of fault runs that are committed beside it."""
 
 import json
 from collections.abc import Mapping
@@ -8,8 +8,8 @@ from typing import Final
 
 from generator.markdown import table
 
-PAGE: Final = Path(__file__).resolve().parents[1] / "reliability.md"
-RESULTS: Final = PAGE.with_name("results")
+PAGE: Final = Path(__file__).resolve().parents[1] / "concepts/reliability.md"
+RESULTS: Final = PAGE.parents[1] / "results"
 PLACES: Final[Mapping[str, str]] = MappingProxyType(
     {"local": "processes of one machine", "api": "a real API server", "e2e": "a kind cluster"}
 )

@@ -22,7 +22,7 @@ def strategies() -> str:
         "Strategies",
         "`spec.strategy` selects how the updates of a round are combined into the next model, and "
         "`spec.strategy.parameters` has its parameters. Built-in strategies refuse unknown ones. "
-        "[The guide](../strategies.md) explains the strategies and when to use them.",
+        "[The guide](../training/strategies.md) explains the strategies and when to use them.",
         table(("strategy", "description", "parameters and their defaults"), rows),
         f"By default, `select` is the number of updates minus `byzantine`. Krum and MultiKrum need at least "
         f"2 * `byzantine` + 3 updates in each round, so also as `minReports`, and at most {MAX_COMPARED:,}.",

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Write the pictures and texts of two imaginary sites into the current folder. See docs/fine-tuning.md."""
+"""Write the pictures and texts of two imaginary sites into the current folder. See docs/training/fine-tuning.md."""
 
 import csv
 import json

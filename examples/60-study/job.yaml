@@ -2,7 +2,7 @@
 #   python examples/60-study/make_data.py
 #   fedjob run examples/60-study/job.yaml
 #   fedjob report runs/readmission
-# docs/study.md is the guide.
+# docs/start/first-study.md is the guide.
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata: {name: readmission}

@@ -2,7 +2,7 @@
 #   python examples/60-study/make_data.py
 #   fedjob run examples/60-study/prediction.yaml
 #   fedjob report runs/prediction
-# docs/prediction.md is the guide.
+# docs/studies/prediction.md is the guide.
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata: {name: prediction}

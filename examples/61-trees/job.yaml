@@ -2,7 +2,7 @@
 #   python examples/61-trees/make_data.py
 #   fedjob run examples/61-trees/job.yaml
 #   fedjob report runs/loans
-# docs/trees.md is the guide, and cluster.yaml is this job for Kubernetes.
+# docs/studies/trees.md is the guide, and cluster.yaml is this job for Kubernetes.
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata: {name: loans}

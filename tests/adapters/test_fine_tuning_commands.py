@@ -1,4 +1,4 @@
-"""docs/fine-tuning.md with tiny bases: init, run, report, predict, and a folder that transformers loads."""
+"""docs/training/fine-tuning.md with tiny bases: init, run, report, predict, and a folder that transformers loads."""
 
 import html
 import json
@@ -17,7 +17,7 @@ from tests.integration.steering import invoke
 from tests.support.repository import ROOT, blocks
 from tests.support.runs import environment
 
-_, PICTURES, APPLY, NOTES, CHAT = blocks(ROOT / "docs/fine-tuning.md", "sh")
+_, PICTURES, APPLY, NOTES, CHAT = blocks(ROOT / "docs/training/fine-tuning.md", "sh")
 BRIEFLY = "--set spec.rounds=2 --set spec.training.learningRate=0.003"
 
 

@@ -174,7 +174,7 @@ def test_a_numpy_client_creates_the_model_for_a_custom_strategy(small):
 
 
 def test_the_documented_commands_work(small):
-    written = section(ROOT / "docs/flower.md", "Flower")
+    written = section(ROOT / "docs/training/flower.md", "Flower")
     commands = [line for line in written.splitlines() if line.startswith("fedjob ")]
     assert len(commands) == 4
     for command in commands:

@@ -1,4 +1,4 @@
-"""The recipes of docs/frameworks.md learn, load, and give the same updates on a host as in processes."""
+"""The recipes of docs/training/frameworks.md learn, load, and give the same updates on a host as in processes."""
 
 import json
 import runpy
@@ -13,7 +13,7 @@ from tests.support.hosted import a_host_config, assert_same_on_hosts
 from tests.support.repository import ROOT, blocks
 from tests.support.runs import Folder, fedjob
 
-GUIDE = ROOT / "docs" / "frameworks.md"
+GUIDE = ROOT / "docs/training/frameworks.md"
 WORDS = ["[PAD]", "[UNK]", "[CLS]", "[SEP]", "[MASK]", "bad", "good", "film", "book", "a", "very"]
 
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")  # advice about workers and pinned memory

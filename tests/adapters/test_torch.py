@@ -354,7 +354,7 @@ def test_the_example_is_short_and_learns(tmp_path):
 @pytest.fixture
 def guide(tmp_path):
     """The guide to trainers, whose script, client and manifest are in `tmp_path` beside the clients' files."""
-    guide = ROOT / "docs" / "trainer.md"
+    guide = ROOT / "docs/training/trainer.md"
     script, client = blocks(guide, "python")[:2]
     (tmp_path / "wear.py").write_text(script, encoding="utf-8")
     (tmp_path / "client.py").write_text(client, encoding="utf-8")

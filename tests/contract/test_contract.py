@@ -60,7 +60,7 @@ def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp
         assert re.search(r"spec\.(strategy|training\.localBaseline).* secure", outcome.output)
         assert outcome.folder.committed() == -1
     else:
-        if cell.sums == "masked":  # Newton's check needs the sites' own means, as docs/prediction.md says
+        if cell.sums == "masked":  # Newton's check needs the sites' own means, as docs/studies/prediction.md says
             expected = expected | {"warnings": expected["warnings"] - {("SiteConfounds", 1)}}
             expected["warnings"] |= {("UpdatesNotSmaller", 1)} if "updateType" in subject.training else set()
         if is_kept:

@@ -124,7 +124,7 @@ def test_a_personal_model_comes_from_the_copy_of_its_claim(kubectl, loaded_image
     start = (
         f'claim={claim} image={loaded_images["client"]}; kubectl() {{ command kubectl -n {kubectl.namespace} "$@"; }}'
     )
-    copying = blocks(ROOT / "docs/personal-models.md", "sh")[-1]
+    copying = blocks(ROOT / "docs/training/personal-models.md", "sh")[-1]
     command("bash", "-euo", "pipefail", "-c", f"{start}\n{copying}", cwd=tmp_path, seconds=SLOW_SECONDS)
     local = fedjob.open(completed(write_manifest(tmp_path, digits("own", clients=2, **PERSONAL)), "run").path)
     own, expected = run.model(client=1, state_dir=tmp_path / "state"), local.model(client=1)

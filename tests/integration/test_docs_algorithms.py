@@ -1,4 +1,4 @@
-"""The code of docs/algorithms.md runs as it is printed."""
+"""The code of docs/contribute/algorithms.md runs as it is printed."""
 
 import re
 import runpy
@@ -10,7 +10,7 @@ from tests.support.repository import ROOT
 from tests.support.runs import Folder, fedjob
 
 ANALYSIS, ITS_TEST, MANIFEST, TRAINING, QUERIES = re.findall(
-    r"```\w+\n(.*?)```", (ROOT / "docs/algorithms.md").read_text(), re.DOTALL
+    r"```\w+\n(.*?)```", (ROOT / "docs/contribute/algorithms.md").read_text(), re.DOTALL
 )
 
 

@@ -130,7 +130,7 @@ def test_the_programs_install_and_run_as_in_the_readme(tmp_path):
 
 
 def test_the_manifest_of_the_readme_runs_with_the_trainer_of_the_docs(tmp_path):
-    (code,) = [block for block in blocks(ROOT / "docs/trainer.md", "python") if "class MyTrainer:" in block]
+    (code,) = [block for block in blocks(ROOT / "docs/training/trainer.md", "python") if "class MyTrainer:" in block]
     (manifest,) = blocks(ROOT / "README.md", "yaml")
     (tmp_path / "my_package").mkdir()
     (tmp_path / "my_package/client.py").write_text(code, encoding="utf-8")
@@ -141,7 +141,9 @@ def test_the_manifest_of_the_readme_runs_with_the_trainer_of_the_docs(tmp_path):
 
 
 def test_the_guide_for_scikit_learn_trains_on_own_files_and_gives_the_model_back(tmp_path):
-    trainer, loading = [block for block in blocks(ROOT / "docs/trainer.md", "python") if "SGDClassifier" in block][:2]
+    trainer, loading = [
+        block for block in blocks(ROOT / "docs/training/trainer.md", "python") if "SGDClassifier" in block
+    ][:2]
     (tmp_path / "client.py").write_text(trainer)
     random = np.random.default_rng(1)
     centers = random.normal(size=(3, 4)) * 3

@@ -1,4 +1,4 @@
-"""docs/lab.md: the shell blocks run against a real lab and produce the documented output."""
+"""docs/concepts/lab.md: the shell blocks run against a real lab and produce the documented output."""
 
 import http.client
 import json
@@ -22,7 +22,7 @@ from tests.support.runs import FEDJOB, PROGRAMS, assert_gone, environment
 from tests.support.tcp_ports import free_port
 from tests.support.waiting import wait_until
 
-PAGE = ROOT / "docs" / "lab.md"
+PAGE = ROOT / "docs/concepts/lab.md"
 CLIENTS = (8001, 8002, 8003)
 AGGREGATOR = 9000
 METRICS = 9190

@@ -1,4 +1,4 @@
-"""docs/prediction.md: its commands, and what it says about doubtful estimates and small counts."""
+"""docs/studies/prediction.md: its commands, and what it says about doubtful estimates and small counts."""
 
 import html
 import runpy
@@ -15,7 +15,7 @@ from tests.support.cohorts import cohort, study, write_table
 from tests.support.repository import ROOT, blocks
 from tests.support.runs import environment
 
-GENERATE, THREE_COMMANDS, PREDICT, COX = blocks(ROOT / "docs/prediction.md", "sh")
+GENERATE, THREE_COMMANDS, PREDICT, COX = blocks(ROOT / "docs/studies/prediction.md", "sh")
 
 
 def follow(commands, folder):

@@ -1,4 +1,4 @@
-"""docs/sites.md: two sites join the job of the page by its commands; docs/other-systems.md: those for FLARE."""
+"""Two sites join a job by the commands of their guide, and by those for users of FLARE."""
 
 import re
 import subprocess
@@ -12,12 +12,12 @@ from tests.support.runs import FEDJOB, environment, fedjob, live_run, manifest, 
 from tests.support.tcp_ports import free_port
 from tests.support.waiting import wait_until
 
-PAGE = ROOT / "docs" / "sites.md"
+PAGE = ROOT / "docs/consortium/sites.md"
 
 
 @pytest.mark.slow
 def test_a_flare_script_is_converted_as_documented(tmp_path: Path):
-    text = section(ROOT / "docs" / "other-systems.md", "NVIDIA FLARE")
+    text = section(ROOT / "docs/concepts/other-systems.md", "NVIDIA FLARE")
     for language, name in (("python", "client.py"), ("yaml", "job.yaml")):
         (block,) = re.findall(rf"^```{language}\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
         (tmp_path / name).write_text(block, encoding="utf-8")

@@ -1,4 +1,4 @@
-"""docs/study.md and examples/60-study: from four files to the report, by the commands of the page."""
+"""docs/start/first-study.md and examples/60-study: from four files to the report, by the commands of the page."""
 
 import csv
 import html
@@ -22,7 +22,7 @@ from tests.integration.steering import invoke
 from tests.support.repository import ROOT, blocks
 from tests.support.runs import environment
 
-PAGE, EXAMPLE = ROOT / "docs/study.md", ROOT / "examples/60-study"
+PAGE, EXAMPLE = ROOT / "docs/start/first-study.md", ROOT / "examples/60-study"
 GENERATE, THREE_COMMANDS, COX = blocks(PAGE, "sh")
 BY_HAND, GROUP = blocks(PAGE, "yaml")
 EXPORT = "fedjob report runs/study -o json > study.json\nfedjob report runs/study -o csv --file study.csv\n"

@@ -1,4 +1,4 @@
-"""``training.localBaseline`` in real processes, and docs/local-baseline.md."""
+"""``training.localBaseline`` in real processes, and docs/studies/local-baseline.md."""
 
 import shutil
 import subprocess
@@ -14,7 +14,7 @@ from tests.support.repository import ROOT, blocks
 from tests.support.runs import RUN_SECONDS, environment
 from tests.support.waiting import wait_until
 
-PAGE = ROOT / "docs/local-baseline.md"
+PAGE = ROOT / "docs/studies/local-baseline.md"
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 

@@ -1,4 +1,4 @@
-"""docs/personal-models.md: a client's exported model gives the metrics that the client has reported."""
+"""docs/training/personal-models.md: a client's exported model gives the metrics that the client has reported."""
 
 import json
 import shutil

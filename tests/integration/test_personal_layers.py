@@ -51,7 +51,7 @@ def test_a_prediction_with_the_shared_part_alone_names_the_missing_layers(undist
 
 @pytest.mark.slow
 def test_the_commands_of_the_guide_predict_with_a_clients_model(undisturbed, tmp_path, monkeypatch):
-    guide = ROOT / "docs/personal-models.md"
+    guide = ROOT / "docs/training/personal-models.md"
     shutil.copytree(undisturbed[1], tmp_path / "runs/personal")
     for line in blocks(guide, "sh")[0].splitlines()[1:]:
         done = invoke(*line.split()[1:], cwd=tmp_path)

@@ -129,7 +129,7 @@ def test_a_data_frame_gives_the_predictions_of_its_file(tmp_path):
 
 
 def test_the_guide_runs_as_a_script_without_a_guard(tmp_path):
-    code = [block for block in blocks(ROOT / "docs/python.md", "python") if "submit" not in block]
+    code = [block for block in blocks(ROOT / "docs/training/python.md", "python") if "submit" not in block]
     command(sys.executable, shutil.copy(ROOT / "examples/60-study/make_data.py", tmp_path))
     (tmp_path / "guide.py").write_text("\n".join(code))
     assert command(sys.executable, "guide.py", seconds=400).endswith("[2. 2.]\n[1. 1.]\n")

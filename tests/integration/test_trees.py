@@ -1,4 +1,4 @@
-"""Boosted trees in real processes: docs/trees.md, its example, and the promise of the same trees."""
+"""Boosted trees in real processes: docs/studies/trees.md, its example, and the promise of the same trees."""
 
 import json
 import runpy
@@ -89,7 +89,7 @@ def test_a_resumed_job_with_more_rounds_and_a_warm_start_go_on_with_the_same_tre
 @pytest.mark.timeout(600)
 def test_the_commands_of_the_guide_give_trees_as_good_as_those_of_the_pooled_rows(tmp_path):
     shutil.copytree(EXAMPLE, tmp_path / "examples/61-trees")
-    script = "".join(blocks(ROOT / "docs/trees.md", "sh"))
+    script = "".join(blocks(ROOT / "docs/studies/trees.md", "sh"))
     done = subprocess.run(
         ["bash", "-euc", script], cwd=tmp_path, env=environment(), capture_output=True, text=True, check=False
     )

@@ -28,7 +28,7 @@ from fedjob_protocol.tensors import LENGTH_BYTES, Header, parse_header, sha256_o
 from fedjob_protocol.wire import Message
 
 FORMAT: Final = 1
-"""The newest format that this version reads; `docs/compatibility.md` lists all."""
+"""The newest format that this version reads; `docs/reference/compatibility.md` lists all."""
 MANIFEST_FILE: Final = "manifest.json"
 LOCK_FILE: Final = ".lock"
 LOCK_SECONDS: Final = 10.0

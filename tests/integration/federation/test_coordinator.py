@@ -100,7 +100,7 @@ def test_a_submitted_job_resumes_with_its_code_after_a_reboot_unless_it_was_stop
 def test_the_python_guide_and_a_label_give_the_results_of_the_files(heart):
     heart.join(["north", "south", "east"])
     confirm(heart.agents)
-    (code,) = [block for block in blocks(ROOT / "docs/python.md", "python") if "Federation(" in block]
+    (code,) = [block for block in blocks(ROOT / "docs/training/python.md", "python") if "Federation(" in block]
     exec(code, names := {})
     federation, files = names["heart"], [agent.file for agent in heart.agents.values()]
     assert "female, male" in federation.catalogue()._repr_html_()

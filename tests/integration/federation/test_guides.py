@@ -1,4 +1,4 @@
-"""docs/federation.md and docs/joining.md: the coordinator and four sites type the commands of their pages."""
+"""The coordinator and four sites type the commands of their pages in docs/consortium."""
 
 import json
 import os
@@ -18,8 +18,8 @@ from tests.support.runs import environment
 from tests.support.tcp_ports import free_port
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
-SERVE, INVITE, SHOW, STUDY, SUBMIT, CHANGE = blocks(ROOT / "docs/federation.md", "sh")
-JOIN, KEYS, CONFIRM, APPROVE, POLICY, SERVICE, LEAVE = blocks(ROOT / "docs/joining.md", "sh")
+SERVE, INVITE, SHOW, STUDY, SUBMIT, CHANGE = blocks(ROOT / "docs/consortium/federation.md", "sh")
+JOIN, KEYS, CONFIRM, APPROVE, POLICY, SERVICE, LEAVE = blocks(ROOT / "docs/consortium/joining.md", "sh")
 
 
 def shell(script, folder):

@@ -79,7 +79,7 @@ def test_manifests_in_the_documentation_are_valid(tmp_path):
 
 
 def test_the_quick_start_on_gpus_is_a_valid_job():
-    (commands,) = [block for block in blocks(ROOT / "docs/operations.md", "sh") if "gpus=1" in block]
+    (commands,) = [block for block in blocks(ROOT / "docs/operate/operations.md", "sh") if "gpus=1" in block]
     words = shlex.split(commands[commands.index("fedjob submit") :].partition("\nfedjob")[0].replace("\\\n", ""))
     overrides = tuple(value for option, value in pairwise(words) if option == "--set")
     job = load_manifest(ROOT / words[2], overrides)
@@ -107,6 +107,6 @@ def test_the_map_names_every_folder():
     assert [folder for folder in sorted(folders - {"requirements"}) if f"{folder}/" not in text] == []
 
 
-def test_the_readme_links_to_every_page_of_the_manual():
-    linked = {link.partition("#")[0] for link in links(README)}
-    assert {name(page) for page in ROOT.glob("docs/*.md")} - linked == set()
+def test_the_readme_links_to_every_section_of_the_manual():
+    linked = {Path(link).parent for link in links(README)}
+    assert {page.parent.relative_to(ROOT) for page in ROOT.glob("docs/*/*.md")} - linked == set()

@@ -87,11 +87,11 @@ class Federation:
             formula: The model to estimate, as in R: `"outcome ~ arm + age + .site"`.
             name: Name of the job, which the sites see.
             model: A built-in model. Default: chosen by the outcome.
-            base: For pictures or texts: the model to [fine-tune](../fine-tuning.md), which the sites have to list.
+            base: For pictures or texts: the model to [fine-tune](../training/fine-tuning.md), which the sites list.
             lora: With `base`: train small adapters instead of all weights.
             secure_aggregation: Use secure sums. Default: from three sites on.
             privacy: Further settings of that field of the spec.
-            local_baseline: Let each site also [train alone](../local-baseline.md), for the report to compare.
+            local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
             **parameters: As for `Job.from_tables`, such as `by` and `subset`, or `label` instead of a formula.
         """
         given, study = split_parameters({"formula": formula, **parameters})

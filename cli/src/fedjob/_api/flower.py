@@ -17,7 +17,7 @@ from fedjob._manifest.flower import check_app, left_out
 
 
 class FlowerApp:
-    """The folder of a [Flower app](../flower.md).
+    """The folder of a [Flower app](../training/flower.md).
 
     Args:
         folder: The folder with its `pyproject.toml`.

@@ -113,7 +113,7 @@ class Job:
         clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`. Default: all.
         clients_per_pod: Clients that share a pod or process, in all groups that are not external. Default: 1 on a
             cluster; `run` chooses more if a process for each would not fit.
-        vectorize: Let the clients of a process [train together](../simulation.md#clients-that-train-together).
+        vectorize: Let the clients of a process [train together](../training/simulation.md#clients-that-train-together).
         **spec: [Fields of the spec](federatedjob.md), as for `replace`.
     """
 
@@ -185,10 +185,11 @@ class Job:
             privacy: The field of the spec, such as `{"secure_aggregation": {}}`. With secure sums alone, its `columns`
                 default to those of the files.
             sites: Parameters of single tables, such as `{"south": {"recode": {"crp": {"factor": 10}}}}`.
-            local_baseline: Let each site also [train alone](../local-baseline.md), for the report to compare.
+            local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
             **parameters: With a formula: `by`, `subset`, `describe`, `robust`, `time_grid`, `site_estimates`. To
                 predict instead: `label`, or `time` and `event`. For both: `positive`, `ignore`, `categorical` and the
-                other [parameters of tables](../data.md), also in snake_case.
+                other [parameters of tables](../training/data.md), also in
+                snake_case.
         """
         if isinstance(tables, Mapping):
             raise UsageError("tables is a list of files; each site is named after its file")
@@ -225,7 +226,7 @@ class Job:
         local_baseline: bool = False,
         **parameters: Any,
     ) -> Self:
-        """Draft a job that [fine-tunes](../fine-tuning.md) a classifier of pictures, as `fedjob init --images` does.
+        """Draft a job that [fine-tunes](../training/fine-tuning.md) a classifier of pictures, like `init --images`.
 
         Args:
             images: For each site, a folder with a folder for each class, or a table of files and labels.
@@ -234,8 +235,8 @@ class Job:
             name: Name of the job.
             clients: Divide the examples of one path among this many clients.
             privacy: The field of the spec, such as `{"secure_aggregation": {}}`.
-            local_baseline: Let each site also [train alone](../local-baseline.md), for the report to compare.
-            **parameters: `label`, `group` and the other [parameters of the data set](../data.md), also in snake_case.
+            local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
+            **parameters: `label`, `group` and the other [parameters of the data set](../training/data.md), also in snake_case.
         """
         request = _examples_request(IMAGES, images, base, parameters)
         return cls._drafted(
@@ -266,9 +267,9 @@ class Job:
             name: Name of the job.
             clients: Divide the examples of one file among this many clients.
             privacy: The field of the spec, such as `{"secure_aggregation": {}}`.
-            local_baseline: Let each site also [train alone](../local-baseline.md), for the report to compare.
-            **parameters: `text`, `label`, `group` and the other [parameters of the data set](../data.md), also in
-                snake_case. Without `label`, the job tunes a language model.
+            local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
+            **parameters: `text`, `label`, `group` and the other [parameters of the data set](../training/data.md),
+                also in snake_case. Without `label`, the job tunes a language model.
         """
         request = _examples_request(TEXTS, texts, base, parameters)
         return cls._drafted(
@@ -316,7 +317,8 @@ class Job:
             clients: Number of clients, if there is one group.
             clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`.
             clients_per_pod: Clients that share a pod or process, in all groups that are not external.
-            vectorize: Let the clients of a process [train together](../simulation.md#clients-that-train-together).
+            vectorize: Let the clients of a process
+                [train together](../training/simulation.md#clients-that-train-together).
             **spec: Fields of the spec, in camelCase or snake_case. A mapping is merged, a list is replaced, and `None`
                 restores the default. `strategy="FedAdam"` sets the name of a section; a new name drops its parameters.
                 The name of a strategy may be your class: `strategy={"name": Mine, "parameters": {"rate": 2}}`.
@@ -473,7 +475,7 @@ class Job:
         replace: bool = False,
         **where: Unpack[ClusterArguments],
     ) -> Run:
-        """Create the job on a cluster, [with its code](../trainer.md#on-a-cluster), and return at once.
+        """Create the job on a cluster, [with its code](../training/trainer.md#on-a-cluster), and return at once.
 
         Args:
             code: Send the files of trainer and algorithm. Default: for a trainer alone, unless it has an image.

@@ -95,7 +95,7 @@ class Model(Mapping[str, NDArray[Any]]):
         """Write the model as it was committed, and its card to `FILE.json`; return the file.
 
         Args:
-            file: A path, or the URL of an [object](../object-stores.md). Default: `JOB-round-N.FORMAT`.
+            file: A path, or the URL of an [object](../operate/object-stores.md). Default: `JOB-round-N.FORMAT`.
             format: `safetensors` (the checkpoint itself), `npz`, `pt`, `xgboost` for trees, or `pretrained` as for
                 `save_pretrained`. Default: by the ending, or safetensors.
             force: Replace an existing file.
@@ -132,7 +132,7 @@ class Model(Mapping[str, NDArray[Any]]):
         return str(path)
 
     def save_pretrained(self, folder: StrPath | None = None, *, force: bool = False) -> str:
-        """Write a [fine-tuned model](../fine-tuning.md) as a folder that transformers loads; return the folder.
+        """Write a [fine-tuned model](../training/fine-tuning.md) as a folder for transformers; return the folder.
 
         It has weights, configuration, class names and processor, and the card as `fedjob.json`.
 

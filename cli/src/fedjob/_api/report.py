@@ -23,7 +23,7 @@ from fedjob_protocol.wire import Answer, printable
 
 
 class Report:
-    """The [report](../report.md) of a complete job, from `Run.report`. A notebook shows its page."""
+    """The [report](../studies/report.md) of a complete job, from `Run.report`. A notebook shows its page."""
 
     def __init__(self, content: document.Report) -> None:
         self._content = content

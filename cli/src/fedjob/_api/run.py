@@ -152,7 +152,7 @@ class Run:
 
         Args:
             checkpoint: The round. Default: the final one; of trees, the best one if the job has an objective.
-            client: Name or index of a client, for its [personal model](../personal-models.md).
+            client: Name or index of a client, for its [personal model](../training/personal-models.md).
             alone: With `client`: the model that it has trained alone instead.
             state_dir: With `client`: its state directory, such as a copy of its claim. Default: that of a local run.
         """

@@ -106,7 +106,8 @@ def _state_dir(source: Source, job: FederatedJob, own: OwnModel) -> Path:
     if isinstance(source, RunFolder):
         return source.path / "clients"
     if claim := client_claims(job, pod_index(job, own.index)).get(STATE_VOLUME):
-        found = f"is on the claim {claim['metadata']['name']}; copy that to a folder, as docs/personal-models.md shows"
+        guide = "docs/training/personal-models.md"
+        found = f"is on the claim {claim['metadata']['name']}; copy that to a folder, as {guide} shows"
     else:
         found = "has no claim (spec.clientState), so it ends with its pod; copy that pod's FEDJOB_STATE_DIR to a folder"
     raise UsageError(f"the {own.title} {found}, and name the folder with {option('--state-dir')}")

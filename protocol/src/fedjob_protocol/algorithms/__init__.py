@@ -1,4 +1,4 @@
-"""The interface of algorithms; docs/algorithms.md explains it. Importing this package needs no NumPy."""
+"""The interface of algorithms; docs/contribute/algorithms.md explains it. Importing this package needs no NumPy."""
 
 from fedjob_protocol.algorithms._channels import UPDATE, Channel, Each, Mean, Query, Sum, Totals
 from fedjob_protocol.algorithms._interface import Algorithm, AlgorithmError, Analysis, DisclosureError, State

@@ -1,4 +1,4 @@
-"""When sums by time may leave a site. docs/survival.md states these rules for its owner."""
+"""When sums by time may leave a site. docs/studies/survival.md states these rules for its owner."""
 
 from collections.abc import Iterator
 from typing import Any, Final
