@@ -44,6 +44,15 @@ def test_the_plugin_lists_cluster_commands():
         assert found == {name: is_cluster or has_local for name, is_cluster in commands.items()}
 
 
+def test_the_help_lists_every_command_once_under_its_task():
+    shown = CliRunner().invoke(cli, ["--help"], prog_name="fedjob", terminal_width=78).stdout
+    _, *tasks = shown.partition("Options:")[2].split("\n\n")
+    listed = {task.splitlines()[0]: [line.split()[0] for line in task.splitlines()[1:]] for task in tasks}
+    assert sorted(name for names in listed.values() for name in names) == sorted(cli.commands)
+    assert listed["Run a job:"][:2] == ["run", "submit"]
+    assert "..." not in "".join(tasks)
+
+
 def test_a_missing_folder_falls_back_to_a_cluster_job(monkeypatch):
     monkeypatch.setenv("KUBECONFIG", "/nowhere")
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)

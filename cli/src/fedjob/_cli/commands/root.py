@@ -17,6 +17,15 @@ if TYPE_CHECKING:
 PLUGIN = "kubectl fedjob"
 LOCAL = frozenset({"run", "try", "partition", "survey", "data", "lab", "server"})
 """Commands that do not use a cluster."""
+TASKS = (
+    ("Prepare a job", ("init", "validate", "try", "survey", "partition", "data")),
+    ("Run a job", ("run", "submit", "stop", "resume", "delete")),
+    ("Follow a job", ("list", "describe", "watch", "logs", "rounds", "open")),
+    ("Use the results", ("report", "model", "predict", "verify")),
+    ("Work with other sites", ("federation", "server", "lab")),
+    ("Set up", ("doctor", "completion")),
+)
+"""Headings of ``--help``, with their commands in the order of use."""
 
 
 def _select_output(context: click.Context, _parameter: click.Parameter, value: str) -> None:
@@ -93,11 +102,32 @@ class Commands(click.Group):
         names = super().list_commands(ctx)
         return names if ctx.find_root().info_name != PLUGIN else [name for name in names if name not in LOCAL]
 
+    @override
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands; those of the root by task."""
+        if ctx.parent is not None:
+            super().format_commands(ctx, formatter)
+            return
+        shown = self.list_commands(ctx)
+        column = max(map(len, shown))
+        for task, names in TASKS:
+            rows = [
+                (name.ljust(column), self.commands[name].get_short_help_str(formatter.width - 6 - column))
+                for name in names
+                if name in shown
+            ]
+            with formatter.section(task):
+                formatter.write_dl(rows)
+
 
 @click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"], "show_default": True})
 @click.version_option(package_name="fedjob", prog_name="fedjob")
 def cli() -> None:
-    """Run federated learning jobs on this machine or on Kubernetes."""
+    """Run federated learning jobs on this machine or on Kubernetes.
+
+    To begin, write a manifest with `fedjob init`, and run it with `fedjob run job.yaml`. `fedjob COMMAND --help` shows
+    the options of a command.
+    """
 
 
 @cli.command("completion", cls=click.Command)
