@@ -1398,7 +1398,7 @@ spec:
                 required:
                 - secretRef
               privacy:
-                description: 'TLS between pods, secure sums and differential privacy. Immutable. Default: none.'
+                description: 'TLS between pods, secure aggregation and differential privacy. Immutable. Default: none.'
                 type: object
                 properties:
                   tls:
@@ -1407,7 +1407,8 @@ spec:
                     type: boolean
                     nullable: true
                   secureAggregation:
-                    description: 'Secure sums of updates, metrics and statistics. Default: the aggregator sees each update.'
+                    description: 'Secure aggregation of updates, metrics and statistics. Default: the aggregator sees each
+                      update.'
                     type: object
                     properties:
                       minParties:
@@ -1981,7 +1982,7 @@ spec:
               reason: FieldValueInvalid
               fieldPath: .clientGroups
             - rule: '!has(self.privacy) || !has(self.privacy.secureAggregation) || self.clientPods != ''PerRound'''
-              message: must be PerJob with secure sums
+              message: must be PerJob with secure aggregation
               reason: FieldValueInvalid
               fieldPath: .clientPods
             - rule: '!has(self.privacy) || !has(self.privacy.differential) || self.privacy.differential.unit != ''Client''
@@ -3222,7 +3223,7 @@ spec:
                 - source
                 - model
               secureSum:
-                description: The current secure sum; unset without `privacy.secureAggregation`.
+                description: The current masked sum; unset without `privacy.secureAggregation`.
                 type: object
                 properties:
                   purpose:
@@ -3273,7 +3274,7 @@ spec:
                     type: array
                     maxItems: 4
                     items:
-                      description: A secure sum that may have been read.
+                      description: A masked sum that may have been read.
                       type: object
                       properties:
                         purpose:

@@ -1396,8 +1396,8 @@ spec:
                   reason: FieldValueForbidden
                   rule: self.mode == oldSelf.mode
               privacy:
-                description: 'TLS between pods, secure sums and differential privacy.
-                  Immutable. Default: none.'
+                description: 'TLS between pods, secure aggregation and differential
+                  privacy. Immutable. Default: none.'
                 properties:
                   columns:
                     description: 'For the data set `table` with secureAggregation
@@ -1514,7 +1514,7 @@ spec:
                       reason: FieldValueForbidden
                       rule: self.maxEpsilon == oldSelf.maxEpsilon
                   secureAggregation:
-                    description: 'Secure sums of updates, metrics and statistics.
+                    description: 'Secure aggregation of updates, metrics and statistics.
                       Default: the aggregator sees each update.'
                     nullable: true
                     properties:
@@ -2273,7 +2273,7 @@ spec:
               rule: '!self.clientGroups.exists(g, has(g.external) && has(g.external.federation))
                 || self.clientGroups.exists_one(g, has(g.external))'
             - fieldPath: .clientPods
-              message: must be PerJob with secure sums
+              message: must be PerJob with secure aggregation
               reason: FieldValueInvalid
               rule: '!has(self.privacy) || !has(self.privacy.secureAggregation) ||
                 self.clientPods != ''PerRound'''
@@ -3539,7 +3539,7 @@ spec:
                     type: integer
                 type: object
               secureSum:
-                description: The current secure sum; unset without `privacy.secureAggregation`.
+                description: The current masked sum; unset without `privacy.secureAggregation`.
                 properties:
                   attempt:
                     description: 'Of a survey or an evaluation: number of the attempt.'
@@ -3560,7 +3560,7 @@ spec:
                     description: The other sealed statistics of this round. After
                       a crash, they are repeated under the same seals.
                     items:
-                      description: A secure sum that may have been read.
+                      description: A masked sum that may have been read.
                       properties:
                         clients:
                           description: Indices of its clients, ascending.

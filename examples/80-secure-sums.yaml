@@ -1,4 +1,4 @@
-# Secure sums: the aggregator sees only the total of five clients. Without `privacy`, the digest is the same.
+# Secure aggregation: the aggregator sees only the total of five clients. Without `privacy`, the digest is the same.
 #   fedjob run examples/80-secure-sums.yaml
 # docs/consortium/privacy.md says what this hides, and what it does not.
 apiVersion: fedjob.dev/v1alpha1

@@ -262,7 +262,7 @@ _SPEC: Final = (
     ),
     Validation(
         rule="!has(self.privacy) || !has(self.privacy.secureAggregation) || self.clientPods != 'PerRound'",
-        message="must be PerJob with secure sums",
+        message="must be PerJob with secure aggregation",
         field=".clientPods",
     ),
     Validation(

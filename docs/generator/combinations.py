@@ -27,7 +27,7 @@ _MEMBERS: Final = {"group": {"replicas": None, "external": {"minClients": 8}}}
 _TABLES: Final = {"data": {"name": "table", "parameters": {"label": "ill", "positive": [1]}}}
 _DEMAND: Final = "a site's `require.secureAggregation`"
 FEATURES: Final[Mapping[str, Mapping[str, Any]]] = {
-    "secure sums": _SECURE,
+    "secure aggregation": _SECURE,
     _DEMAND: _SECURE | _MEMBERS,
     "privacy for records": {"privacy": {"differential": {"unit": "Record", **_NOISE}}},
     "privacy for clients": {

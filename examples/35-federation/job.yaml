@@ -1,4 +1,4 @@
-# A study under secure sums, at all sites of the Federation "heart" in the same namespace.
+# A study under secure aggregation, at all sites of the Federation "heart" in the same namespace.
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata: {name: risk}

@@ -1,4 +1,4 @@
-# The job of job.yaml on a cluster, with secure sums. It builds the same trees.
+# The job of job.yaml on a cluster, with secure aggregation. It builds the same trees.
 #   cd examples/61-trees && python make_data.py
 #   for bank in north south west; do kubectl create configmap loans-$bank --from-file $bank.csv; done
 #   kubectl apply -f cluster.yaml
@@ -41,7 +41,7 @@ spec:
   stop: {patienceRounds: 20}
   privacy:
     secureAggregation: {}
-    columns:                    # with secure sums, no bank tells its columns
+    columns:                    # with secure aggregation, no bank tells its columns
     - {name: Age}
     - {name: Income}
     - {name: Amount}

@@ -117,7 +117,7 @@ def test_init_refuses_secure_sums_of_two_sites_with_rows(tmp_path):
     tables = (f"--table={file}" for file in written(table.assign(ward=table.centre)))
     secure = "--set=spec.privacy.secureAggregation={}"
     done = invoke("init", "--formula=ill ~ age", "--subset=ward > 0", secure, *tables, cwd=tmp_path)
-    assert (done.exit_code, "secure sums need 3 sites with complete rows" in done.output) == (1, True)
+    assert (done.exit_code, "secure aggregation needs 3 sites with complete rows" in done.output) == (1, True)
 
 
 @pytest.mark.slow

@@ -178,7 +178,9 @@ def test_members_that_demand_secure_sums_refuse_a_plain_job_and_log_their_proof(
             stack.enter_context(hand_started(folder, f"http://{address}", 1, *options, FEDJOB_REGISTRATION_TOKEN=token))
         file = write_manifest(tmp_path, manifest("plain", **spec))
         with live_run(file, tmp_path / "plain", "--listen", address, settings=tokens) as run:
-            run.wait_until(lambda: "require.secureAggregation: the job has no secure sums" in run.output, "a refusal")
+            run.wait_until(
+                lambda: "require.secureAggregation: the job has no secure aggregation" in run.output, "a refusal"
+            )
         file = write_manifest(tmp_path, manifest("secure", **spec, privacy=SECURE | {"columns": COLUMNS}))
         with live_run(file, tmp_path / "secure", "--listen", address, settings=tokens) as run:
             assert run.finish() == 0, run.output

@@ -82,7 +82,7 @@ class StepTask(Message):
         if self.base is None or self.config is None or self.seeds.keys() != set(self.clients):
             return "a round needs a committed model as its origin, a config, and the seed of each client"
         if self.masked_attempt and not (self.sum_url and self.masked_attempt == self.destination.attempt):
-            return "a secure sum needs a sumUrl, and the attempt of its destination"
+            return "a masked sum needs a sumUrl, and the attempt of its destination"
         return None
 
     def _statistic_problem(self) -> str | None:

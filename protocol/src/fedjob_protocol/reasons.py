@@ -434,8 +434,8 @@ class Reason(StrEnum):
     )
     SITE_REMOVED = (
         "SiteRemoved",
-        "A site that the job needs was removed, has left, or has another key than the job's secure sums began with.",
-        "Start a new job. For secure sums, the sites first confirm the new list of keys.",
+        "A site that the job needs was removed, has left, or has changed its key during secure aggregation.",
+        "Start a new job. For secure aggregation, the sites first confirm the new list of keys.",
     )
     CHECKPOINT_LOST = (
         "CheckpointLost",
@@ -501,7 +501,7 @@ class Reason(StrEnum):
     )
     SEAL_BROKEN = (
         "SealBroken",
-        "A secure sum may have been read, but cannot be completed with the same inputs. Another would reveal too much.",
+        "A masked sum may have been read, but cannot be completed with the same inputs. Another would reveal too much.",
         "Continue from the last model in a new job. Keep the clients' state folders, and make training reproducible.",
         _PERMANENT,
     )

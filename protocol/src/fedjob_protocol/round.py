@@ -1,6 +1,6 @@
 """State machine of a round, as a table that aggregator and operator share.
 
-A round goes open -> committing -> committed -> evaluated; a secure sum has masking and unmasking after open. All
+A round goes open -> committing -> committed -> evaluated; a masked sum has masking and unmasking after open. All
 transitions are in this file; any other is a bug.
 """
 
@@ -17,9 +17,9 @@ class RoundState(StrEnum):
     OPEN = "Open"
     """Updates are received, verified and folded."""
     MASKING = "Masking"
-    """Secure sums: the roster is fixed, and its parties upload their masked inputs."""
+    """Secure aggregation: the roster is fixed, and its parties upload their masked inputs."""
     UNMASKING = "Unmasking"
-    """Secure sums: all inputs are added; the round waits for the seeds of the self masks."""
+    """Secure aggregation: all inputs are added; the round waits for the seeds of the self masks."""
     COMMITTING = "Committing"
     """Closed with enough reports; the checkpoint is being written, and retried while storage fails."""
     COMMITTED = "Committed"
@@ -40,13 +40,13 @@ class RoundEvent(StrEnum):
     GIVE_UP = "GiveUp"
     """Below ``minReports`` when all participants reported or failed, or at the deadline."""
     FIX_ROSTER = "FixRoster"
-    """Secure sums: enough parties are ready, by the rules of Close."""
+    """Secure aggregation: enough parties are ready, by the rules of Close."""
     ALL_MASKED = "AllMasked"
-    """Secure sums: the last masked input was added."""
+    """Secure aggregation: the last masked input was added."""
     UNMASK = "Unmask"
-    """Secure sums: the seeds of all parties have arrived."""
+    """Secure aggregation: the seeds of all parties have arrived."""
     DROP_OUT = "DropOut"
-    """Secure sums: a party of the roster failed, or the phase's deadline passed."""
+    """Secure aggregation: a party of the roster failed, or the phase's deadline passed."""
     COMMIT_FAILED = "CommitFailed"
     """Writing the checkpoint failed and is retried."""
     CANNOT_COMMIT = "CannotCommit"

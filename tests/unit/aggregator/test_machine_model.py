@@ -269,7 +269,7 @@ class SecureHistory(History):
             self.apply(self.driver.apply, Unmask(round=current.round, seeds=Seeds(**key, seeds=seeds)))
 
     def fold(self, command, *, fails):
-        assert isinstance(command, AddMasked) == (command.round > 0), "a plain update in a secure sum"
+        assert isinstance(command, AddMasked) == (command.round > 0), "a plain update in secure aggregation"
         if fails or command.round == 0:
             super().fold(command, fails=fails)
             return

@@ -74,7 +74,7 @@ def test_these_are_accepted(fields):
     ("fields", "expected"),
     [
         ({"privacy": SUMS, "strategy": {"name": "Median"}}, "spec.strategy.name: Median compares single updates"),
-        ({"privacy": SUMS, **clients(2)}, "spec.clientGroups: have 2 parties, but secure sums need 3"),
+        ({"privacy": SUMS, **clients(2)}, "spec.clientGroups: have 2 parties, but secure aggregation needs 3"),
         ({"privacy": SUMS, **clients(6, clientsPerPod=3)}, "spec.clientGroups: have 2 parties"),
         ({"privacy": SUMS, "roundPolicy": {"minReports": 2}}, "spec.roundPolicy.minReports: 2, but"),
         ({"privacy": SUMS, "roundPolicy": {"clientsPerRound": "40%"}}, "spec.roundPolicy.clientsPerRound: 2, but"),

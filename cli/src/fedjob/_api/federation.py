@@ -89,7 +89,7 @@ class Federation:
             model: A built-in model. Default: chosen by the outcome.
             base: For pictures or texts: the model to [fine-tune](../training/fine-tuning.md), which the sites list.
             lora: With `base`: train small adapters instead of all weights.
-            secure_aggregation: Use secure sums. Default: from three sites on.
+            secure_aggregation: Use secure aggregation. Default: from three sites on.
             privacy: Further settings of that field of the spec.
             local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
             **parameters: As for `Job.from_tables`, such as `by` and `subset`, or `label` instead of a formula.

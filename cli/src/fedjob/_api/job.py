@@ -182,14 +182,13 @@ class Job:
             name: Name of the job.
             model: A built-in model. Default: chosen by the outcome.
             clients: Divide one table among this many clients.
-            privacy: The field of the spec, such as `{"secure_aggregation": {}}`. With secure sums alone, its `columns`
-                default to those of the files.
+            privacy: The field of the spec, such as `{"secure_aggregation": {}}`. With secure aggregation alone, its
+                `columns` default to those of the files.
             sites: Parameters of single tables, such as `{"south": {"recode": {"crp": {"factor": 10}}}}`.
             local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
             **parameters: With a formula: `by`, `subset`, `describe`, `robust`, `time_grid`, `site_estimates`. To
                 predict instead: `label`, or `time` and `event`. For both: `positive`, `ignore`, `categorical` and the
-                other [parameters of tables](../training/data.md), also in
-                snake_case.
+                other [parameters of tables](../studies/tables.md), also in snake_case.
         """
         if isinstance(tables, Mapping):
             raise UsageError("tables is a list of files; each site is named after its file")
@@ -236,7 +235,8 @@ class Job:
             clients: Divide the examples of one path among this many clients.
             privacy: The field of the spec, such as `{"secure_aggregation": {}}`.
             local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
-            **parameters: `label`, `group` and the other [parameters of the data set](../training/data.md), also in snake_case.
+            **parameters: `label`, `group` and the other [parameters of the data set](../training/data.md), also in
+                snake_case.
         """
         request = _examples_request(IMAGES, images, base, parameters)
         return cls._drafted(

@@ -103,7 +103,7 @@ def remove(name: str, sites: Sequence[str], cluster: Cluster | None) -> None:
     lines = [f"removed {', '.join(sites)} from {name}"]
     if had_joined and (others := sum(site.state in JOINED for site in view.sites)):
         lines.append("the list of keys has changed: the other sites compare `fedjob-client keys`, and confirm its code")
-        lines += [f"secure sums need {MIN_PARTIES} sites, but {name} has {others}"] * (others < MIN_PARTIES)
+        lines += [f"secure aggregation needs {MIN_PARTIES} sites, but {name} has {others}"] * (others < MIN_PARTIES)
     answer(view, *lines)
 
 

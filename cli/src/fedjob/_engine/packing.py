@@ -260,7 +260,7 @@ def packed(
     if stored and is_sealed(stored):
         chosen = {}
     if chosen and risk_of_few_parties(with_packing(spec, chosen)) > NEGLIGIBLE:
-        found = "the participants of a round may share too few processes for a secure sum, which costs an attempt"
+        found = "the participants of a round may share too few processes for secure aggregation, which costs an attempt"
         warn(f"warning: {found}; raise roundPolicy.clientsPerRound")
     if chosen:
         note = packing_note(spec, chosen, machine, is_command=is_command, measured=measured)

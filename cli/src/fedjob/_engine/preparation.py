@@ -80,7 +80,7 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
     if status.phase is Phase.FAILED and wanted.spec != job.spec:
         problems.append(Problem("spec", "cannot change after the run has failed; start a new run"))
     if is_repacked and is_sealed(job) and not is_finished(status):
-        problems.append(Problem("spec.clientGroups", "clientsPerPod must stay: a sealed secure sum needs its parties"))
+        problems.append(Problem("spec.clientGroups", "clientsPerPod must stay: a sealed masked sum needs its parties"))
     if wanted.metadata.name != job.metadata.name:
         problems.append(Problem("metadata.name", f"the folder has a run of {job.metadata.name}"))
     if (folder.path / MODULES_FOLDER).exists():  # the names of such modules are digests

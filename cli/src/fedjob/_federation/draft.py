@@ -130,10 +130,12 @@ def _sums_note(offers: Offers) -> str:
     demanding = [site for site, offer in offers.items() if offer and offer.requires_secure_aggregation]
     if len(offers) < MIN_PARTIES:
         agreement = "; they agree to that with `fedjob-client confirm`" if demanding else ""
-        return f"secure sums are off, as they cannot hide fewer than three sites; you see each site's sums{agreement}"
+        return (
+            f"secure aggregation is off, as it cannot hide fewer than three sites; you see each site's sums{agreement}"
+        )
     if demanding:
-        return f"secure sums are on, as demanded by {shortened(demanding, MAX_NAMED)}"
-    return "secure sums are on, so you learn only totals; the sites have to confirm the code of their keys"
+        return f"secure aggregation is on, as demanded by {shortened(demanding, MAX_NAMED)}"
+    return "secure aggregation is on, so you learn only totals; the sites have to confirm the code of their keys"
 
 
 def _columns(fit: Fit) -> Columns:
@@ -246,11 +248,11 @@ def _idle_ignores(fit: Fit) -> Iterator[str]:
 def weighted_for_masks(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
     """Set the weighting that the sites allow in a secure sum, and yield the notes on such a job."""
     if spec["clientGroups"][0]["external"].get("members"):
-        yield "secure sums hide a site only among these members; the same study with one more would show its sums"
+        yield "secure aggregation hides a site only among these members; a rerun with one more would show its sums"
     has_free_weights = all(allows(offer, UNEQUAL_WEIGHTS) for offer in fit.offers.values()) and not fit.awaited
     if traits(fit.job.spec).trains and "weighting" not in spec["strategy"] and not has_free_weights:
         spec["strategy"]["weighting"] = "Uniform"
-        yield "the weighting is Uniform, as the sites allow no unequal weights in a secure sum"
+        yield "the weighting is Uniform, as the sites allow no unequal weights in secure aggregation"
 
 
 def _for_secure_sums(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
@@ -258,7 +260,7 @@ def _for_secure_sums(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
     if not spec["privacy"].get("columns") and not spec["privacy"].get("differential"):
         if not (declared := [*_declared(fit)]):
             raise DataError(
-                "secure sums need a list of the inputs, but the catalogue has none; ask the sites to offer some"
+                "secure aggregation needs a list of the inputs, but the catalogue has none; ask the sites to offer some"
             )
         spec["privacy"]["columns"] = declared
         yield "privacy.columns lists the columns and values of the catalogue; add rare values that you know of"
@@ -304,4 +306,6 @@ def _declared(fit: Fit) -> Iterator[Mapping[str, Any]]:
             yield {"name": name, "categories": values}
         elif study or key in factors:
             remedy = "ask the sites to list its categories in their offers, or set spec.privacy.columns"
-            raise DataError(f"secure sums need the values of column {name!r}, which the catalogue lacks; {remedy}")
+            raise DataError(
+                f"secure aggregation needs the values of column {name!r}, which the catalogue lacks; {remedy}"
+            )

@@ -55,7 +55,8 @@ def write_invitations(hub: Hub, sites: Sequence[str], folder: Path) -> Iterator[
         elif site in known and known[site].invited_until:
             note = f"the earlier invitation of {site} does not work any more"
         elif waiting := _waiting_without(view, site):
-            note = f"once {site} has joined, sites that demand secure sums with all others refuse the jobs that have "
+            note = f"once {site} has joined, sites that demand secure aggregation with all others "
+            note += "refuse the jobs that have "
             note += f"not started: {shortened(waiting, 5)}; send the invitation after their start"
         yield InvitationFile(site=site, file=file, expires_at=invitation.expires_at, note=note)
 

@@ -81,7 +81,7 @@ def _terms(offer: SiteOffer | None) -> Iterator[str]:
     if offer is None:
         yield "no offer yet"
         return
-    demands = ["secure sums"] * offer.requires_secure_aggregation
+    demands = ["secure aggregation"] * offer.requires_secure_aggregation
     demands += [f"differential privacy for {name}" for name, data in offer.data.items() if data.requires_record_privacy]
     lists = {
         "trainers": offer.trainers,
@@ -136,7 +136,7 @@ def next_steps(view: FederationView, where: str = "", catalogue: Catalogue | Non
         yield f"wait for {shortened(invited, MAX_NAMED)} to join"
     elif doubting := [site.name for site in view.sites if site.name in joined and not site.has_confirmed]:
         steps = "compare `fedjob-client keys` with the other sites, and to run `fedjob-client confirm CODE`"
-        yield f"for secure sums, ask {shortened(doubting, MAX_NAMED)} to {steps}"
+        yield f"for secure aggregation, ask {shortened(doubting, MAX_NAMED)} to {steps}"
     offers = filter(None, catalogue.sites.values()) if catalogue else ()
     formats = {name: data.format for offer in offers for name, data in offer.data.items()}
     examples = [name for name, reader in formats.items() if reader in (IMAGES, TEXTS)]

@@ -52,7 +52,7 @@ def refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer, sen
             yield f"{name} is not allowed, only {shortened(allowed, 8) or 'none'}; {_IN_POLICY.format(rule)}{other}"
     if has_trees(spec) and not is_secure(spec) and "allowSmallGroups" not in offer.consents:
         remedy = "add spec.privacy.secureAggregation, or ask the site for statistics.allowSmallGroups"
-        yield f"histograms of trees are not allowed without secure sums, as they show single rows; {remedy}"
+        yield f"histograms of trees are not allowed without secure aggregation, as they show single rows; {remedy}"
     yield from example_refusals(config, offer)
     yield from _lacking_consents(study, offer, is_masked=is_secure(spec)) if study else ()
     if data.requires_record_privacy and not differential(spec.privacy, PrivacyUnit.RECORD):
@@ -97,21 +97,23 @@ def sum_refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer,
     """Yield why a site would refuse a job's sums; ``can_hide`` is false if the federation is too small for masks."""
     if not is_secure(spec):
         if offer.requires_secure_aggregation and can_hide:
-            yield "secure sums are demanded; add spec.privacy.secureAggregation, which needs three sites"
+            yield "secure aggregation is demanded; add spec.privacy.secureAggregation, which needs three sites"
         return
     if update_weighting(spec) is not Weighting.UNIFORM and not allows(offer, UNEQUAL_WEIGHTS):
         remedy = f"set spec.strategy.weighting to Uniform, or ask all sites to allow {UNEQUAL_WEIGHTS}"
-        yield f"weights by examples could reveal a site in a secure sum; {remedy}"
+        yield f"weights by examples could reveal a site in secure aggregation; {remedy}"
     if min_reports(spec) < num_clients(spec) and not allows(offer, CHANGING_ROSTER):
-        yield f"secure sums need all sites in each round; correct spec.roundPolicy, or ask for {CHANGING_ROSTER}"
+        remedy = f"correct spec.roundPolicy, or ask for {CHANGING_ROSTER}"
+        yield f"secure aggregation needs all sites in each round; {remedy}"
     if config.model.exclude or config.traits.keeps_memory:
         found = "spec.model.exclude" if config.model.exclude else spec.strategy.name
-        yield f"{found} keeps state at each site, which a federation's secure sums rule out; do without it"
+        yield f"{found} keeps state at each site, which a federation's secure aggregation rules out; do without it"
 
 
 def roster_refusal(offer: SiteOffer, absent: Sequence[str]) -> str | None:
     """Return why a site would refuse secure sums that lack some sites of its list of keys."""
     if not absent or allows(offer, CHANGING_ROSTER):
         return None
-    found = f"secure sums without {shortened(absent, 5)} are refused, as the difference of two jobs could show a site"
+    reason = "the difference of two jobs could show a site"
+    found = f"secure aggregation without {shortened(absent, 5)} is refused, as {reason}"
     return f"{found}; ask all sites for `allow: [{CHANGING_ROSTER}]` below require.secureAggregation"

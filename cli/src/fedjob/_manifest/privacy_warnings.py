@@ -20,12 +20,12 @@ def privacy_warnings(spec: FederatedJobSpec) -> Iterator[str]:
     """Yield the leaks that masks leave, and what the budget does not cover."""
     if is_secure(spec) and (causes := list(_roster_changes(spec))):
         yield (
-            "the parties of the secure sums can change, and the difference of two rounds can then show one party's "
+            "the parties of secure aggregation can change, and the difference of two rounds can then show one party's "
             f"update; to avoid it, remove {', '.join(causes)}"
         )
     if is_secure(spec) and spec.strategy.weighting is not Weighting.UNIFORM and traits(spec).trains:
         yield (
-            "the secure sums are weighted by examples, and unequal weights can show one party's update if its values "
+            "secure aggregation is weighted by examples, and unequal weights can show one party's update if its values "
             "are small; to avoid it, set spec.strategy.weighting to Uniform"
         )
     if settings_of(spec) and spec.model.init_from:

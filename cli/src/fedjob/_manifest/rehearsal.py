@@ -69,7 +69,9 @@ def with_parties(job: FederatedJob, found: Rehearsal) -> Rehearsal:
     secure, sites = secure_aggregation(job.spec.privacy), sum(site.summary.rows > 0 for site in found.survey.sites)
     if found.census is None or secure is None or sites >= secure.min_parties:
         return found
-    error = f"secure sums need {secure.min_parties} sites with complete rows in the subset, but there are {sites}"
+    error = (
+        f"secure aggregation needs {secure.min_parties} sites with complete rows in the subset, but there are {sites}"
+    )
     errors = (f"{error}; widen the subset, or add sites",)
     return found.model_copy(update={"survey": found.survey.model_copy(update={"errors": errors})})
 
@@ -79,5 +81,5 @@ def _as_in_job(job: FederatedJob, survey: TableSurvey) -> TableSurvey:
         return survey
     if privacy.differential:  # the figures are those of the manifest
         return without_figures(survey)
-    note = "this preview reads the files of all sites; with secure sums, the job learns only their totals"
+    note = "this preview reads the files of all sites; with secure aggregation, the job learns only their totals"
     return survey.model_copy(update={"notes": (note, *survey.notes)})

@@ -229,7 +229,7 @@ def show_ledgers(*, policy: SiteOptions = SiteOptions(), ledgers: LedgerOptions 
 
 @main.command(help_epilogue="")
 def key(*, state_dir: Directory | None = None, port: Port = MEMBER_PORT) -> None:
-    """Print this site's public key for secure sums; create it if there is none.
+    """Print this site's public key for secure aggregation; create it if there is none.
 
     Give it to the other sites by a way that does not pass the server.
 

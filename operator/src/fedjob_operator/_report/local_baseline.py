@@ -17,7 +17,7 @@ from fedjob_protocol._verdict import LOST, Finding, caveats
 from fedjob_protocol.aggregator_api import ClientEvaluation
 
 _NOT_SENT: Final = (
-    "The job has secure sums, so no site has sent a figure or a verdict of the model that it trained alone."
+    "The job has secure aggregation, so no site has sent a figure or a verdict of the model that it trained alone."
 )
 
 

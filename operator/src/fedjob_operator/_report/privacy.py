@@ -85,7 +85,7 @@ def spending_text(found: Privacy) -> str:
 
 def features_text(found: Privacy) -> str:
     """Name secure sums and TLS; empty without both."""
-    sums = f"secure sums of at least {found.min_parties} parties" if found.min_parties else ""
+    sums = f"secure aggregation with at least {found.min_parties} parties" if found.min_parties else ""
     return "; ".join(filter(None, (sums, "TLS between pods" if found.tls else "")))
 
 

@@ -16,7 +16,7 @@ def omissions(study: Study) -> Iterator[str]:
             "site has told any."
         )
     elif privacy_of(study.job).min_parties:
-        yield "This report shows totals only: with secure sums, no site has told its own statistics or metrics."
+        yield "This report shows totals only: with secure aggregation, no site has told its own statistics or metrics."
 
 
 def protection(study: Study) -> Iterator[str]:
@@ -24,7 +24,7 @@ def protection(study: Study) -> Iterator[str]:
     found, job = privacy_of(study.job), study.job
     if found.min_parties:
         yield (
-            f"The sites masked their contributions (secure sums of at least {found.min_parties} parties), so the "
+            f"The sites masked their contributions (secure aggregation, at least {found.min_parties} parties), so the "
             "server learned only totals, and the number of examples of each site."
         )
     if found.unit is None:

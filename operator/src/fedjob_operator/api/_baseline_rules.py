@@ -45,8 +45,10 @@ def _without_meaning(spec: FederatedJobSpec) -> str | None:
         found = "trains and measures a model without the noise of differential privacy, which is to hide the data"
         return f"{found}; remove it, or spec.privacy.differential"
     if is_secure(spec) and (own := [group.name for group in spec.client_groups if group.external is None]):
-        found = f"with secure sums each site's own figures stay at that site, and the group {own[0]} has no site"
-        return f"{found} to show them; remove it, do without secure sums, or run the clients as members (external)"
+        found = f"with secure aggregation each site's own figures stay at that site, and the group {own[0]} has no site"
+        return (
+            f"{found} to show them; remove it, do without secure aggregation, or run the clients as members (external)"
+        )
     return None
 
 

@@ -83,7 +83,7 @@ PRIVACY_RULES: Final = (
     Rule(
         lambda traits: traits.reads_each_site,
         _field("strategy.name", is_secure),
-        "compares single updates or answers, which secure sums hide; use a mean, such as FedAvg",
+        "compares single updates or answers, which secure aggregation hides; use a mean, such as FedAvg",
     ),
     Rule(
         lambda traits: traits.reads_each_site and not traits.has_site_code,

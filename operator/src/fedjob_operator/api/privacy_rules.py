@@ -41,7 +41,7 @@ PROTECTIONS: Final = {
     "differential": "its unit, noiseMultiplier and maxEpsilon",
 }
 """The fields of `spec.privacy` that turn something on, each with a hint at its value."""
-_EITHER: Final = "secure sums or differential privacy"
+_EITHER: Final = "secure aggregation or differential privacy"
 
 
 def privacy_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
@@ -142,19 +142,24 @@ def _parties(spec: FederatedJobSpec, least: int, *, is_packed_later: bool) -> It
     if (parties := len(party_sizes(spec))) < least:
         remedy = "a host counts once, so lower clientsPerPod" if hosts else "add clients"
         if federation_of(spec) and not hosts:
-            remedy = "invite more sites, or remove spec.privacy if the sites agree to do without secure sums"
-        found = f"have {parties} {'party' if parties == 1 else 'parties'}, but secure sums need {least} (minParties)"
+            remedy = "invite more sites, or remove spec.privacy if the sites agree to do without secure aggregation"
+        counted = f"{parties} {'party' if parties == 1 else 'parties'}"
+        found = f"have {counted}, but secure aggregation needs {least} (minParties)"
         yield Problem("spec.clientGroups", f"{found}; {remedy}")
     elif (reports := min_reports(spec)) < least:
         field = "minReports" if spec.round_policy.min_reports else "clientsPerRound"
-        yield Problem(f"spec.roundPolicy.{field}", f"{reports}, but secure sums need {least} (minParties); raise it")
+        yield Problem(
+            f"spec.roundPolicy.{field}", f"{reports}, but secure aggregation needs {least} (minParties); raise it"
+        )
     purpose, most = largest_sum(_most_packed(spec) if is_packed_later and not over_select(spec) else spec)
     if most > MAX_PARTIES:
         other = ", or lower roundPolicy.clientsPerRound" if purpose == "a round" else ""
-        found = f"{purpose} could have {most} parties, but a secure sum takes at most {MAX_PARTIES}"
+        found = f"{purpose} could have {most} parties, but secure aggregation takes at most {MAX_PARTIES}"
         yield Problem("spec.clientGroups", f"{found}; let clients share pods with clientsPerPod{other}")
     if hosts and over_select(spec):
-        message = "is not possible with secure sums and clientsPerPod, as a host's sum cannot be divided; remove one"
+        message = (
+            "is not possible with secure aggregation and clientsPerPod, as a host's sum cannot be divided; remove one"
+        )
         yield Problem("spec.roundPolicy.overSelect", message)
 
 
@@ -183,7 +188,7 @@ def _for_records(spec: FederatedJobSpec) -> Iterator[Problem]:
     model = MODEL_TRAITS.get(spec.model.name)
     is_trained = model and not model.algorithm and any(group.trainer is None for group in spec.client_groups)
     if model and is_trained and not model.has_example_gradients:
-        remedy = "use mlp, or a TorchTrainer" if model.takes_images else "use unit Client, or secure sums alone"
+        remedy = "use mlp, or a TorchTrainer" if model.takes_images else "use unit Client, or secure aggregation alone"
         message = f"{spec.model.name} has no gradients per example, which differential privacy for records clips"
         yield Problem("spec.model.name", f"{message}; {remedy}")
     if spec.model.exclude:

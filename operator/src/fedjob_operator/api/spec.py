@@ -405,7 +405,7 @@ class FederatedJobSpec(Message):
     object_store: ObjectStore | None = None
     """Credentials for object stores. Immutable. Default: those of the pod, such as its workload identity."""
     privacy: Privacy | None = None
-    """TLS between pods, secure sums and differential privacy. Immutable. Default: none."""
+    """TLS between pods, secure aggregation and differential privacy. Immutable. Default: none."""
     aggregator: Aggregator = Aggregator()
     """The program that stores the model. Immutable except for its template. Default: one, with 1Gi of storage."""
     evaluation: Evaluation = Evaluation()

@@ -380,7 +380,7 @@ class SurveyStatus(Answer):
 
 
 class SealedSum(Answer):
-    """A secure sum that may have been read."""
+    """A masked sum that may have been read."""
 
     purpose: Purpose
     """The statistic."""
@@ -391,7 +391,7 @@ class SealedSum(Answer):
 
 
 class SecureSum(Answer):
-    """The current secure sum."""
+    """The current masked sum."""
 
     purpose: Purpose
     """Survey, Comparison, Update or Evaluation."""
@@ -604,7 +604,7 @@ class FederatedJobStatus(Answer):
     columns: ColumnsStatus | None = None
     """The columns of the data set `csv`; unset for other data."""
     secure_sum: SecureSum | None = None
-    """The current secure sum; unset without `privacy.secureAggregation`."""
+    """The current masked sum; unset without `privacy.secureAggregation`."""
     privacy: PrivacyStatus | None = None
     """The budget of differential privacy; unset without it."""
     serving: Serving | None = None

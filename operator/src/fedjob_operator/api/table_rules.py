@@ -64,5 +64,5 @@ def _example_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             found = "learns no label; remove it" if model.generates_text else "needs it; name the column of the classes"
             yield Problem(f"{path}.parameters.label", f"the model {own} {found}")
         elif client_privacy(spec) and not model.generates_text and not given.get("classes"):
-            remedy = "with secure sums or differential privacy no site tells its labels, so list them here"
+            remedy = "with secure aggregation or differential privacy no site tells its labels, so list them here"
             yield Problem(f"{path}.parameters.classes", f"missing; {remedy}")

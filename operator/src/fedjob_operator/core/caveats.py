@@ -70,8 +70,13 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     if f": {Reason.TRANSFER_FAILED}: " in (problem := record.evaluation_problem or ""):
         yield "EvaluationNotDelivered", with_remedy(f"the evaluation of round {record.round} is incomplete: {problem}")
     if record.round and job.spec.training.update_type and is_secure(job.spec):
-        found = "spec.training.updateType rounds the updates, but a secure sum has 8 bytes for each value of any type"
-        yield "UpdatesNotSmaller", f"{found}; remove it, unless you compare this job with one without secure sums"
+        found = (
+            "spec.training.updateType rounds the updates, but secure aggregation has 8 bytes for each value of any type"
+        )
+        yield (
+            "UpdatesNotSmaller",
+            f"{found}; remove it, unless you compare this job with one without secure aggregation",
+        )
     if reversal := reversed_objective(job.spec):
         yield "ObjectiveReversed", reversal
     yield from doubts(job, record)

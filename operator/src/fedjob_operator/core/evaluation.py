@@ -184,9 +184,9 @@ def _by_clients(context: Context, record: RoundRecord, state: EvaluationInquiry,
         return Result(actions=collected.calls, progress=progress)
     outcome = collector.update(collected, absent=sorted(((expected - pods.lost) | skipped) - answered))
     if isinstance(outcome, Refused):
-        return Result(problem=f"no secure sum of the metrics: {described(context, outcome)}", actions=collected.calls)
+        return Result(problem=f"no masked sum of the metrics: {described(context, outcome)}", actions=collected.calls)
     if isinstance(outcome, Step):
-        problem = "the secure sum of the metrics has not ended" if context.now >= after(limit, FINISH_SECONDS) else None
+        problem = "the masked sum of the metrics has not ended" if context.now >= after(limit, FINISH_SECONDS) else None
         return Result(problem=problem, actions=outcome.actions) if outcome.status is context.status else outcome
     result = Result(**vars(outcome.result))
     if result.metrics or non_finite_metrics(result.problem):

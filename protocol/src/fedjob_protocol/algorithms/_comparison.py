@@ -51,7 +51,9 @@ class Comparison(SurveyCheck[PooledFigures]):
     @override
     def check_disclosure(self, state: ComparisonState, site: StatisticSite) -> None:
         if site.has_noise or not state.is_masked:
-            raise DisclosureError("sites compare themselves only with secure sums, and without differential privacy")
+            raise DisclosureError(
+                "sites compare themselves only with secure aggregation, and without differential privacy"
+            )
         if len(state.question.columns) != len(site.summary(Question()).columns) + 1:
             raise DisclosureError("the pooled figures are not those of privacy.columns")
 

@@ -32,7 +32,7 @@ def _name_text(name: object) -> object:
 
 
 class SecureAggregation(Message):
-    """Secure sums: the aggregator and the operator learn only totals."""
+    """Secure aggregation: the aggregator and the operator learn only totals."""
 
     min_parties: Annotated[int, Whole(MIN_PARTIES, MAX_PARTIES)] = MIN_PARTIES
     """Fewest parties with examples in a sum. A party is a pod or a member; a host of many clients counts once.
@@ -84,7 +84,7 @@ class Privacy(Message):
     tls: Annotated[bool, Strict()] | None = None
     """Encrypt the traffic between pods. Default: true with secureAggregation or differential, otherwise false."""
     secure_aggregation: SecureAggregation | None = None
-    """Secure sums of updates, metrics and statistics. Default: the aggregator sees each update."""
+    """Secure aggregation of updates, metrics and statistics. Default: the aggregator sees each update."""
     differential: Differential | None = None
     """Differential privacy. Default: none."""
     columns: tuple[DeclaredColumn, ...] | None = Field(default=None, min_length=1, max_length=2000)
@@ -107,7 +107,7 @@ class Privacy(Message):
 
 
 def secure_aggregation(privacy: Privacy | None) -> SecureAggregation | None:
-    """Return the settings of secure sums, if a job has them."""
+    """Return the settings of secure aggregation, if a job has them."""
     return privacy.secure_aggregation if privacy else None
 
 

@@ -1,4 +1,4 @@
-# expect: spec.privacy.tls: false, but a job with secure sums
+# expect: spec.privacy.tls: false, but a job with secure aggregation
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata: {name: privacy-without-tls}

@@ -132,7 +132,7 @@ def test_a_site_without_the_data_is_no_member_and_the_others_must_allow_that():
     offers = OFFERS | {"west": offer(name="images")}
     found = drafted(offers, FORMULA, data="patients")
     assert found.document["spec"]["clientGroups"][0]["external"]["members"] == [*OFFERS]
-    assert "secure sums without west are refused" in found.warnings[0]
+    assert "secure aggregation without west is refused" in found.warnings[0]
     job = check_document(found.document)
     with pytest.raises(fedjob.ManifestError, match="ChangingRoster"):
         Fit(job, offers).check()
@@ -145,7 +145,7 @@ def test_a_site_without_the_data_is_no_member_and_the_others_must_allow_that():
         ({"formula": "ill ~ wieght"}, "north, south, east: patients has no column 'wieght'; did you mean 'weight'"),
         ({"label": "il"}, "did you mean 'ill'"),
         ({"label": "ill", "data": "patient"}, "offer patients, but not 'patient'"),
-        ({"label": "ill", "secure": False}, "secure sums are demanded"),
+        ({"label": "ill", "secure": False}, "secure aggregation is demanded"),
         ({"label": "ill", "recode": {"age": {}}}, "is not for a federation"),
         ({"label": "ill", "model": "logistc"}, "logistic"),
         ({"label": "sex", "positive": ["woman"]}, "female, male, but positive lists none"),

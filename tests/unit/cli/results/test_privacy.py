@@ -17,7 +17,9 @@ from tests.support.builders import a_job, digest_of
 from tests.support.repository import ROOT
 
 NOISE = {"unit": "Record", "noiseMultiplier": 2, "maxEpsilon": 4}
-LINE = "epsilon 3.601 of 4 at delta 1e-05 for each record, too little left for a round; secure sums of at least 3"
+LINE = (
+    "epsilon 3.601 of 4 at delta 1e-05 for each record, too little left for a round; secure aggregation with at least 3"
+)
 
 
 @pytest.fixture

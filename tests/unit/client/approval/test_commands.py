@@ -42,7 +42,7 @@ def test_show_explains_a_study_and_stores_nothing_about_the_rows(site, typed):
         "Columns: age, ill\n",
         "north, south, lake",
         "model and the report",
-        "Secure sums:",
+        "Secure aggregation:",
     ):
         assert part in text
     assert "age: mean 49.5" in text
@@ -136,7 +136,7 @@ def test_check_applies_the_policy_of_a_federation(site, typed):
 
     site.edit(require=demand())
     assert check(privacy=SECURE).startswith("sites: accepted")
-    assert "has no secure sums" in check()
+    assert "has no secure aggregation" in check()
     site.list_keys(SITES[:2], waives=True)
     assert check().startswith("sites: accepted")
 

@@ -169,9 +169,9 @@ def test_two_sites_do_without_secure_sums_only_by_their_agreement(site):
     site.list_keys(SITES[:2], waives=True)
     assert site.announce(pair) == "Approved"
     assert not allows_site_estimates(under_mandate(site.policy, site.mandate))
-    assert "has no secure sums" in site.announce(an_analysis(sites=["north", "lake"]))
+    assert "has no secure aggregation" in site.announce(an_analysis(sites=["north", "lake"]))
     site.list_keys(SITES, confirms=False)
-    assert "has no secure sums" in site.announce(pair)
+    assert "has no secure aggregation" in site.announce(pair)
 
 
 def test_written_parties_need_no_confirmation_and_admit_no_agreement(site):
@@ -181,7 +181,7 @@ def test_written_parties_need_no_confirmation_and_admit_no_agreement(site):
     assert site.announce(an_analysis(privacy=SECURE)) == "Approved"
     assert under_mandate(site.policy, site.mandate).require.secure_aggregation.parties == written
     site.list_keys(SITES[:2], waives=True)
-    assert "has no secure sums" in site.announce(an_analysis(sites=SITES[:2]))
+    assert "has no secure aggregation" in site.announce(an_analysis(sites=SITES[:2]))
 
 
 def test_a_rule_for_another_federation_accepts_nothing(site):
@@ -193,7 +193,7 @@ def test_a_mandate_from_before_a_demand_does_not_lift_it(site):
     site.announce(an_analysis())
     site.approve()
     site.edit(require=demand())
-    with pytest.raises(RefusedError, match="has no secure sums"):
+    with pytest.raises(RefusedError, match="has no secure aggregation"):
         permitted(under_mandate(site.policy, site.mandate), site.mandate.config)
 
 

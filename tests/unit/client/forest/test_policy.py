@@ -31,7 +31,7 @@ def trees(model="trees", naming=BOOSTING, privacy=None, **parameters):
         ({"trainers": LISTED, "strict": False}, trees(), ACCEPTED),
         ({"trainers": LISTED, "statistics": SINGLE}, trees(), ACCEPTED),
         ({"trainers": LISTED}, trees(privacy=SECURE, classes=2), ACCEPTED),
-        ({"trainers": LISTED}, trees(), f"{SMALL}without secure sums"),
+        ({"trainers": LISTED}, trees(), f"{SMALL}without secure aggregation"),
         ({"strict": False}, trees(), "trainers: 'builtin:trees' is not allowed here: histograms"),
         ({"algorithms": ["Boosting"], "statistics": SINGLE}, trees(), "trainers: 'builtin:trees'"),
         ({"trainers": LISTED, "statistics": {"allowQuantiles": False}}, trees(), "statistics.allowQuantiles"),

@@ -214,7 +214,7 @@ async def test_a_party_takes_no_plain_task(tmp_path):
         }
         for path, keys in plain.items():
             assert (await member.call("POST", path, {key: task.get(key, 0) for key in keys}))["code"] == "forbidden"
-        assert "the job has no secure sums" in (await member.join(0, privacy=None))["detail"]
+        assert "the job has no secure aggregation" in (await member.join(0, privacy=None))["detail"]
 
 
 async def test_a_job_with_noise_has_no_exact_survey(tmp_path):
@@ -230,7 +230,7 @@ async def test_a_value_that_does_not_fit_fails_its_client_before_the_roster(tmp_
         await server.open(scaleBits=52, weighting="Examples")
         view = await server.train()
     assert (view["state"], len(view["failed"])) == ("Abandoned", 3)
-    assert "which a secure sum cannot hold" in view["failed"][0]["message"]
+    assert "which secure aggregation cannot hold" in view["failed"][0]["message"]
 
 
 @pytest.mark.parametrize("sign", [1, -1])

@@ -72,7 +72,7 @@ def partition_command(file: Path, overrides: tuple[str, ...], plot: Path | None)
 @MANIFEST
 @OVERRIDES
 def survey_command(file: Path, overrides: tuple[str, ...]) -> None:
-    """Compare the tables, pictures or texts of the job in FILE, without training.
+    """Compare the sites' data of the job in FILE, without training.
 
     Exit codes: 0 they can be used, 1 the job would fail, 2 wrong manifest.
     """
@@ -140,7 +140,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
 @click.option(
     "--site-estimates/--no-site-estimates",
     default=None,
-    help="Also estimate the effect of --by at each site.  [default: for a main effect, without secure sums]",
+    help="Also estimate the effect of --by at each site.  [default: for a main effect, without secure aggregation]",
 )
 @click.option("--label", metavar="COLUMN", help="Column to predict; in files without a header, its number from 0.")
 @click.option("--time", metavar="COLUMN", help="Instead of --label: time until the event, or the end of follow-up.")
@@ -159,7 +159,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
 @click.option(
     "--secure-aggregation/--no-secure-aggregation",
     default=None,
-    help="Use secure sums, which reveal only totals.  [default: in a federation of three or more sites]",
+    help="Use secure aggregation, which reveals only totals.  [default: in a federation of three or more sites]",
 )
 @click.option(
     "--local-baseline",

@@ -40,7 +40,10 @@ if TYPE_CHECKING:
 @click.option("--figures", metavar="DIR", help="Also write each figure as an SVG file to this folder or URL.")
 @ON_CLUSTER
 def report_command(target: str, cluster: "Cluster | None", **options: Any) -> None:
-    """Write the report of a complete job: Table 1, coefficients, metrics and methods."""
+    """Write the report of a complete job.
+
+    The report has Table 1, the coefficients, the metrics and a description of the methods.
+    """
     from fedjob._cli.study import write_report
 
     write_report(target, cluster, **options)

@@ -126,7 +126,10 @@ class HubJob:
         if site not in members.joined:
             return Verdict.NOT_JOINED, ""
         if self._needed_keys is not None and self._needed_keys.get(site) != members.joined[site].key:
-            return Verdict.REMOVED, "its key is not in the list with which the job's secure sums began; start a new job"
+            return (
+                Verdict.REMOVED,
+                "its key is not in the list with which the job's secure aggregation began; start a new job",
+            )
         return self._own_verdict(site, members)
 
     def _own_verdict(self, site: str, members: Membership) -> tuple[Verdict, str]:

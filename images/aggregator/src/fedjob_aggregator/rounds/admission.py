@@ -161,7 +161,7 @@ def check_plain(current: Attempt) -> None:
     """Refuse an input without masks if the attempt is a secure sum, and any before the end of its queries."""
     check_queried(current)
     if current.parties is not None:
-        raise Refusal(ErrorCode.FORBIDDEN, f"round {current.round} is a secure sum, and takes masked inputs only")
+        raise Refusal(ErrorCode.FORBIDDEN, f"round {current.round} takes masked inputs only")
 
 
 def check_job(state: State, job_uid: str) -> None:

@@ -440,7 +440,7 @@ def _offer_ready(state: State, event: OfferReady) -> Step:
     reference = TaskReference(job_uid=report.job_uid, term=report.term, attempt=ready.attempt, boot_id=report.boot_id)
     current = check_reference(state, event.round, None, reference)
     if (parties := current.parties) is None:
-        raise Refusal(ErrorCode.BAD_REQUEST, f"round {event.round} is not a secure sum")
+        raise Refusal(ErrorCode.BAD_REQUEST, f"round {event.round} is not masked")
     check_queried(current)
     if parties.ready.get(ready.party) == ready:
         return Step(state=state)

@@ -42,7 +42,7 @@ def _check_unused(folder: AgentFolder) -> None:
     own = {*OwnKey(folder).candidates()}
     for file in sorted(folder.jobs.glob(f"*/{MANDATE_FILE}")):
         if (mandate := read_record(file, Mandate)) and mandate.rule and mandate.rule.parties.get(folder.site) in own:
-            found = f"job {file.parent.name[:8]} has not ended, and its secure sums need the current key"
+            found = f"job {file.parent.name[:8]} has not ended, and its secure aggregation needs the current key"
             raise SettingsError(
                 f"{found}; wait for its end (`{folder.command('jobs')}`), or give up a paused one with --force"
             )

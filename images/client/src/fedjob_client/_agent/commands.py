@@ -104,7 +104,7 @@ def confirm(
 
     Args:
         code: The code that the other sites have told you, with dashes or spaces.
-        without_secure_aggregation: With fewer than three sites: agree to jobs without secure sums.
+        without_secure_aggregation: With fewer than three sites: agree to jobs without secure aggregation.
         where: The site's folder.
     """
     from fedjob_client._agent.key_lists import confirm_keys
@@ -173,7 +173,7 @@ def compare(
     output: Annotated[Literal["text", "json", "html"], Parameter(alias="-o"), _TYPED] = "text",
     where: FolderOptions = FolderOptions(),
 ) -> None:
-    """Show whether federating has helped this site, in a job with localBaseline and secure sums. Nothing is sent.
+    """Show whether federating has helped this site, in a masked job with localBaseline. Nothing is sent.
 
     Args:
         job: Its name, or the start of its id.

@@ -16,9 +16,9 @@ def comparison_of(folder: AgentFolder, job: str) -> Comparison:
     record = JobStore(folder).find(job)
     if found := kept_comparison(folder, record):
         return found
-    needs = "a job with training.localBaseline and secure sums leaves one after its first evaluation"
+    needs = "a job with training.localBaseline and secure aggregation leaves one after its first evaluation"
     raise SettingsError(
-        f"this site has no comparison of job {record.notice.name}; {needs}, and without secure sums it is in the report"
+        f"this site has no comparison of job {record.notice.name}; {needs}, and otherwise it is in the report"
     )
 
 

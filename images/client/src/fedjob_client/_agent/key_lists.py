@@ -154,21 +154,23 @@ def confirm_keys(folder: AgentFolder, code: str, *, agrees_to_plain_sums: bool) 
     is_short, previous = len(keys.sites) < MIN_PARTIES, folder.key_record().previous
     if agrees_to_plain_sums and not is_short:
         found = f"--without-secure-aggregation is for fewer than {MIN_PARTIES} sites, but there are {len(keys.sites)}"
-        raise SettingsError(f"{found}; leave it out. {folder.policy_file} says whether this site demands secure sums")
+        raise SettingsError(
+            f"{found}; leave it out. {folder.policy_file} says whether this site demands secure aggregation"
+        )
     say(*_news(report))
     if previous and previous.parties.keys() != keys.parties.keys():
         say(
             f"Careful: if the same study runs with the earlier {len(previous.sites)} sites and with these "
             f"{len(keys.sites)}, the difference shows the sums of",
-            "the sites that came or went, despite secure sums. Agree with them before an earlier study is repeated.",
+            "the sites that came or went, despite secure aggregation. Agree with them before a study is repeated.",
         )
     has_agreed = agrees_to_plain_sums or keys.digest in folder.trust().without_secure_sums
     if is_short and folder.policy().require.federation_rule:
         say(
-            f"Secure sums cannot hide fewer than {MIN_PARTIES} sites: one site can subtract its part from the total.",
+            f"Secure aggregation cannot hide fewer than {MIN_PARTIES} sites: each can subtract its part from the sum.",
             "Without them, the coordinator sees this site's own sums. A third site brings the demand back.",
         )
-        require_consent("Take part without secure sums?", "--without-secure-aggregation", is_given=has_agreed)
+        require_consent("Take part without secure aggregation?", "--without-secure-aggregation", is_given=has_agreed)
         has_agreed = True
     _accept(folder, keys, lacks_secure_sums=has_agreed)
     say(f"Confirmed the keys of {', '.join(keys.parties)}.")

@@ -59,7 +59,7 @@ class DraftOptions:
     settings: Annotated[tuple[str, ...], Parameter(name="--set", metavar="KEY=VALUE", show_default=False)] = ()
     """Field of the policy, such as statistics.minCell=10; repeatable."""
     without_secure_aggregation: bool = False
-    """Do not demand secure sums, so the coordinator may see this site's own sums."""
+    """Do not demand secure aggregation, so the coordinator may see this site's own sums."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -79,7 +79,7 @@ def find(state_dir: Path, typed: str) -> KeptRounds:
     listed = shortened([f"{uid} ({names[uid]})" for uid in found or jobs], 10)
     if found:
         raise SettingsError(f"{quote(typed)} fits several jobs; give the start of one id: {listed}")
-    needs = "a job with training.localBaseline and secure sums leaves one after its first evaluation"
+    needs = "a job with training.localBaseline and secure aggregation leaves one after its first evaluation"
     raise SettingsError(
         f"{state_dir} has no comparison of a job {quote(typed)}; "
         + (f"it has those of {listed}" if jobs else f"{needs}; name the client's folder with --state-dir")

@@ -27,7 +27,9 @@ def pretrained_factory(config: ClientConfig) -> TrainerFactory:
     if not config.traits.trains:
         raise SettingsError(f"model {name}: {config.site_algorithm.name} does not train it; use FedAvg")
     if differential(config.privacy, PrivacyUnit.RECORD):
-        raise SettingsError(f"model {name}: has no differential privacy for records; use unit Client, or secure sums")
+        raise SettingsError(
+            f"model {name}: has no differential privacy for records; use unit Client, or secure aggregation"
+        )
     kind = cast("type[PretrainedParameters]", MODELS[name])
     settings = read_parameters(kind, config.model.parameters, where="model.parameters", error=SettingsError)
     libraries.require(libraries.TRAINING, f"model {name}")

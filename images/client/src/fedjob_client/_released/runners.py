@@ -269,7 +269,7 @@ def refuse_plain(request: Request, *, is_survey: bool = False) -> None:
     """Refuse a task whose result is not masked, if the job has secure sums."""
     handshake = request.app.state.service.handshake
     if handshake and (not is_survey or STATISTICS[Purpose.SURVEY].is_masked(handshake.job.config.privacy)):
-        raise Refusal(ErrorCode.FORBIDDEN, "this job has secure sums, so its clients take no plain tasks")
+        raise Refusal(ErrorCode.FORBIDDEN, "this job has secure aggregation, so its clients take no plain tasks")
 
 
 def check_init(request: Request) -> None:

@@ -24,7 +24,7 @@ class Disclosure(Message):
     allow_event_times: bool = False
     """Send sums by the exact time of each event."""
     allow_site_estimates: bool | None = None
-    """Send an estimate from this site's rows alone; by default, unless the site demands secure sums."""
+    """Send an estimate from this site's rows alone; by default, unless the site demands secure aggregation."""
     allow_quantiles: bool = True
     """Count the values below thresholds that the server chooses."""
 

@@ -103,7 +103,9 @@ class Steps:
     def check_init(self) -> None:
         """Refuse to create an initial model after a masked training: a trainer might return its trained weights."""
         if self.round is not None and self.round.posted.masked_attempt:
-            raise Refusal(ErrorCode.FORBIDDEN, "this party has trained for a secure sum, and sends no plain model")
+            raise Refusal(
+                ErrorCode.FORBIDDEN, "this party has trained for secure aggregation, and sends no plain model"
+            )
 
     async def mask(self, task: RosterTask) -> PartyView:
         """Mask the input to a secure sum for its roster. Raises `Refusal`."""
@@ -126,7 +128,7 @@ class Steps:
 
     def _party(self) -> Handshake:
         if self.handshake is None:
-            raise Refusal(ErrorCode.WRONG_JOB, "this client has no job with secure sums")
+            raise Refusal(ErrorCode.WRONG_JOB, "this client has no job with secure aggregation")
         return self.handshake
 
     def _check_masks(self, posted: StepTask) -> None:
@@ -135,7 +137,7 @@ class Steps:
         privacy, statistic = self._party().job.config.privacy, STATISTICS.get(posted.purpose)
         needs_masks = statistic.is_masked(privacy) if statistic else posted.round > 0
         if needs_masks and not posted.masked_attempt:
-            raise Refusal(ErrorCode.FORBIDDEN, "this job has secure sums, so its clients take no plain tasks")
+            raise Refusal(ErrorCode.FORBIDDEN, "this job has secure aggregation, so its clients take no plain tasks")
         if posted.masked_attempt and not needs_masks:
             raise Refusal(ErrorCode.FORBIDDEN, f"the privacy of this job allows no exact totals for {posted.purpose}")
 
@@ -161,7 +163,7 @@ class Steps:
             for at, seed in posted.seeds.items()
         ):
             raise Refusal(
-                ErrorCode.BAD_REQUEST, "a secure sum needs a sumRule, and the seeds that follow from the job's"
+                ErrorCode.BAD_REQUEST, "a masked sum needs a sumRule, and the seeds that follow from the job's"
             )
         seeds = {client: job.seed(number, client) for client in posted.clients}
         return posted.model_copy(update={"seeds": seeds, "config": posted.config.model_copy(update={"seed": 0})})

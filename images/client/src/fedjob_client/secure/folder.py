@@ -52,7 +52,9 @@ def kept_secret(folder: Path) -> bytes:
             _create_secret(file)
         text = file.read_bytes().strip()
     except OSError as error:
-        raise SettingsError(f"{file}: {error.strerror or error}; secure sums need a writable --state-dir") from error
+        raise SettingsError(
+            f"{file}: {error.strerror or error}; secure aggregation needs a writable --state-dir"
+        ) from error
     if not re.fullmatch(rb"[0-9a-f]{64}", text):
         raise SettingsError(f"{file} is damaged; restore it, or delete it and give the other sites the new key")
     return bytes.fromhex(text.decode())

@@ -92,7 +92,7 @@ class UpdateSum:
         if largest_of(update) * growth > most:
             arrays = arrays_of(update, DType.F32)
             name = max(arrays, key=lambda name: float(np.abs(arrays[name]).max(initial=0)))
-            found = f"tensor {name!r} changes by more than {most:.4g}, which a secure sum cannot hold"
+            found = f"tensor {name!r} changes by more than {most:.4g}, which secure aggregation cannot hold"
             raise TooLargeError(f"{found}; lower the learning rate, scale the features, or use weighting Uniform")
         if self._accumulator is None:
             self._accumulator = Accumulator(schema)

@@ -29,7 +29,7 @@ def check_algorithm(site: Site, wanted: ClientConfig) -> None:
         hint = "list it in the site's policy" if site.is_complete else "start the client with --algorithm"
         raise RefusedError(f"algorithms: {name!r}{meaning} is not allowed here; {hint}")
     if traits.reads_each_site and secure_aggregation(wanted.privacy):
-        raise RefusedError(f"algorithms: {name} reads the answers of single sites, which secure sums hide")
+        raise RefusedError(f"algorithms: {name} reads the answers of single sites, which secure aggregation hides")
     if traits.keeps_memory and demands_secure_sums(site):
         risk = "by resetting that of one site, a server could isolate it in the difference of two sums"
         raise RefusedError(f"require.secureAggregation: {name} keeps memory at each site; {risk}; use another strategy")

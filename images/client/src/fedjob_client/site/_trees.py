@@ -41,7 +41,7 @@ def check_trees(site: Site, wanted: ClientConfig) -> None:
         found = "trees count the values below thresholds that the server chooses"
         raise RefusedError(f"statistics.allowQuantiles: {found}; use another model, or allow that in the site's policy")
     if site.strict and not (limits.allow_small_groups or secure_aggregation(wanted.privacy)):
-        found = "without secure sums, the histograms of trees show single rows of this site"
+        found = "without secure aggregation, the histograms of trees show single rows of this site"
         remedy = "add spec.privacy.secureAggregation, or state the exception in the site's policy"
         raise RefusedError(f"statistics.allowSmallGroups: {found}; {remedy}")
 

@@ -10,7 +10,7 @@ from fedjob_protocol.tables.summary import IMAGES
 
 REPEATS_TEXTS: Final = (
     "A language model can repeat its training texts word for word, with any names in them, to everyone who gets "
-    "the model. Secure sums do not prevent that."
+    "the model. Secure aggregation does not prevent that."
 )
 
 

@@ -57,7 +57,7 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
         raise RefusedError(problem)
     if demands_secure_sums(site) and not secure_aggregation(wanted.privacy):
         hint = "add spec.privacy.secureAggregation; if the manifest has it, the cluster's CRD or operator is too old"
-        raise RefusedError(f"require.secureAggregation: the job has no secure sums; {hint}")
+        raise RefusedError(f"require.secureAggregation: the job has no secure aggregation; {hint}")
     check_study(site, wanted)
     check_trees(site, wanted)
     check_algorithm(site, wanted)

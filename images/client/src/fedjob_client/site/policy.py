@@ -102,7 +102,7 @@ class Reported(Message):
     """Names of the metrics; ``None``: all."""
     errors: Literal["type", "message"] = "type"
     local_baseline: StrictBool = Field(default=False, exclude_if=is_absent)
-    """Report how a model trained alone compares. A client without a policy file does; under secure sums, none does."""
+    """Report how a model trained alone compares. A client without a policy file does; in a masked job, none does."""
 
 
 class Allowance(StrEnum):
@@ -114,7 +114,7 @@ class Allowance(StrEnum):
 
 
 class SecureRule(Message):
-    """A site's demand for secure sums. All sites that it lists must have the same."""
+    """A site's demand for secure aggregation. All sites that it lists must have the same."""
 
     parties: Mapping[Identifier, Identity] = Field(min_length=MIN_PARTIES, max_length=MAX_PARTIES)
     """Public keys from ``fedjob-client key`` by a name, including this site's."""
@@ -129,7 +129,7 @@ class SecureRule(Message):
 
 
 class _FederationRule(Message):
-    """A demand for secure sums with the sites of a federation, whose keys the site confirms."""
+    """A demand for secure aggregation with the sites of a federation, whose keys the site confirms."""
 
     federation: Label
     allow: tuple[Literal[Allowance.CHANGING_ROSTER, Allowance.UNEQUAL_WEIGHTS], ...] = ()

@@ -66,7 +66,7 @@ class Wording:
     @property
     def omissions(self) -> tuple[str, ...]:
         """The effects of secure sums on the report."""
-        return ("With secure sums, there is no table of characteristics by site.", *self._unmasked())
+        return ("With secure aggregation, there is no table of characteristics by site.", *self._unmasked())
 
     def caveats(self, report: Report) -> Iterator[str]:
         """Yield what a reader needs beside the estimates."""

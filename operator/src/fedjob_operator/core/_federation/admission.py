@@ -93,7 +93,7 @@ def _hopeless(context: Context, view: JobView) -> Cause | None:
     if sealed and sealed.seal and is_open and quorum_loss(status):
         indices = site_indices(context.job)
         if parties := [site for site in gone if indices.get(site.name) in sealed.clients]:
-            return Cause(reason=reason, message=f"a sealed secure sum needs all its parties; {lacks(parties)}")
+            return Cause(reason=reason, message=f"a sealed masked sum needs all its parties; {lacks(parties)}")
     if status.start_time is None and all(site.verdict is Verdict.REFUSED for site in left):
         return Cause(reason=Reason.REFUSED_BY_SITE, message=f"no site accepts the job; {lacks(view.sites)}")
     return None

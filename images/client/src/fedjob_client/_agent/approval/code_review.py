@@ -15,7 +15,7 @@ def review_lines(terms: Mandate) -> Iterator[str]:
     files, code = code_files(terms.folder, digest), outline(terms.folder, digest, config)
     write_files(files, copy)
     yield "There is no sandbox. Approved code can read all of this user's files, also withheld columns and keys."
-    yield "It can send them anywhere, past the policy, secure sums and the audit log."
+    yield "It can send them anywhere, past the policy, secure aggregation and the audit log."
     yield f"Read it first, in {copy}"
     yield "That is a copy: a change there does not change what runs."
     yield f"Digest of the code: {digest}"

@@ -265,14 +265,14 @@ def _protection(policy: Site, terms: Mandate) -> Iterator[str]:
     privacy, study = terms.config.privacy or Privacy(), _study(terms.config)
     if privacy.secure_aggregation:
         rule = policy.require.secure_aggregation or terms.rule or policy.require.federation_rule
-        yield "Secure sums: the figures are masked, and the coordinator can read only their totals over the sites."
+        yield "Secure aggregation: the figures are masked, and the coordinator can read only the totals of all sites."
         yield f"A total has at least {privacy.secure_aggregation.min_parties} parties."
         yield "This site's number of rows is not masked. Totals of two similar jobs can still reveal a patient."
         yield from (_ALLOWED[each] for each in (rule.allow if rule else ()))
         if study and any(node.is_constant(SITE) for node in study.formula.walk()):
             yield f"With {SITE} in the formula, the totals can show this site's own sums of outcome and columns."
     else:
-        yield "No secure sums: the coordinator sees this site's own figures, and the report may show them."
+        yield "No secure aggregation: the coordinator sees this site's own figures, and the report may show them."
         if not privacy.of_unit(PrivacyUnit.RECORD):
             yield "A dishonest coordinator can choose questions whose answers reveal single patients."
     if grows_trees(terms.config):

@@ -63,7 +63,7 @@ def _list_of(trust: KeyTrust, announced: str, pinned: str | None) -> KeyList | N
 def _secure(analysis: Analysis, required: Required, trust: KeyTrust, keys: KeyList | None) -> Protection:
     parties = keys.parties if keys else {}
     if len(analysis.sites) < MIN_PARTIES or len(parties) > MAX_PARTIES:
-        found = f"secure sums need {MIN_PARTIES} to {MAX_PARTIES} sites"
+        found = f"secure aggregation needs {MIN_PARTIES} to {MAX_PARTIES} sites"
         raise _refused(f"{found}; change their number, or remove spec.privacy.secureAggregation")
     lacking, demand = [name for name in parties if name not in analysis.sites], required.federation_rule
     allow = _allowances(analysis, lacking, demand.allow if demand else None)
@@ -95,9 +95,9 @@ def _allowances(analysis: Analysis, lacking: list[str], allowed: Collection[Allo
 def _plain(analysis: Analysis, trust: KeyTrust, keys: KeyList | None) -> Protection:
     sites = {*analysis.sites, *(keys.parties if keys else ())}
     if len(sites) >= MIN_PARTIES:
-        raise _refused("the job has no secure sums; add spec.privacy.secureAggregation")
+        raise _refused("the job has no secure aggregation; add spec.privacy.secureAggregation")
     is_agreed = keys and keys.digest in trust.without_secure_sums and sites == {*keys.parties}
-    consent = f"secure sums cannot hide two sites; {_UNCONFIRMED} with --without-secure-aggregation"
+    consent = f"secure aggregation cannot hide two sites; {_UNCONFIRMED} with --without-secure-aggregation"
     return Protection(waives_secure_sums=True, awaited=None if is_agreed else consent)
 
 

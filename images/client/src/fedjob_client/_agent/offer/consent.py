@@ -61,7 +61,7 @@ def _seen(offer: SiteOffer) -> Iterator[str]:
     yield f"approval: {'a person approves each job' if is_asked else 'all jobs that the policy allows run at once'}"
     yield f"code from the coordinator: {'runs after a person has approved it' if offer.accepts_code else 'never runs'}"
     exceptions = f", but with {' and '.join(offer.allow)}" if offer.allow else ""
-    yield f"secure sums: {'required' if offer.requires_secure_aggregation else 'not required'}{exceptions}"
+    yield f"secure aggregation: {'required' if offer.requires_secure_aggregation else 'not required'}{exceptions}"
     for name in offer.trainers:
         if name.startswith(BUILT_IN) and model_traits(name.removeprefix(BUILT_IN)).is_forest:
             yield f"jobs may get histograms for trees, which can show single rows ({name} in trainers)"
