@@ -36,10 +36,11 @@ RARELY_USED = {
     ("update", "networkpolicies"),
     ("delete", "networkpolicies"),
     ("get", "configmaps"),
+    *((verb, "poddisruptionbudgets") for verb in ("create", "list", "delete")),
 }
 """Needed only if an object already exists (covered by `tests/api`) or a pod does not start (covered by
 `tests/e2e/test_reasons.py`), or fails beside a sidecar (`tests/e2e/test_sidecars.py`), or for the code of a
-federation's job."""
+federation's job, or for standbys (`tests/api/test_disruption_budgets.py`)."""
 
 
 def rules(rendered: Rendered) -> set[tuple[str, str]]:

@@ -146,7 +146,7 @@ def test_several_operators_are_spread_and_never_all_disrupted(helm):
     (spread,) = spec["template"]["spec"]["topologySpreadConstraints"]
     assert spread["labelSelector"] == spec["selector"]
     budget = out.one("PodDisruptionBudget")["spec"]
-    assert budget == {"maxUnavailable": 1, "selector": spec["selector"]}
+    assert budget == {"maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow", "selector": spec["selector"]}
 
 
 def pods(out):

@@ -133,6 +133,7 @@ metadata:
     {{- include "fedjob.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       {{- include "fedjob.selector" . | nindent 6 }}
