@@ -71,7 +71,7 @@ run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconf
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
 
 ##@ Work on it
-.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-r test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
+.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-r test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify docs docs-serve dist requirements bench clean
 init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
@@ -169,6 +169,13 @@ verify: generate ## Fail if a generated file is not up to date
 	@git diff --exit-code -- $(GENERATED) || { echo "generated files differ: commit the result of 'make generate'"; exit 1; }
 	@test -z "$$(git ls-files --others --exclude-standard $(GENERATED))" || { echo "generated files are not committed"; exit 1; }
 
+docs: .cache/docs/.installed ## Build the site of the manual into build/site, and fail on a broken link
+	.cache/docs/bin/python docs/assemble_site.py
+	.cache/docs/bin/zensical build --strict --clean --config-file build/mkdocs.yml
+
+docs-serve: docs ## Show the manual, with its search, at http://127.0.0.1:8000 (PORT=…)
+	.cache/docs/bin/python -m http.server --bind 127.0.0.1 --directory build/site $(or $(PORT),8000)
+
 dist: ## Render the chart to dist/install.yaml (needs helm)
 	@{ echo '# Made from the chart by `make dist`: change the chart, not this file.'; \
 	  $(call RENDER,charts/fedjob); } > dist/install.yaml.new || { rm dist/install.yaml.new; exit 1; }
@@ -188,7 +195,7 @@ clean: ## Remove the virtual environments and caches
 .PHONY: release-record release-version release-images release-sign release-chart release-packages
 release-version: $(VENV)/.dev ## Write a new version into all files: NEW=0.2.0 (needs helm)
 	@test -n "$(NEW)" || { echo "name the new version: make release-version NEW=0.2.0"; exit 1; }
-	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/routes.py README.md charts docs/*.md examples images ':!docs/reference/compatibility.md' ':!docs/reference/performance.md' ':!images/*/src/*' \
+	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/routes.py README.md charts 'docs/*.md' examples images ':!docs/reference/compatibility.md' ':!docs/reference/upgrading.md' ':!docs/reference/performance.md' ':!images/*/src/*' \
 	  | xargs sed -i.old "s/$$(sed 's/\./\\./g' VERSION)/$(NEW)/g"
 	find VERSION protocol README.md charts docs examples images -name '*.old' -delete
 	$(MAKE) --no-print-directory generate dist

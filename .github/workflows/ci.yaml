@@ -37,6 +37,7 @@ jobs:
       - run: make lint
       - run: make types
       - run: make verify
+      - run: make docs
       - run: make demo
       - run: make test-install
       - run: make test-stores

@@ -15,8 +15,9 @@ from tests.support.repository import DISTRIBUTIONS, ROOT, files
 RUN, DEV, ADAPTERS = "requirements/run.txt", "requirements/dev.txt", "requirements/adapters.txt"
 PLUGIN = "tests/support/device_plugin/requirements.txt"
 REFERENCES = "requirements/references.txt"
+DOCS = "requirements/docs.txt"
 PROJECTS = [".", *DISTRIBUTIONS]
-FILES = [RUN, DEV, ADAPTERS, PLUGIN, REFERENCES]
+FILES = [RUN, DEV, ADAPTERS, PLUGIN, REFERENCES, DOCS]
 PIN = re.compile(r"^([a-z0-9][a-z0-9.-]*)==([^ ;:/\\]+)( ;[^:/\\]+)?( \\)?$")
 HASH = re.compile(r"^    --hash=sha256:[0-9a-f]{64}( \\)?$")
 
@@ -118,6 +119,7 @@ def test_the_developers_packages_are_pinned():
     assert required(groups.pop("adapters")) <= set(pins(ADAPTERS))
     assert required(groups.pop("device-plugin")) <= set(pins(PLUGIN))
     assert required(groups.pop("references")) <= set(pins(REFERENCES))
+    assert required(groups.pop("docs")) <= set(pins(DOCS))
     assert required([item for group in groups.values() for item in group]) <= set(pins(DEV))
 
 
