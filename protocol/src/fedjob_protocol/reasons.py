@@ -502,7 +502,10 @@ class Reason(StrEnum):
     SEAL_BROKEN = (
         "SealBroken",
         "A masked sum may have been read, but cannot be completed with the same inputs. Another would reveal too much.",
-        "Continue from the last model in a new job. Keep the clients' state folders, and make training reproducible.",
+        (
+            "Continue from the last model in a new job. Keep the clients' state folders (`spec.clientState`): a "
+            "training that is repeated, for example on another type of CPU, may give other bits."
+        ),
         _PERMANENT,
     )
     NOT_CONVERGED = (

@@ -399,7 +399,7 @@ class FederatedJobSpec(Message):
     """Groups of similar clients. Groups and their order are immutable."""
     client_state: ClientState | None = None
     """Volumes for the state of clients, such as an optimizer. May be changed; pods and claims that exist stay as
-    they are. Default: only with `model.exclude`, or a strategy with memory such as Scaffold."""
+    they are. Default: only with secure aggregation, `model.exclude`, or a strategy with memory such as Scaffold."""
     code: CodeSpec | None = None
     """Files of your trainer; set by `fedjob submit`. Immutable. Default: trainers are in the images."""
     object_store: ObjectStore | None = None

@@ -36,7 +36,7 @@ MAX_RECENT_ROUNDS = 10
 MAX_CONTRIBUTORS = 1000
 """Maximum number of contributors in a row of `status.recentRounds`, so that the object stays small."""
 MAX_RESTARTED = 1000
-MAX_WARNINGS = 33
+MAX_WARNINGS = 34
 MAX_ENDED_PODS = 1000
 MAX_LOG = 16_384
 """Longest log in `status.endedPods`, in characters."""
@@ -160,7 +160,7 @@ class JobWarning(Answer):
     DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer,
-    UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or Study."""
+    UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing or Study."""
     round: RoundNumber
     """The first round with it."""
     message: Text
@@ -388,6 +388,8 @@ class SealedSum(Answer):
     """Indices of its clients, ascending."""
     seal: Digest
     """Digest of the parties and their inputs."""
+    fingerprints: Text | None = Field(default=None, exclude_if=is_absent)
+    """As in `secureSum`."""
 
 
 class SecureSum(Answer):
@@ -405,6 +407,8 @@ class SecureSum(Answer):
     """Of a survey or an evaluation: digest of this attempt's roster."""
     seal: Digest | None = None
     """Digest of the parties and their inputs, written before any of them is asked to unmask."""
+    fingerprints: Text | None = Field(default=None, exclude_if=is_absent)
+    """A short digest of each party's key and input under the seal, by which `SealBroken` names those that differ."""
     sealed_at: Time | None = None
     """Time of the seal."""
     others: tuple[SealedSum, ...] | None = Field(default=None, max_length=len(Purpose))
@@ -605,6 +609,9 @@ class FederatedJobStatus(Answer):
     """The columns of the data set `csv`; unset for other data."""
     secure_sum: SecureSum | None = None
     """The current masked sum; unset without `privacy.secureAggregation`."""
+    keeps_sealed_updates: bool | None = Field(default=None, exclude_if=is_absent)
+    """With secure aggregation: true if clients get claims unless `spec.clientState` says otherwise. Fixed when the job
+    is accepted, so that a new operator adds no claims to a running job."""
     privacy: PrivacyStatus | None = None
     """The budget of differential privacy; unset without it."""
     serving: Serving | None = None
