@@ -1,5 +1,7 @@
 """The operator stores a seal before it asks for seeds, and holds a round to it."""
 
+import re
+
 from fedjob_operator.api.status import SecureSum
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.actions import AskParty, DeletePod, ReportFailure, SendSeeds
@@ -14,9 +16,9 @@ from tests.unit.aggregator.builders import a_ready
 ROSTER = tuple(map(a_ready, range(3)))
 NAME = SumName(purpose=Purpose.UPDATE, round=1, attempt=1)
 JOB = a_job().clients(5).policy(minReports=3).having(privacy={"secureAggregation": {}}).in_round(1, 0, 1, 2, 3)
-SEALED = JOB.with_status(
-    secure_sum=SecureSum(purpose=Purpose.UPDATE, round=1, clients=(0, 1, 2), seal=seal_of(ROSTER), sealed_at=EPOCH)
-)
+SUM = SecureSum(purpose=Purpose.UPDATE, round=1, clients=(0, 1, 2), seal=seal_of(ROSTER), sealed_at=EPOCH)
+FINGERPRINTS = " ".join(seal_of([ready])[-8:] for ready in ROSTER)
+SEALED = JOB.with_status(secure_sum=SUM.model_copy(update={"fingerprints": FINGERPRINTS}))
 
 
 def masked(state=RoundState.UNMASKING, roster=ROSTER, seed=None, **view):
@@ -49,6 +51,15 @@ def test_a_sealed_round_is_repeated_with_the_same_clients_and_fails_with_other_i
     other = (*ROSTER[:2], ROSTER[2].model_copy(update={"tag": "f" * 64}))
     step = decided(SEALED, masked(roster=other))
     assert (step.status.phase, step.status.reason, of_type(step, AskParty)) == (Phase.FAILED, "SealBroken", [])
+
+
+def test_a_broken_seal_names_the_party_that_differs_unless_an_older_operator_wrote_it():
+    other = masked(roster=(*ROSTER[:2], ROSTER[2].model_copy(update={"tag": "f" * 64})))
+    message = decided(SEALED, other).status.message
+    assert (re.findall(r"client (\d)", message), "another type of CPU" in message) == (["2"], True)
+    message = decided(JOB.with_status(secure_sum=SUM), other).status.message
+    assert (re.findall(r"client (\d)", message), "one of these parties" in message) == (["0", "1", "2"], True)
+    assert re.findall(r"client (\d)", decided(SEALED, masked(roster=ROSTER[:2])).status.message) == ["2"]
 
 
 def test_an_aggregator_cannot_put_its_own_key_in_a_roster():

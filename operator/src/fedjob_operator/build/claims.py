@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from fedjob_operator.api._quantities import bytes_of
 from fedjob_operator.api.spec import ClientState
 from fedjob_operator.api.types import Document, WhenDeleted, as_object
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -11,11 +12,11 @@ from fedjob_operator.build.names import (
     client_claim_name,
     owned,
 )
-from fedjob_operator.core._client_state import wants_state_claims
+from fedjob_operator.core._client_state import STATE_VOLUME as STATE_VOLUME  # noqa: PLC0414 - a released name
+from fedjob_operator.core._client_state import has_state_claims
 from fedjob_operator.core.clients import client_group
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 
-STATE_VOLUME: Final = "fedjob-state"
 STATE_CLAIM: Final[Document] = {
     "metadata": {"name": STATE_VOLUME},
     "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
@@ -47,7 +48,7 @@ def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
     They are defined by the ``volumeClaimTemplates`` of its group, which may replace the one for the state folder. The
     ledger of differential privacy for records always needs that one.
     """
-    has_state = wants_state_claims(job.spec) or differential(job.spec.privacy, PrivacyUnit.RECORD)
+    has_state = has_state_claims(job) or differential(job.spec.privacy, PrivacyUnit.RECORD)
     claims, own = {}, [_state_template(job)] if has_state else []
     for position, template in enumerate([*own, *client_group(job, index).volume_claim_templates], -len(own)):
         metadata = as_object(template.get("metadata"))
@@ -60,6 +61,8 @@ def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
 
 
 def _state_template(job: FederatedJob) -> Document:
-    state = job.spec.client_state or ClientState()
-    kind = state.storage_class_name or job.spec.aggregator.storage.storage_class_name
-    return merged(STATE_CLAIM, {"spec": {"resources": {"requests": {"storage": state.size}}, "storageClassName": kind}})
+    state, storage = job.spec.client_state or ClientState(), job.spec.aggregator.storage
+    size, kind = state.size, state.storage_class_name or storage.storage_class_name
+    if job.spec.client_state is None and job.status.keeps_sealed_updates:  # an update grows with the model
+        size = max(size, storage.size, key=lambda each: bytes_of(each) or 0)
+    return merged(STATE_CLAIM, {"spec": {"resources": {"requests": {"storage": size}}, "storageClassName": kind}})

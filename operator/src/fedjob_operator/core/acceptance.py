@@ -16,6 +16,7 @@ from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.table_rules import table_problems
 from fedjob_operator.api.types import ConditionType
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core._client_state import keeps_sealed_updates
 from fedjob_operator.core._federation.admission import hold
 from fedjob_operator.core._federation.sites import changed_sites, listed_sites, needs_hub
 from fedjob_operator.core.actions import CheckPods, ListSites
@@ -81,7 +82,7 @@ def _list_sites(context: Context) -> Step:
 
 
 def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
-    """Return the job with the layout and images that it has once it is accepted."""
+    """Return the job with the layout, images and claims that it has once it is accepted."""
     status = job.status
     if status.layout and (status.images or not platform.images):
         return job
@@ -89,7 +90,9 @@ def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
     needs_torch = (job.spec.code and job.spec.code.torch) or built_in_model(job.spec).data_set
     if images and torch and needs_torch:
         images = images.model_copy(update={"client_torch": torch.image})
-    update = {"layout": status.layout or layout(job.spec), "images": status.images or images}
+    update: dict[str, object] = {"layout": status.layout or layout(job.spec), "images": status.images or images}
+    if images and not status.images and keeps_sealed_updates(job.spec):
+        update["keeps_sealed_updates"] = True
     return job.model_copy(update={"status": status.model_copy(update=update)})
 
 

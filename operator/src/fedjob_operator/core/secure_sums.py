@@ -115,9 +115,7 @@ def exchange(
     status, uid, seal = context.status, context.job.training_uid, seal_of(roster)
     known = sum_of(status, name.purpose, name.round) or SecureSum(purpose=name.purpose, round=name.round)
     if known.seal not in (None, seal):
-        cause = "its training is not reproducible" if name.purpose is Purpose.UPDATE else "its data have changed"
-        found = f"a party has another input or key than when the sum was sealed, so {cause}"
-        return Refused(known.clients, Reason.SEAL_BROKEN, f"{found}, or it has lost its state folder")
+        return _broken(known, roster)
     calls, views = list[AskParty](), dict[int, PartyView]()
     for ready in roster:
         pod = _pod(context, ready)
@@ -141,9 +139,34 @@ def exchange(
     if masking or not is_added:
         return Step(status=status, actions=masking)
     if known.seal is None:
-        sealed = known.model_copy(update={"clients": clients_of(roster), "seal": seal, "sealed_at": context.now})
+        fingerprints = " ".join(map(_fingerprint, roster))
+        update = {"clients": clients_of(roster), "seal": seal, "fingerprints": fingerprints, "sealed_at": context.now}
+        sealed = known.model_copy(update=update)
         return Step(status=status.model_copy(update={"secure_sum": sealed}))
     return Step(status=status, actions=tuple(calls)) if calls else Revealed(views)
+
+
+def _fingerprint(ready: Ready) -> str:
+    """Return a party's share of the seal, short enough for the status. It only serves messages."""
+    return seal_of([ready])[-8:]
+
+
+def _broken(known: SecureSum, roster: Roster) -> Refused:
+    """Return the refusal of a roster that differs from the sealed one, with the clients that cause it if known."""
+    sealed = (known.fingerprints or "").split()
+    changed = clients_of(ready for ready in roster if _fingerprint(ready) not in sealed) if sealed else ()
+    missing = tuple(sorted(set(known.clients) - set(clients_of(roster))))
+    if missing and not changed:
+        return Refused(
+            missing, Reason.SEAL_BROKEN, "it was in the sum when that was sealed, but is not in this attempt"
+        )
+    cause = "it has lost its state folder and trained again with other bits, for example on another type of CPU"
+    if known.purpose is not Purpose.UPDATE:
+        cause = "its data have changed, it has computed on another type of CPU, or it has lost its state folder"
+    found = (
+        f"{'this party' if changed else 'one of these parties'} has another input or key than when the sum was sealed"
+    )
+    return Refused(changed or known.clients, Reason.SEAL_BROKEN, f"{found}; probably {cause}")
 
 
 def _pod(context: Context, ready: Ready) -> PodView | Dropped | Refused:

@@ -50,7 +50,9 @@ def begin(context: Context, purpose: Purpose, number: int) -> Step:
         return _with(context, SecureSum(purpose=purpose, round=number))
     sealed = {each.purpose: each for each in last.others or ()}
     if last.seal:
-        sealed[last.purpose] = SealedSum(purpose=last.purpose, clients=last.clients, seal=last.seal)
+        sealed[last.purpose] = SealedSum(
+            purpose=last.purpose, clients=last.clients, seal=last.seal, fingerprints=last.fingerprints
+        )
     own = sealed.pop(purpose, None)
     intent = SecureSum(purpose=purpose, round=number, attempt=last.attempt + 1, others=(*sealed.values(),) or None)
     return _with(context, intent.model_copy(update=dict(own)) if own else intent)

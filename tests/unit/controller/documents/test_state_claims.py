@@ -1,12 +1,19 @@
 """The claims for the state of clients."""
 
+from dataclasses import replace
+
 import pytest
 
 from fedjob._cluster.code.state import declares_state
 from fedjob_operator.adapters.kube.hold_ups import unprovisioned
+from fedjob_operator.api.status import Images
 from fedjob_operator.build.claims import STATE_VOLUME, client_claims
 from fedjob_operator.build.pods import build_pod
+from fedjob_operator.core._client_state import state_warnings
+from fedjob_operator.core.acceptance import as_accepted
+from fedjob_operator.core.context import Platform
 from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
+from fedjob_protocol.aggregator_api import RoundRecord
 from tests.unit.controller.documents.test_pods import ALL, CLIENT, SETTINGS, a_job, container_of, environment
 
 PERSONAL = {"model": {"name": "mlp", "exclude": ["w2"]}}
@@ -64,6 +71,54 @@ def test_the_claim_has_the_aggregators_class_by_default_and_names_its_setting_wh
     claim = client_claims(job, 1)[STATE_VOLUME]
     assert (claim["spec"]["storageClassName"], claim["spec"]["resources"]["requests"]["storage"]) == (kind, "5Gi")
     assert "spec.clientState" in unprovisioned(claim, []).message
+
+
+SECURE = {"privacy": {"secureAggregation": {}}}
+IMAGES = Images(client="client:1", aggregator="aggregator:1")
+
+
+def accepted(**spec):
+    return as_accepted(a_job(**SECURE, **spec), Platform(images=IMAGES))
+
+
+def warnings(job):
+    return dict(state_warnings(job, RoundRecord.model_construct(round=1, contributors=())))
+
+
+@pytest.mark.parametrize("group", [{}, {"replicas": 12, "clientsPerPod": 4}], ids=["single", "hosts"])
+def test_a_new_job_with_secure_aggregation_keeps_sealed_updates_on_claims(group):
+    job = accepted(group=group)
+    pod = build_pod(job, replace(CLIENT, index=0), SETTINGS)
+    assert mounts(pod)[STATE_VOLUME] == environment(pod)["FEDJOB_STATE_DIR"]
+    assert warnings(job) == {}
+
+
+@pytest.mark.parametrize(("models", "updates"), [("100Mi", "1Gi"), ("20Gi", "20Gi")])
+def test_the_claim_of_a_party_grows_with_that_of_the_aggregator(models, updates):
+    claim = client_claims(accepted(aggregator={"storage": {"size": models}}), 1)[STATE_VOLUME]
+    assert claim["spec"]["resources"]["requests"]["storage"] == updates
+
+
+@pytest.mark.parametrize(
+    ("spec", "remedy"),
+    [
+        ({"clientState": {"persistent": False}}, "spec.clientState.persistent"),
+        ({"images": IMAGES}, "spec.clientState.persistent"),
+        ({"aggregator": {"storage": {"claimName": "a"}}}, "storageClassName"),
+    ],
+    ids=["opted out", "accepted by an older operator", "no StorageClass"],
+)
+def test_parties_without_claims_are_warned_about(spec, remedy):
+    job = accepted(**spec)
+    assert client_claims(job, 1) == {}
+    assert remedy in warnings(job)["SealedUpdateNotKept"]
+
+
+def test_there_is_no_warning_if_the_state_folder_lasts_anyway():
+    home = {"spec": {"volumes": [{"name": "home", "persistentVolumeClaim": {"claimName": "a"}}]}}
+    for group in ({"template": home}, {"volumeClaimTemplates": [{"metadata": {"name": STATE_VOLUME}}]}):
+        assert warnings(accepted(group=group, clientState={"persistent": False})) == {}
+    assert warnings(a_job(**SECURE)) == {}, "a local run"
 
 
 def test_all_pods_have_one_hash_seed():
