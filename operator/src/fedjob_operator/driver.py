@@ -28,6 +28,7 @@ from typing_extensions import override
 
 from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters._hub import HttpHub
+from fedjob_operator.adapters.kube._disruption_budgets import DisruptionBudgets
 from fedjob_operator.adapters.kube._federations import HUB_PODS, Federations
 from fedjob_operator.adapters.kube.client import KubeClient, Login
 from fedjob_operator.adapters.kube.documents import (
@@ -366,6 +367,7 @@ class JobDriver:
         self.cache = PodCache(key, lambda: self.reconciler.wake(), shared.without_room)  # noqa: PLW0108 - created below
         self._pods = KubePods(api, self.cache, shared.platform.jobs, shared.job_key(key.uid), failed=self.refresh_soon)
         self._hold_ups = HoldUps(api, self.cache, clock)
+        self._budgets = DisruptionBudgets(api, key, shared.platform.jobs, clock)
         self.store = KubeJobStore(
             api,
             key,
@@ -400,13 +402,15 @@ class JobDriver:
         task_fields.set(self._log_fields)
         refresh = asyncio.create_task(self._keep_fresh(), name=f"refresh {self._key}")
         hold_ups = asyncio.create_task(self._hold_ups.run(), name=f"hold-ups {self._key}")
+        budgets = asyncio.create_task(self._budgets.run(lambda: self.store.job), name=f"budgets {self._key}")
         try:
             await self.cache.listed.wait()  # otherwise an existing pod would be created again, and refused
             await self.reconciler.run()
             self.is_deleted = True
         finally:
             self.cache.close()
-            await cancel_all({refresh, hold_ups})  # together: a starved operator has only `END_SECONDS` to stop
+            # Together: a starved operator has only `END_SECONDS` to stop.
+            await cancel_all({refresh, hold_ups, budgets})
             if self.is_deleted and self._hub and self.store.job:
                 await self._hub.forget(self.store.job)
 
@@ -428,6 +432,7 @@ class JobDriver:
         if job.status.current_round:
             self._log_fields["round"] = job.status.current_round.number
         metrics.ROUNDS.inc(max(job.status.rounds.committed - before.rounds.committed, 0))
+        self._budgets.notice(job)
         self._shared.on_change(job, before)
 
 

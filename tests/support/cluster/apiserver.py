@@ -35,10 +35,10 @@ REQUIRE_VARIABLE: Final = "FEDJOB_REQUIRE_CLUSTER"
 BINARIES: Final = ("etcd", "kube-apiserver", "kubectl", "kube-controller-manager")
 CONTROLLERS: Final = (
     "garbage-collector-controller,namespace-controller,persistentvolumeclaim-protection-controller,"
-    "deployment-controller,replicaset-controller"
+    "deployment-controller,replicaset-controller,disruption-controller"
 )
-"""Controllers that delete orphaned objects, the contents of deleted namespaces and unused claims, and that create the
-pods of a Deployment."""
+"""Controllers that delete orphaned objects, the contents of deleted namespaces and unused claims, that create the
+pods of a Deployment, and that count the pods of a PodDisruptionBudget."""
 
 _START_TRIES: Final = 3
 """A free port may be taken before it is used; then others are tried."""

@@ -11,6 +11,7 @@ from fedjob_operator.api.spec import INIT_FOLDER
 from fedjob_operator.api.status import Images, Serving
 from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
+from fedjob_operator.build._disruption import spreading
 from fedjob_operator.build._pod_parts import (  # noqa: F401 - the constants are released names of this module
     GRACE_SECONDS,
     SCRATCH_SIZE,
@@ -46,6 +47,7 @@ from fedjob_operator.build.names import (
 )
 from fedjob_operator.build.pod_security import check_allowed
 from fedjob_operator.build.queues import queue_metadata
+from fedjob_operator.core._client_state import STATE_FOLDER
 from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.clients import client_group, external_groups, pod_name
 from fedjob_operator.core.gpus import GPU_RESOURCE, gpu_limits, gpus_of
@@ -70,8 +72,6 @@ MEMBERS_FOLDER: Final = "/members"
 """Mount path of the Secrets with the tokens of members."""
 DATA_FOLDER: Final = "/data"
 """Mount path of the aggregator's volume."""
-STATE_FOLDER: Final = "/home/fedjob/state"
-"""The state of a client. It is deleted with the pod, unless a claim is mounted there."""
 
 
 def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Document:
@@ -124,6 +124,7 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     container = _client_container(job, config, settings.client.resources, settings)
     container["readinessProbe"] = http_probe(READY_PATH)  # there is a Service in front of them
     body = _client_spec(job, 0, container, code_volumes(code_of(job, 0), container), settings)
+    body |= spreading(job, SERVER_ROLE, settings.template, job.spec.evaluation.template)
     pod = _with_templates(job, body, job.spec.evaluation.template, settings, role=SERVER_ROLE, index=0)
     given, selector = as_object(pod.get("metadata")), selecting_labels(job.metadata.uid, SERVER_ROLE)
     own = {**job_labels(job), **selector, COMPONENT_LABEL: SERVER_ROLE, **key_labels(job)}
@@ -289,13 +290,8 @@ def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Documen
     volumes += code_volumes(aggregator_code(job), container)
     volumes += _registration_tokens(job, container) if external and not federation_of(job.spec) else []
     spec = pod_spec(container, volumes, settings)
-    if has_standbys:  # on different nodes, if there are enough
-        term = {
-            "labelSelector": {"matchLabels": selecting_labels(job.metadata.uid, PodRole.AGGREGATOR)},
-            "topologyKey": "kubernetes.io/hostname",
-        }
-        preferred = [{"weight": 100, "podAffinityTerm": term}]
-        spec["affinity"] = {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}}
+    if has_standbys:
+        spec |= spreading(job, PodRole.AGGREGATOR, settings.template, job.spec.aggregator.template)
     return spec
 
 

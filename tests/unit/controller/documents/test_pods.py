@@ -69,10 +69,25 @@ def test_each_aggregator_replica_has_its_own_name_volume_and_preferably_node():
         claim = aggregator_claim(job, index)["metadata"]["name"]
         assert volume["persistentVolumeClaim"]["claimName"] == claim == f"mnist-0c5f3d1e-aggregator-{index}"
         ((_, rules),) = pod["spec"]["affinity"].items()
-        (preferred,) = rules["preferredDuringSchedulingIgnoredDuringExecution"]
-        assert preferred["podAffinityTerm"]["topologyKey"] == "kubernetes.io/hostname"
-        labels = preferred["podAffinityTerm"]["labelSelector"]["matchLabels"]
-        assert labels.items() <= pod["metadata"]["labels"].items()
+        terms = [each["podAffinityTerm"] for each in rules["preferredDuringSchedulingIgnoredDuringExecution"]]
+        assert [term["topologyKey"] for term in terms] == ["kubernetes.io/hostname", "topology.kubernetes.io/zone"]
+        assert all(term["labelSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items() for term in terms)
+
+
+@pytest.mark.parametrize(
+    ("spec", "is_spread"),
+    [
+        ({"affinity": {"nodeAffinity": {}}}, True),
+        ({"affinity": {"podAntiAffinity": {}}}, False),
+        ({"affinity": None}, False),
+        ({"topologySpreadConstraints": [{"topologyKey": "rack"}]}, False),
+    ],
+)
+def test_a_template_that_spreads_standbys_replaces_the_default(spec, is_spread):
+    own = build_pod(a_job(aggregator={"replicas": 3, "template": {"spec": spec}}), AGGREGATOR, SETTINGS)
+    chart = SETTINGS.model_copy(update={"template": {"spec": spec}})
+    for pod in (own, build_pod(a_job(aggregator={"replicas": 3}), AGGREGATOR, chart)):
+        assert ("preferredDuring" in json.dumps(pod)) is is_spread
 
 
 def test_all_names_fit_a_label_for_the_longest_job_name():
