@@ -16,7 +16,7 @@ from typing import Final
 from fedjob_operator.api.resolve import has_on_demand_pods
 from fedjob_operator.api.spec import ClientGroup
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core._client_state import wants_state_claims
+from fedjob_operator.core._client_state import has_state_claims
 from fedjob_operator.core.actions import (
     Call,
     ConfigureClient,
@@ -211,7 +211,7 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
     """Return the state of every slot that the spec declares."""
     firsts, pods = _first_ordinals(job, seen), _by_slot(seen.pods)
     members = _by_slot(member_pods(job, seen)) if has_external(job) else {}
-    inventory, has_claims = {}, wants_state_claims(job.spec)
+    inventory, has_claims = {}, has_state_claims(job)
     for slot, (group, clients) in _declared_slots(job).items():
         is_external = group is not None and group.external is not None
         first, existing = firsts.get(slot, 0), (members if is_external else pods).get(slot, [])
