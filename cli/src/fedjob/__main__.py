@@ -1,17 +1,16 @@
 """Entry points of the command line."""
 
-from typing import TYPE_CHECKING
+import os
 
 from fedjob._cli.commands.root import PLUGIN, cli
+from fedjob_protocol._user import user_variables
 from fedjob_protocol.system import escape_unencodable_output
-
-if TYPE_CHECKING:
-    pass
 
 
 def main(program: str = "fedjob") -> None:
     """Run the command line."""
     escape_unencodable_output()
+    os.environ.update(user_variables(os.environ))
     cli(prog_name=program)
 
 

@@ -2,12 +2,17 @@
 
 import asyncio
 import logging
+import os
 import signal
 import sys
 from contextlib import suppress
 
+from fedjob_protocol._user import user_variables
 from fedjob_protocol.options import program
 from fedjob_protocol.process import CannotListenError, log_to_stderr
+
+# The library kubernetes looks up the home folder when it is imported, and kopf names itself after the user.
+os.environ.update(user_variables(os.environ))
 
 try:
     from fedjob_operator.adapters.kube.client import LoginError

@@ -21,7 +21,8 @@ def enter_code_folder(environment: Mapping[str, str]) -> str:
     archive, digest = environment[ARCHIVE_VARIABLE], environment.get(DIGEST_VARIABLE, "")
     try:
         files = unpack(Path(archive).read_bytes(), digest)
-        folder = tempfile.mkdtemp(prefix="code-", dir=environment.get("HOME"))
+        home = environment.get("HOME", "")
+        folder = tempfile.mkdtemp(prefix="code-", dir=home if os.access(home, os.W_OK) else None)
         for name, content in files.items():
             path = Path(folder, name)
             path.parent.mkdir(parents=True, exist_ok=True)

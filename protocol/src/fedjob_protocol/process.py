@@ -7,9 +7,7 @@ import logging
 import os
 import signal
 import socket
-import stat
 import sys
-import tempfile
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -22,6 +20,7 @@ from typing import Any, Final, Literal, NoReturn
 import pythonjsonlogger.json
 from typing_extensions import override
 
+from fedjob_protocol._user import compiled_code_folder as compiled_code_folder  # noqa: PLC0414 - a released name
 from fedjob_protocol.config import (
     LOG_FIELDS_VARIABLE,
     LOG_FORMAT_VARIABLE,
@@ -32,7 +31,7 @@ from fedjob_protocol.config import (
 )
 from fedjob_protocol.errors import FedJobError
 from fedjob_protocol.reasons import Reason
-from fedjob_protocol.system import IS_UNIX, STOP_SIGNALS
+from fedjob_protocol.system import STOP_SIGNALS
 from fedjob_protocol.wire import Answer, printable_lines
 
 EXIT_FATAL: Final = 1
@@ -233,28 +232,3 @@ def exit_now(code: int) -> NoReturn:
         with suppress(OSError, ValueError):  # the reader is gone
             stream.flush()
     os._exit(code)
-
-
-def compiled_code_folder(environment: Mapping[str, str]) -> Path:
-    """Return a folder for compiled kernels that only this user can write, since Numba executes its content."""
-    base = environment.get("XDG_CACHE_HOME") or (environment.get("HOME") and f"{environment['HOME']}/.cache")
-    user = os.getuid() if sys.platform != "win32" and IS_UNIX else "user"
-    folders = [Path(base) / "fedjob" / "numba"] if base else []
-    for folder in (*folders, Path(tempfile.gettempdir()) / f"fedjob-numba-{user}"):
-        try:
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        except OSError:
-            continue  # a read-only or missing home, as in a restricted pod
-        if _is_ours(folder):
-            return folder
-    return Path(tempfile.mkdtemp(prefix="fedjob-numba-"))
-
-
-def _is_ours(folder: Path) -> bool:
-    if not os.access(folder, os.W_OK):
-        return False
-    if sys.platform == "win32" or not IS_UNIX:
-        return True
-    status = folder.lstat()
-    others = stat.S_IWGRP | stat.S_IWOTH
-    return stat.S_ISDIR(status.st_mode) and status.st_uid == os.getuid() and not status.st_mode & others

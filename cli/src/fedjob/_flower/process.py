@@ -16,6 +16,7 @@ from typing import IO, Any, TypeAlias
 from fedjob._errors import ProgramError
 from fedjob._local.processes import STOP_SECONDS
 from fedjob_protocol._environment import FIXED_HASH_SEED
+from fedjob_protocol._user import user_variables
 
 Request: TypeAlias = dict[str, Any]
 
@@ -51,7 +52,7 @@ class ServerProcess:
                 stdout=output,
                 pass_fds=[theirs.fileno()],
                 cwd=folder,
-                env={**FIXED_HASH_SEED, **os.environ},
+                env={**FIXED_HASH_SEED, **os.environ, **user_variables(os.environ)},
                 start_new_session=True,
             )
 

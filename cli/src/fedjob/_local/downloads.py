@@ -9,6 +9,7 @@ from fedjob._errors import DataError
 from fedjob._local.processes import module_command
 from fedjob._observer import observer
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol._user import user_variables
 from fedjob_protocol.system import UTF8_STREAMS
 
 PUBLISHED: Final = ("cifar10", "mnist")
@@ -33,7 +34,7 @@ def fetch_data(name: str, folder: Path | None = None, *, base: str | None = None
         module_command("fedjob_client.data.published", name, *options),
         stdout=subprocess.PIPE,
         stderr=None if observer().has_terminal else subprocess.DEVNULL,
-        env={**os.environ, **UTF8_STREAMS},
+        env={**os.environ, **user_variables(os.environ), **UTF8_STREAMS},
         encoding="utf-8",
         check=False,
     )

@@ -12,6 +12,7 @@ from pydantic import ValidationError
 from fedjob._errors import ProgramError
 from fedjob._observer import observer
 from fedjob_protocol._environment import FIXED_HASH_SEED
+from fedjob_protocol._user import user_variables
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
 from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
 from fedjob_protocol.process import Announcement
@@ -57,7 +58,7 @@ def run_module(
                 cwd=folder,
                 input=text,
                 capture_output=True,
-                env={**FIXED_HASH_SEED, **os.environ, **UTF8_STREAMS},
+                env={**FIXED_HASH_SEED, **os.environ, **user_variables(os.environ), **UTF8_STREAMS},
                 encoding="utf-8",
                 errors="replace",
                 timeout=seconds,
@@ -128,7 +129,11 @@ class Program:
 
 def start_predictor(config: ClientConfig, *, log: Path, folder: Path) -> Program:
     """Start a client that answers ``/predict`` with a committed model, on a free port."""
-    environment = {**os.environ, CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True)}
+    environment = {
+        **os.environ,
+        **user_variables(os.environ),
+        CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True),
+    }
     return Program("fedjob_client", "--host", HOST, "--port", "0", environment=environment, log=log, folder=folder)
 
 

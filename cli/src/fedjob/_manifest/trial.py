@@ -26,6 +26,7 @@ from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.rounds import training_config
 from fedjob_protocol._environment import FIXED_HASH_SEED
 from fedjob_protocol._gpus import gpus_variable
+from fedjob_protocol._user import user_variables
 from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig, PartitionScheme
 from fedjob_protocol.group_data import effective_data
@@ -99,7 +100,13 @@ def trial_settings(
         host=host_to_measure(job, index, import_path, hosting.chosen),
     )
     arguments = [_training(job, index).model_dump_json(by_alias=True), options.model_dump_json(by_alias=True)]
-    return arguments, {**FIXED_HASH_SEED, **os.environ, **gpus_variable(group.gpus), CONFIG_VARIABLE: config}
+    return arguments, {
+        **FIXED_HASH_SEED,
+        **os.environ,
+        **user_variables(os.environ),
+        **gpus_variable(group.gpus),
+        CONFIG_VARIABLE: config,
+    }
 
 
 def data_at_sites(job: FederatedJob) -> str | None:

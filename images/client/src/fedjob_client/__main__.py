@@ -4,6 +4,7 @@ import os
 import sys
 
 from fedjob_protocol._environment import FIXED_HASH_SEED, HASH_SEED_VARIABLE
+from fedjob_protocol._user import user_variables
 from fedjob_protocol.lifeline import hold_lifeline
 
 
@@ -11,6 +12,7 @@ def main() -> None:
     """Run the program. Watch the parent process first, since the imports take time."""
     _fix_hash_seed()
     hold_lifeline(os.environ)
+    os.environ.update(user_variables(os.environ))
     from fedjob_client import command  # noqa: PLC0415
 
     command.main()
