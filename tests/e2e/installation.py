@@ -90,7 +90,7 @@ class Installation:
         command("helm", "uninstall", self.release, "--namespace", self.namespace, "--wait", "--ignore-not-found")
 
     def remove_leftovers(self) -> None:
-        """Clean up after a release whose namespace was deleted, as described in docs/operate/operations.md."""
+        """Clean up after a release whose namespace was deleted, as described in docs/operate/install.md."""
         roles = f"{RESOURCE_SELECTOR}={self.release}"
         self.kubectl("delete", CLUSTER_WIDE, "-l", roles)
 

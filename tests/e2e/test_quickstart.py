@@ -1,28 +1,16 @@
-"""The README's cluster quick start, run verbatim."""
+"""docs/start/first-cluster.md, run verbatim."""
 
 import hashlib
-import re
 import subprocess
 from pathlib import Path
 
 from tests.e2e.installation import Installation
 from tests.support.kubectl import Kubectl
-from tests.support.repository import ROOT
+from tests.support.repository import ROOT, blocks
 from tests.support.waiting import wait_until
 
-SECTION = "## On Kubernetes"
+PAGE = ROOT / "docs/start/first-cluster.md"
 SECONDS = 1200
-
-
-def section() -> str:
-    """Return the part of the README about clusters."""
-    text = (ROOT / "README.md").read_text()
-    return text.split(SECTION, 1)[1].split("\n## ", 1)[0]
-
-
-def commands() -> list[str]:
-    """Return the section's commands, block by block."""
-    return re.findall(r"```sh\n(.*?)```", section(), flags=re.DOTALL)
 
 
 def run(script: str, folder: Path) -> str:
@@ -36,7 +24,7 @@ def run(script: str, folder: Path) -> str:
 
 
 def test_the_quick_start_works_verbatim(cluster, installation, tmp_path):
-    create, *rest = commands()
+    create, *rest = blocks(PAGE, "sh")
     assert create.startswith("kind create cluster")  # the test cluster is used instead
     install, apply, fetch, delete = (block.replace("--name fedjob", f"--name {cluster}") for block in rest)
     installation.uninstall()
@@ -44,10 +32,9 @@ def test_the_quick_start_works_verbatim(cluster, installation, tmp_path):
     try:
         run(install, tmp_path)
         shown = run(apply, tmp_path).splitlines()[-2:]
-        expected = re.search(r"```text\n(NAME .*?)```", section(), flags=re.DOTALL)
-        assert expected is not None
+        (expected,) = blocks(PAGE, "text")
         # All columns except the age, which depends on timing.
-        assert [line.split()[:-1] for line in shown] == [line.split()[:-1] for line in expected[1].splitlines()]
+        assert [line.split()[:-1] for line in shown] == [line.split()[:-1] for line in expected.splitlines()]
         left = Kubectl("default")
         digest = left.status("digits")["model"]["digest"]
         assert f"digest: {digest}\n" in run(fetch, tmp_path)
