@@ -79,7 +79,7 @@ def test_manifests_in_the_documentation_are_valid(tmp_path):
 
 
 def test_the_quick_start_on_gpus_is_a_valid_job():
-    (commands,) = [block for block in blocks(ROOT / "docs/operate/operations.md", "sh") if "gpus=1" in block]
+    (commands,) = [block for block in blocks(ROOT / "docs/operate/install.md", "sh") if "gpus=1" in block]
     words = shlex.split(commands[commands.index("fedjob submit") :].partition("\nfedjob")[0].replace("\\\n", ""))
     overrides = tuple(value for option, value in pairwise(words) if option == "--set")
     job = load_manifest(ROOT / words[2], overrides)
