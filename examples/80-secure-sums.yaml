@@ -1,6 +1,6 @@
 # Secure aggregation: the aggregator sees only the total of five clients. Without `privacy`, the digest is the same.
 #   fedjob run examples/80-secure-sums.yaml
-# docs/consortium/privacy.md says what this hides, and what it does not.
+# docs/consortium/secure-aggregation.md says what this hides, and what it does not.
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata:

@@ -1,1 +1,1 @@
-"""TLS, secure sums and differential privacy: the parts that several programs share. See docs/consortium/privacy.md."""
+"""TLS, secure sums and differential privacy: the parts that several programs share. See docs/consortium/index.md."""

@@ -106,7 +106,7 @@ class Reported(Message):
 
 
 class Allowance(StrEnum):
-    """A leak that a site accepts although it demands privacy; docs/consortium/privacy.md explains each."""
+    """A leak that a site accepts although it demands privacy; see docs/consortium/require-privacy.md."""
 
     CHANGING_ROSTER = "ChangingRoster"
     UNEQUAL_WEIGHTS = "UnequalWeights"
