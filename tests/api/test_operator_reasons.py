@@ -99,19 +99,22 @@ def test_the_default_job_runs_in_a_namespace_with_a_limit_range(cluster, home):
 
 
 def test_a_client_that_is_evicted_is_replaced(cluster, home, folder):
-    # Not in round 1: its start annotates the job, and a status that conflicts with that is never written.
-    hold(folder, 2)
+    """The start of round 1 annotates the job, so the first status about the eviction may be refused."""
+    hold(folder, 1)
     job = cluster.submit(home, a_steered_job("j", folder, group={"template": steered_template(folder)}))
-    cluster.until_committed(home, "j", 1)
+    cluster.until_committed(home, "j", 0)
 
     cluster.evict((home, "j-client-0-0"), "The node was low on resource: memory.")
 
     # The reason lasts only until the next pod exists.
     version = job["metadata"]["resourceVersion"]
     wait_until(lambda: "Evicted" in [each.get("reason") for each in cluster.statuses_since(home, version)], "Evicted")
-    release(folder, 2)
+    release(folder, 1)
     cluster.until_phase(home, "j", "Complete")
-    assert "j-client-0-1" in str(cluster.events(home)) or cluster.status(home, "j")["clients"]["lost"] == 0
+    (stop,) = cluster.status(home, "j")["stoppedPods"]
+    assert (stop["role"], stop["ordinal"], stop["reason"], stop["isFailure"]) == ("client", 0, "Evicted", False)
+    message = "pod client-0-0: The node was low on resource: memory. (does not count as a failure)"
+    assert message in [event["message"] for event in cluster.events(home) if event["reason"] == "Evicted"]
 
 
 def test_the_volume_of_another_job(cluster, home):

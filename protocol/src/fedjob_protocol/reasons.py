@@ -288,7 +288,7 @@ class Reason(StrEnum):
     # Failures of processes
     CLIENT_LOST = (
         "ClientLost",
-        "A client was replaced `backoffLimit` times, or an external client sent no heartbeat for 30 s.",
+        "A client failed more than `backoffLimit` times, or an external client sent no heartbeat for 30 s.",
         (
             "See `fedjob logs NAME --role client`. The job continues if `minClients` are left. To replace the client, "
             "stop and resume the job. An external client takes part again when it returns."
@@ -302,8 +302,17 @@ class Reason(StrEnum):
     CRASHED = (
         "Crashed",
         "A process exited unexpectedly.",
-        "See `fedjob logs NAME`. The program is started again.",
+        "See `fedjob logs NAME`.",
         Trait.REPORTED,
+    )
+    TERMINATED = (
+        "Terminated",
+        "A pod was stopped because of its own probe, hook or deadline, or it ended without an error or a known cause.",
+        (
+            "Check the probes, hooks, `activeDeadlineSeconds` and `command` in `template`. The Events of the pod may "
+            "say more: `kubectl get events`."
+        ),
+        _FIX,
     )
     OOM_KILLED = (
         "OOMKilled",
@@ -331,8 +340,8 @@ class Reason(StrEnum):
     )
     EVICTED = (
         "Evicted",
-        "A pod was removed from its node, for example because the node ran out of memory or disk.",
-        "The pod is replaced. Set requests that are closer to the real use.",
+        "The cluster has taken a pod away, as in a drain or a node's shutdown, or the pod exceeded its storage limit.",
+        "Nothing to do: a pod that the cluster takes away does not count as a failure.",
         _FIX,
     )
     FOLDER_IN_USE = (

@@ -207,7 +207,7 @@ def test_the_aggregator_waits_for_its_volume_and_reports_why():
 
 def test_the_evaluator_is_replaced_like_a_client():
     what = AROUND.ready(2).pod(silent(PodRole.EVALUATOR, 0))
-    assert only(decided(training().evaluated(), what, now=LATER), CreatePod).key == "create/evaluator/0/1"
+    assert only(settled(training().evaluated(), what, now=LATER)[1], CreatePod).key == "create/evaluator/0/1"
 
 
 def test_a_replacement_takes_the_slot_while_the_old_pod_still_exists():
@@ -220,7 +220,7 @@ def test_a_replacement_takes_the_slot_while_the_old_pod_still_exists():
 
 def test_loss_of_nodes_does_not_use_up_the_pods_of_a_client():
     what = AROUND.pod(silent(ordinal=3))
-    assert only(decided(training(backoffLimit=3), what, now=LATER), CreatePod).ordinal == 4
+    assert only(settled(training(backoffLimit=3), what, now=LATER)[1], CreatePod).ordinal == 4
 
 
 @pytest.mark.parametrize(("now", "phase"), [(SOON, Phase.SUSPENDING), (LATER, Phase.SUSPENDED)])

@@ -18,7 +18,7 @@ LINES: Final = 10
 WIDTH: Final = 500
 _CULPRIT: Final = re.compile(
     r"(?P<role>client|evaluator|aggregator)s?(?:[ -](?P<index>\d+)(?: to \d+)?)?(?: is lost)?: "
-    r"(?:Crashed|InitContainerFailed|SidecarFailed|WaitingForContainer): "
+    r"(?:Crashed|Terminated|InitContainerFailed|SidecarFailed|WaitingForContainer): "
     r"(?:(?:init container|container|sidecar) (?P<container>[a-z0-9-]+))?"
 )
 """The part of a job's message about a container whose log has the cause."""

@@ -23,6 +23,7 @@ from fedjob_operator.api.status import Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._baseline import baseline_line
+from fedjob_operator.core._disruptions import stop_message
 from fedjob_operator.core.clients import clients_per_pod
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.aggregator_api import LoggedFailure
@@ -154,6 +155,11 @@ def _pod_problems(job: FederatedJob) -> Iterator[tuple[Reason, str]]:
     for row in status.recent_rounds[-1:] if status.images else ():
         if "the evaluator" in (row.evaluation_problem or ""):
             yield Reason.EVALUATION_FAILED, f"round {row.number}: {row.evaluation_problem}"
+    oldest = status.recent_rounds[0].committed_at if status.recent_rounds else None
+    for pod in [pod for pod in status.stopped_pods or () if pod.is_failure and pod.reason in set(Reason)][-1:]:
+        is_shown = pod.message in f"{status.message} {clients.message if clients else ''}"
+        if not is_shown and not is_finished(status) and (oldest is None or pod.stopped_at >= oldest):
+            yield Reason(pod.reason), f"{program_title(job, pod.role, pod.index)}: {pod.reason}: {pod.message}"
 
 
 def describe_source(source: Source, job: FederatedJob) -> Description:
@@ -237,8 +243,15 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
         title = program_title(job, pod.role, pod.index)
         text = f"pod {pod.ordinal} of {title} failed and was deleted: {pod.reason}: {pod.message}"
         found.append(Moment(at=pod.ended_at, text=text, is_warning=True))
-    found += [moment for event in events if (moment := _moment(event))]
+    for stop in status.stopped_pods or ():
+        text = f"{program_title(job, stop.role, stop.index)} lost its pod: {stop.reason}: {stop.message}"
+        found.append(Moment(at=stop.stopped_at, text=text, is_warning=True))
+    found += [moment for event in events if (moment := _moment(event)) and not _repeats_stop(job, event)]
     return sorted(found, key=lambda moment: moment.at)
+
+
+def _repeats_stop(job: FederatedJob, event: Document) -> bool:
+    return any(event.get("message") == stop_message(stop) for stop in job.status.stopped_pods or ())
 
 
 def _failure_moments(failures: Iterable[LoggedFailure]) -> Iterator[Moment]:

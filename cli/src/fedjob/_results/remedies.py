@@ -93,7 +93,13 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
         r"exceeded its memory limit": "Raise the memory limit in `template`.",
     },
     Reason.INVALID_POD_TEMPLATE: _REFUSALS,
-    Reason.POD_REFUSED: _REFUSALS,
+    Reason.POD_REFUSED: {
+        **_REFUSALS,
+        r"PodRefused: (?:OutOf|\w*AdmissionError)": (
+            "A node had no room or no device for the pod, which does not count as a failure. If it keeps refusing "
+            "pods, run `kubectl cordon NODE`."
+        ),
+    },
     Reason.UNSCHEDULABLE: {
         r"Insufficient|Too many pods": Reason.UNSCHEDULABLE.remedy,  # some node would do if it had room
         r"scheduling gates|SchedulingGated": (
@@ -135,6 +141,10 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
         r"ephemeral (?:local )?storage (?:usage exceeds|limit)": (
             "Raise the limit of `ephemeral-storage` in `template`."
         ),
+        r"low on resource: ([\w-]+)": (
+            "The node ran short of {0}, which does not count as a failure. If that happens often, set requests in "
+            "`template` that are closer to the real use."
+        ),
     },
     Reason.TRAINER_ERROR: {
         r"there is no module ([\w.]+) \(looked in the installed packages": (
@@ -145,7 +155,7 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
 }
 _OF_FORMULAS: Final = (Reason.STRATEGY_FAILED, Reason.DATA_ERROR)
 _NO_FILE: Final = re.compile(r"(?:^| )([^\s:]+): there is no such file")
-_NEVER_SERVED: Final = re.compile(r"Crashed: |(?::| is) starting")
+_NEVER_SERVED: Final = re.compile(r"(?:Crashed|Terminated): |(?::| is) starting")
 
 
 def root_cause(reason: str | None, message: str) -> Reason | None:

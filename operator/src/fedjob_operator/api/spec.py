@@ -239,8 +239,9 @@ class ClientGroup(Message):
     gpus: Annotated[int, Whole(0, 64)] = 0
     """GPUs of each pod, as a limit of nvidia.com/gpu. May be changed while the job is suspended. Default 0."""
     backoff_limit: Annotated[int, Whole(0, 1000)] = 3
-    """Replacements of a client's pod before the client counts as lost; with clientPods PerRound, each time that it is
-    selected. Immutable. Default 3."""
+    """Replacements of a client's failed pod before the client counts as lost; with clientPods PerRound, each time that
+    it is selected. Pods that their node or the cluster ends do not count, and the count begins anew once a pod has run
+    for 10 minutes and takes part in a round. Immutable. Default 3."""
     data: DataOverride | None = None
     """Data of this group. Immutable. Default: `spec.data`."""
     volume_claim_templates: tuple[FreeForm, ...] = Field(default=(), max_length=8)

@@ -38,6 +38,7 @@ MAX_CONTRIBUTORS = 1000
 MAX_RESTARTED = 1000
 MAX_WARNINGS = 34
 MAX_ENDED_PODS = 1000
+MAX_STOPPED_PODS = 5
 MAX_LOG = 16_384
 """Longest log in `status.endedPods`, in characters."""
 MAX_JUDGEMENTS = 10
@@ -201,6 +202,46 @@ class EndedPod(Answer):
     """End of the failed container's log; only for the three latest failed pods."""
 
 
+class StoppedPod(Answer):
+    """A pod that Kubernetes has stopped or refused."""
+
+    role: Literal["aggregator", "client", "evaluator"]
+    """Role of the pod."""
+    index: Index
+    """Index of the client or the aggregator; 0 for the evaluator."""
+    ordinal: Annotated[int, Whole(0, 1_000_000)]
+    """Last number of the pod's name."""
+    stopped_at: Time
+    """Time of the stop."""
+    reason: Text
+    """Machine-readable reason in CamelCase."""
+    message: Text
+    """Human-readable explanation."""
+    is_failure: Bool
+    """True if the pod was at fault, for example by exceeding its limits; false if its node or the cluster was."""
+
+
+class PodTally(Answer):
+    """The failures and disruptions of some programs' pods. Without an entry, each earlier pod counts as a failure."""
+
+    role: Literal["aggregator", "client", "evaluator"]
+    """Role of the pods."""
+    indices: tuple[Index, ...] = Field(max_length=MAX_CLIENTS)
+    """Indices of the programs that have this tally, ascending."""
+    ordinal: Annotated[int, Whole(0, 1_000_001)] | None = None
+    """Lowest ordinal, the last number of a pod's name, that the tally does not cover."""
+    failures: Annotated[int, Whole(0, 1_000_001)] | None = None
+    """Number of pods below that ordinal that count towards backoffLimit."""
+    disruptions: Annotated[int, Whole(0, 1000)] | None = None
+    """Number of pods in a row that the cluster has ended. The pause before the next pod grows with it."""
+    disrupted_at: Time | None = None
+    """Time of the last disruption; unset once a new pod is ready at the start of an attempt."""
+    disrupted_pod: Text | None = None
+    """End of that pod's unique id."""
+    is_unused: Bool | None = None
+    """True if nodes have refused all pods below that ordinal, so that the program has never run."""
+
+
 class Clients(Answer):
     """State of the clients."""
 
@@ -209,7 +250,7 @@ class Clients(Answer):
     ready: NumClients = 0
     """Number of clients that are ready to train."""
     lost: NumClients = 0
-    """Number of lost clients, whose pods ended more often than backoffLimit."""
+    """Number of lost clients, whose pods failed more often than backoffLimit."""
     lost_indices: tuple[Index, ...] = Field(default=(), max_length=MAX_CLIENTS)
     """Indices of the lost clients, ascending. They are not selected."""
     late_indices: tuple[Index, ...] = Field(default=(), max_length=MAX_CLIENTS)
@@ -573,6 +614,10 @@ class FederatedJobStatus(Answer):
     """State of the clients."""
     ended_pods: tuple[EndedPod, ...] | None = Field(default=None, max_length=MAX_ENDED_PODS)
     """Failed pods that are deleted to free their resources. They count like failed pods that are kept."""
+    stopped_pods: tuple[StoppedPod, ...] | None = Field(default=None, max_length=MAX_STOPPED_PODS, exclude_if=is_absent)
+    """The last 5 pods that Kubernetes has stopped or refused, oldest first."""
+    pod_tallies: tuple[PodTally, ...] | None = Field(default=None, max_length=MAX_CLIENTS + 8, exclude_if=is_absent)
+    """Counts of failures for programs that have lost pods to the cluster, or have recovered from failures."""
     layout: tuple[LayoutEntry, ...] = Field(default=(), max_length=MAX_GROUPS)
     """Client indices of the groups, fixed when the job is accepted."""
     federation: JobFederation | None = Field(default=None, exclude_if=is_absent)

@@ -49,6 +49,8 @@ class CreatePod(_Keyed):
     ordinal: int
     pod_group: int | None = None
     """Identity of the group that a queue admits together."""
+    follows_refusals: bool = False
+    """True if nodes have refused all pods before it, so that it is the first to run."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

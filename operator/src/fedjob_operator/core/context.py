@@ -11,7 +11,7 @@ from fedjob_operator.api.status import FederatedJobStatus, Images
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import Action
 from fedjob_operator.core.clients import PodSlot
-from fedjob_operator.core.inventory import NotReady, SlotState, newest_aggregator
+from fedjob_operator.core.inventory import Inventory, NotReady, SlotState, newest_aggregator
 from fedjob_operator.core.observed import Observed, PodPhase, PodView
 from fedjob_protocol.aggregator_api import AggregatorState, ReplicaRole, RoundView
 
@@ -23,6 +23,7 @@ class PodPlan:
     actions: tuple[Action, ...] = ()
     wake_at: datetime | None = None
     """Time of the next replacement."""
+    inventory: Inventory = field(default_factory=dict)
     slots: frozenset[PodSlot] = frozenset()
     """Slots that have, or get, a pod now."""
     not_ready: Mapping[PodSlot, NotReady] = field(default_factory=dict)
@@ -39,7 +40,9 @@ class PodPlan:
     ready: frozenset[int] = frozenset()
     """Clients that are ready to train."""
     lost: frozenset[int] = frozenset()
-    """Clients whose pods ended more often than ``backoffLimit`` allows."""
+    """Clients whose pods failed more often than ``backoffLimit`` allows."""
+    displaced: frozenset[int] = frozenset()
+    """Clients that have lost a pod to the cluster, and had no new one at the start of the current attempt."""
     needed: frozenset[int] = frozenset()
     """Clients that the job waits for; with on-demand pods, only those whose turn it is."""
     queued: frozenset[int] = frozenset()

@@ -12,6 +12,7 @@ from fedjob_operator.api.resolve import has_formula, has_on_demand_pods, min_cli
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core._disruptions import awaiting_verdicts, with_tallies
 from fedjob_operator.core._federation.admission import await_admission, with_admitted_members
 from fedjob_operator.core._federation.announcements import announcements, publish
 from fedjob_operator.core._federation.presence import await_sites, without_sites
@@ -84,6 +85,7 @@ def decide(job: FederatedJob, seen: Observed, now: datetime, *, platform: Platfo
 
     Actions depend only on intents that are already in ``job.status``.
     """
+    seen, verdicts_due = awaiting_verdicts(seen, now)
     context = Context(job=job, seen=with_recorded(job.status, seen), now=now, platform=platform)
     if job.metadata.deletion_timestamp is not None:
         return Step(status=job.status)
@@ -95,7 +97,7 @@ def decide(job: FederatedJob, seen: Observed, now: datetime, *, platform: Platfo
         running_keys = {pod.key_id for pod in seen.pods if pod.phase in (PodPhase.STARTING, PodPhase.READY)}
         due = after(seen.began_at, patience) if seen.began_at and platform.key_id not in running_keys else now
         return Step(status=job.status, actions=uncallable) if now >= due else Step(status=job.status, wake_at=due)
-    return record_ended(context, seen.pods, _own_job(context))
+    return record_ended(context, seen.pods, _own_job(context)).waking(verdicts_due)
 
 
 def _own_job(context: Context) -> Step:
@@ -157,7 +159,9 @@ def _train(context: Context) -> Step:
         return Step(status=status)
     context = replace(context, pods=plan_pods(context))
     if until := _takeover_until(context):
-        return listening(context, Step(status=status, actions=context.pods.actions, wake_at=until))
+        return listening(
+            context, with_tallies(context, Step(status=status, actions=context.pods.actions, wake_at=until))
+        )
     planned = take_turns(context)
     if isinstance(planned, Step):
         return planned
@@ -171,6 +175,7 @@ def _train(context: Context) -> Step:
     if status.startup and status.startup.retry_at:
         return Step(status=status, wake_at=step.wake_at)
     step = replace(step, status=status, actions=(*context.pods.actions, *step.actions, *device_rechecks(context)))
+    step = with_tallies(context, step)
     return listening(context, step).waking(context.pods.wake_at).waking(_active_until(context, status))
 
 

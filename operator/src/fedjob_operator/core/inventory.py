@@ -17,6 +17,7 @@ from fedjob_operator.api.resolve import has_on_demand_pods
 from fedjob_operator.api.spec import ClientGroup
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._client_state import has_state_claims
+from fedjob_operator.core._tallies import NO_TALLY, Tally, has_failed, is_excused, read_tallies
 from fedjob_operator.core.actions import (
     Call,
     ConfigureClient,
@@ -28,6 +29,7 @@ from fedjob_operator.core.observed import CallFailure, Cause, Observed, PodPhase
 from fedjob_protocol.aggregator_api import FailedClient, Member
 from fedjob_protocol.config import Device
 from fedjob_protocol.errors import ErrorCode
+from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.reasons import ACTIONABLE, NO_ROOM, PERMANENT, Reason
 from fedjob_protocol.registration import LOST_SECONDS
 from fedjob_protocol.routes import MEMBER_PATH
@@ -99,6 +101,8 @@ NO_GPU: Final = named(Reason.GPU_UNAVAILABLE, "its group requires a GPU, but the
 
 def _unreachable(pod: PodView, *, has_volume: bool) -> str:
     message = f"its node does not confirm that pod {pod.ordinal} has ended"
+    if pod.has_ended:
+        return f"its node does not remove pod {pod.ordinal}, which has ended; the pod is replaced"
     if not has_volume:
         return f"{message}; the pod is replaced"
     content = "the model" if pod.role is PodRole.AGGREGATOR else "its data"
@@ -154,6 +158,7 @@ class SlotState:
     """True for a member: its program is started elsewhere."""
     clients: Sequence[int] = ()
     """The wanted clients of a client's slot: its index, or those of a host."""
+    tally: Tally = NO_TALLY
 
     @property
     def slot(self) -> PodSlot:
@@ -169,7 +174,20 @@ class SlotState:
     def successor(self) -> CreatePod:
         """The action that creates the next pod of the slot."""
         ordinal = self.pod.ordinal + 1 if self.pod else self.first_ordinal
-        return CreatePod(role=self.role, index=self.index, ordinal=ordinal)
+        ordinal = max(ordinal, self.tally.ordinal)
+        follows_refusals = ordinal > 0 and self.is_first(ordinal)
+        return CreatePod(role=self.role, index=self.index, ordinal=ordinal, follows_refusals=follows_refusals)
+
+    @property
+    def is_displaced(self) -> bool:
+        """True if the cluster has taken a pod of the slot, and that may affect the current attempt."""
+        pod = self.pod
+        is_leaving = pod is not None and (is_excused(pod) or (pod.phase is PodPhase.STOPPING and pod.exit is not None))
+        return not self.is_lost and (is_leaving or self.tally.disrupted_at is not None)
+
+    def is_first(self, ordinal: int) -> bool:
+        """Return whether no program has run before the pod with an ordinal."""
+        return ordinal == (self.tally.ordinal if self.tally.is_unused else 0)
 
     def problem(self, seen: Observed, now: datetime) -> NotReady:
         """Return why the pod is not ready."""
@@ -189,6 +207,8 @@ class SlotState:
                 return named(pod.exit.reason, pod.exit.message, "restarted")
             case PodPhase.STOPPING if is_unreachable(pod, now):
                 return named(Reason.NODE_UNREACHABLE, _unreachable(pod, has_volume=self.has_volume))
+            case PodPhase.STOPPING if pod.exit:
+                return named(pod.exit.reason, pod.exit.message, BEING_STOPPED)
             case PodPhase.STOPPING:
                 return NotReady(reason=None, message=BEING_STOPPED)
             case PodPhase.READY if found := unanswered(FetchInfo(pod=pod), seen, now):
@@ -211,7 +231,8 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
     """Return the state of every slot that the spec declares."""
     firsts, pods = _first_ordinals(job, seen), _by_slot(seen.pods)
     members = _by_slot(member_pods(job, seen)) if has_external(job) else {}
-    inventory, has_claims = {}, has_state_claims(job)
+    inventory, tallies = {}, read_tallies(job.status)
+    has_claims = has_state_claims(job) or differential(job.spec.privacy, PrivacyUnit.RECORD) is not None
     for slot, (group, clients) in _declared_slots(job).items():
         is_external = group is not None and group.external is not None
         first, existing = firsts.get(slot, 0), (members if is_external else pods).get(slot, [])
@@ -219,9 +240,10 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
             bool(group.volume_claim_templates or (has_claims and not is_external)) if group else slot != EVALUATOR
         )
         counted = [pod for pod in existing if pod.ordinal >= first]
-        running = [pod for pod in existing if pod.phase is not PodPhase.EXITED or pod.lingers]
+        running = [pod for pod in existing if (pod.phase is not PodPhase.EXITED or pod.lingers) and not pod.has_ended]
         is_blocked = has_volume and not counted and len(running) > 0
         pod = next(reversed(running if is_blocked else counted), None)
+        tally = tallies.get(slot, NO_TALLY)
         inventory[slot] = SlotState(
             role=slot[0],
             index=slot[1],
@@ -229,10 +251,11 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
             first_ordinal=first,
             has_volume=has_volume,
             is_blocked=is_blocked,
-            is_lost=not is_external and _is_lost(pod, group, first),
+            is_lost=not is_external and _is_lost(pod, group, first, tally),
             is_ready=pod is not None and not is_blocked and _is_ready(pod, group, seen),
             is_external=is_external,
             clients=clients,
+            tally=tally,
         )
     return inventory
 
@@ -262,12 +285,12 @@ def _first_ordinals(job: FederatedJob, seen: Observed) -> dict[PodSlot, int]:
     return firsts
 
 
-def _is_lost(pod: PodView | None, group: ClientGroup | None, first: int) -> bool:
-    """Return whether a slot used up its backoff limit; a pod that its node had no GPU for does not count."""
+def _is_lost(pod: PodView | None, group: ClientGroup | None, first: int, tally: Tally) -> bool:
+    """Return whether a slot used up its backoff limit."""
     limit = group.backoff_limit if group else EVALUATOR_BACKOFF_LIMIT
-    if pod is None or pod.role is PodRole.AGGREGATOR or pod.phase is not PodPhase.EXITED or pod.ordinal - first < limit:
+    if pod is None or pod.role is PodRole.AGGREGATOR or not has_failed(pod):
         return False
-    return pod.exit is None or pod.exit.reason is not Reason.GPU_UNAVAILABLE
+    return tally.failures_with(pod, first) > limit
 
 
 def _is_ready(pod: PodView, group: ClientGroup | None, seen: Observed) -> bool:

@@ -75,6 +75,8 @@ class Cause:
 
     reason: Reason
     message: str
+    is_disruption: bool = False
+    """True if the node or the cluster has ended the pod, through no fault of the pod."""
 
     @classmethod
     def reported(cls, termination: str | bytes) -> Self | None:
@@ -124,13 +126,20 @@ class PodView:
     url: str | None = None
     """URL of the program, once ready."""
     exit: Cause | None = None
-    """Set once exited; for a program that is restarted in place, the reason of its last exit."""
+    """Set once exited; for a program that is restarted in place, the reason of its last exit; while stopping, the
+    disruption that deletes the pod."""
     waiting: Cause | None = None
     """Set while starting, if something blocks the pod."""
     silent_since: datetime | None = None
     """While stopping: end of the grace period, if the node has not confirmed the end of the pod."""
     is_kept: bool = False
     """While stopping: nothing runs in the pod any more, and a finalizer keeps the object."""
+    has_ended: bool = False
+    """While stopping: nothing runs in the pod any more."""
+    was_refused: bool = False
+    """Once exited: its node has started none of its containers."""
+    awaits_verdict: bool = False
+    """Once exited: a signal has ended it, and the kubelet may still give a reason."""
     lingers: bool = False
     """Once exited: one of its containers still runs, so it occupies its node until it is deleted."""
     failed_sidecar: str | None = None

@@ -18,6 +18,7 @@ from fedjob_operator.api.resolve import has_on_demand_pods, min_clients
 from fedjob_operator.api.types import LateJoiners
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._federation.sites import num_gone
+from fedjob_operator.core._tallies import is_excused
 from fedjob_operator.core.actions import (
     Action,
     ConfigureClient,
@@ -95,6 +96,7 @@ def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
         plan,
         actions=(*actions, *_late_dismissals(context)),
         wake_at=earliest(due, plan.wake_at),
+        inventory=inventory,
         not_ready={state.slot: state.problem(seen, now) for state in awaited},
         aggregator=_leader(job, leaders),
         aggregators=leaders,
@@ -103,6 +105,7 @@ def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
         clients=_ByClient([(inventory[slot].clients, pod) for slot, pod in pods.items()]),
         ready=clients_in(state for state in states if state.is_ready),
         lost=clients_in(inventory[slot] for slot in lost),
+        displaced=clients_in(state for state in inventory.values() if state.is_displaced),
         disconnected=disconnected,
         joining=client_states(state.slot for state in members) - disconnected,
     )
@@ -210,18 +213,28 @@ def _creation_time(context: Context, state: SlotState) -> datetime | None:
     if state.is_external:
         return None
     if pod is None or pod.is_kept:
-        return context.now
+        return _after_disruptions(context, state)
     if pod.phase is not PodPhase.EXITED:
         at = unreachable_at(pod)
         # A slot with a volume only wakes the decision, which reports the unreachable node.
-        return None if at is not None and at <= context.now and state.has_volume else at
+        return None if at is not None and at <= context.now and state.has_volume and not pod.has_ended else at
     if state.is_lost or (pod.lingers and state.has_volume):
         return None
-    replacements = pod.ordinal - state.first_ordinal
+    replacements = max(state.tally.failures_with(pod, state.first_ordinal) - 1, 0)
     has_raised = pod.exit is not None and pod.exit.reason in RAISED
     pause = context.platform.retry_pause(replacements) if has_raised else replacement_delay(replacements)
+    if is_excused(pod):  # the tally has its pause, except in a finished job
+        pause = replacement_delay(max(pod.ordinal - state.tally.ordinal, 0))
     # The successor may need the GPUs or the quota of a lingering pod, but does not wait for a silent node.
-    return after(pod.since, max(pause, SILENCE) if pod.lingers else pause)
+    return max(after(pod.since, max(pause, SILENCE) if pod.lingers else pause), _after_disruptions(context, state))
+
+
+def _after_disruptions(context: Context, state: SlotState) -> datetime:
+    """Return the end of the pause that keeps a node from refusing pod after pod; there is none after the first."""
+    tally = state.tally
+    if tally.disrupted_at is None or tally.disruptions < 2:
+        return context.now
+    return after(tally.disrupted_at, replacement_delay(tally.disruptions - 1))
 
 
 def _introduction(seen: Observed, pod: PodView) -> list[Action]:
@@ -266,9 +279,12 @@ def _pod_group(context: Context, pods: Iterable[PodView]) -> int | None:
 
 
 def kept_pods(context: Context) -> frozenset[str]:
-    """Return the incarnations of failed pods that are kept for their logs: the newest of clients and evaluator."""
+    """Return the incarnations of failed pods that are kept for their logs: the newest of clients and evaluator.
+
+    Pods that the cluster has ended come last, since their logs explain nothing.
+    """
     failed = [pod for pod in context.seen.pods if pod.phase is PodPhase.EXITED and pod.role is not PodRole.AGGREGATOR]
-    newest = sorted(failed, key=lambda pod: (pod.since, pod.incarnation), reverse=True)
+    newest = sorted(failed, key=lambda pod: (not is_excused(pod), pod.since, pod.incarnation), reverse=True)
     return frozenset(pod.incarnation for pod in newest[: context.platform.kept_pods])
 
 

@@ -112,6 +112,8 @@ _ROUND_REFUSALS: Final[Mapping[str, Reason]] = {
     ErrorCode.BAD_REQUEST: Reason.INVALID_SPEC,
 }
 """Answers to `OpenRound` that fail the job, with the reason."""
+_OF_ABSENCE: Final = frozenset({Reason.DEADLINE_EXCEEDED, Reason.TRANSFER_FAILED})
+"""Failures of participants that a lost pod can cause."""
 
 
 # The intent
@@ -455,7 +457,7 @@ def _cause(context: Context, index: int, wanted: Collection[int]) -> tuple[Reaso
         return None
     end = pods.clients[index].exit
     if end is None:
-        return Reason.CLIENT_LOST, "its pods ended too often"
+        return Reason.CLIENT_LOST, "its pods failed too often"
     return end.reason if end.reason in NAMES_CAUSE else Reason.CLIENT_LOST, end.message
 
 
@@ -523,6 +525,10 @@ def _after_failure(context: Context, current: CurrentRound, why: str, *, view: R
         return spent
     message = f"round {current.number}, attempt {current.attempt}: {got} reported, {needed} needed"
     message = f"{message}; {why}" if why else f"{message} at the deadline"
+    if displaced := _displaced(context, current, view, needed):
+        if context.pods.ready.issuperset(displaced) and view is not None:
+            return Step(status=_repeat_attempt(context, status, current))
+        return _wait_for_quorum(context, current, status.failed_attempts, message, needed)
     raised = next((Reason(failure.reason) for failure in failures if failure.reason in RAISED), None)
     if raised and current.repeats + 1 < policy.max_attempts:
         return _retry_after_pause(context, current, count, raised, message)
@@ -539,6 +545,14 @@ def _after_failure(context: Context, current: CurrentRound, why: str, *, view: R
     if permanent or policy.on_quorum_loss is OnQuorumLoss.FAIL:
         return failed(context, status, permanent or Reason.QUORUM_LOST, message)
     return _wait_for_quorum(context, current, count, message, needed)
+
+
+def _displaced(context: Context, current: CurrentRound, view: RoundView | None, needed: int) -> frozenset[int]:
+    """Return the participants whose pods the cluster has taken, if the attempt might have succeeded with them."""
+    pods, reported = context.pods, view.reported if view else ()
+    failing = {failure.client for failure in (view.failed if view else ()) if failure.reason not in _OF_ABSENCE}
+    possible = frozenset(current.selected) - failing - pods.lost
+    return (possible & pods.displaced).difference(reported) if len(possible) >= needed else frozenset()
 
 
 def _recover_updates(context: Context, current: CurrentRound, why: str) -> Step:

@@ -274,6 +274,6 @@ def _ask(context: Context, current: CurrentRound, intent: SurveyStatus, collecte
     remedy = "" if has_external(context.job) else remedy  # every message of a job that waits for members has one
     parts = (f"the survey waits for {_named(context, gone)}", missing_clients(context), remedy)
     message = "; ".join(filter(None, parts))
-    if policy.on_quorum_loss is OnQuorumLoss.FAIL:
+    if policy.on_quorum_loss is OnQuorumLoss.FAIL and pods.displaced.isdisjoint(gone):
         return failed(context, status, Reason.QUORUM_LOST, message)
     return Step(status=progressing(context, status, Reason.WAITING_FOR_CLIENTS, message, holds=False), actions=actions)

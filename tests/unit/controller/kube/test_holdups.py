@@ -152,6 +152,31 @@ async def test_pods_that_start_normally_are_not_queried(world):
     assert world.asked() == []
 
 
+@pytest.mark.parametrize(
+    ("reason", "message", "found", "words"),
+    [
+        ("Evicted", 'Usage of EmptyDir volume "tmp" exceeds the limit "1Gi". ', Reason.EVICTED, "sizeLimit"),
+        ("OutOfmemory", "Node didn't have enough resource: memory", Reason.POD_REFUSED, "enough resource"),
+        ("Killing", "Container client failed liveness probe, will be restarted", Reason.TERMINATED, "liveness probe"),
+        ("Killing", "Stopping container client", Reason.TERMINATED, "names no cause"),
+    ],
+)
+@within(watching)
+async def test_the_events_explain_a_stop_that_the_pod_does_not(world, reason, message, found, words):
+    world.api.put(EVENTS, event(message, reason=reason))
+    stopped = terminated(0, "Completed", phase="Succeeded", uid="uid-client-0")
+    world.cache.put(stopped)
+    assert world.cache.pods()[0].awaits_verdict
+    await asyncio.sleep(0.1)
+    world.cache.put(stopped)
+    await asyncio.sleep(60)
+    (seen,) = world.cache.pods()
+    assert (seen.awaits_verdict, seen.exit.reason, world.asked()) == (False, found, ["uid-client-0"])
+    assert words in seen.exit.message
+    assert "restarted" not in seen.exit.message
+    assert seen.exit.is_disruption == (reason == "OutOfmemory")
+
+
 @within(watching, creating())
 async def test_only_warnings_about_the_same_pod_count(world):
     world.api.put(EVENTS, event(about="uid-of-another"))

@@ -171,7 +171,7 @@ def left(reason, message):
     ("document", "reason", "words"),
     [
         (terminated(1), Reason.CRASHED, "exit code 1"),
-        (terminated(0, "Completed", phase="Succeeded"), Reason.CRASHED, "exit code 0"),
+        (terminated(0, "Completed", phase="Succeeded"), Reason.TERMINATED, "ended without an error"),
         (terminated(139), Reason.CRASHED, "killed by SIGSEGV"),
         (terminated(137), Reason.CRASHED, "killed by SIGKILL"),
         (terminated(137, "OOMKilled"), Reason.OOM_KILLED, "exceeded its memory limit of 4Gi, exit code 137"),
@@ -224,7 +224,7 @@ def failed(reason, message, **more):
         (failed("OutOfnvidia.com/gpu", "none left"), Reason.GPU_UNAVAILABLE, "none left"),
         (failed("UnexpectedAdmissionError", UNHEALTHY), Reason.GPU_UNAVAILABLE, UNHEALTHY),
         (failed("UnexpectedAdmissionError", "no healthy example.com/nic"), Reason.POD_REFUSED, "example.com/nic"),
-        (failed("DeadlineExceeded", "Pod was active too long"), Reason.CRASHED, "DeadlineExceeded: Pod was active"),
+        (failed("DeadlineExceeded", "Pod was active too long"), Reason.TERMINATED, "DeadlineExceeded: Pod was active"),
     ],
 )
 def test_the_pod_termination_reason_is_reported(document, reason, words):
@@ -383,8 +383,8 @@ def test_a_deleted_pod_on_a_lost_node_is_overdue_after_its_grace_period():
 
 @pytest.mark.parametrize(
     "document",
-    [ending(ready()), ending(terminated(0, phase="Running")), ending(terminated(1)), ending(pod()), lost_node()],
-    ids=["reported ready", "reported ended", "over", "without a node", "not asked to end"],
+    [ending(ready()), ending(pod()), lost_node()],
+    ids=["reported ready", "without a node", "not asked to end"],
 )
 def test_other_pods_are_not_silent(document):
     assert view(document).silent_since is None

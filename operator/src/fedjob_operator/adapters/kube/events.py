@@ -17,6 +17,7 @@ from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, Document, Phase
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator.build.names import MANAGER
+from fedjob_operator.core._disruptions import stop_message
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import HEALTHY, UNREADY, Reason
 
@@ -51,6 +52,8 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
         found.append(Change(reason=reason, message=text, is_warning=after.phase in _TROUBLED))
     elif after.reason != before.reason and reason not in EXPECTED:
         found.append(Change(reason=reason, message=message, is_warning=True))
+    stops = {stop.reason: stop for stop in after.stopped_pods or () if stop not in (before.stopped_pods or ())}
+    found += [Change(reason=stop.reason, message=stop_message(stop), is_warning=True) for stop in stops.values()]
     lost = sorted(set(after.clients.lost_indices) - set(before.clients.lost_indices))
     if lost:
         text = f"lost clients: {shortened(lost, 20)}"

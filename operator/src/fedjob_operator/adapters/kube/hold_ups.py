@@ -1,18 +1,19 @@
-"""Find out why pods do not start.
+"""Find out why pods do not start, or were stopped.
 
 A pod's status does not show that a volume cannot be mounted: it stays in ``ContainerCreating``. For an unprovisioned
 volume, the scheduler often reports nothing. So after a delay, the warnings about the pod or its claims are read from
-its Events, at a limited rate.
+its Events, at a limited rate. The Events of a pod that was stopped without a reason are read once.
 """
 
 import asyncio
 import logging
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from types import MappingProxyType
 from typing import Final
 
+from fedjob_operator.adapters.kube._stops import stop_from_events
 from fedjob_operator.adapters.kube.client import KubeClient
 from fedjob_operator.adapters.kube.documents import (
     CLAIMS,
@@ -103,7 +104,24 @@ class HoldUps:
         self._was_refused = False
 
     async def run(self) -> None:
-        """Check the Events whenever a pod is held up; until cancelled."""
+        """Check the Events whenever a pod is held up or stopped; until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._explain_stops())
+            await self._explain_hold_ups()
+
+    async def _explain_stops(self) -> None:
+        while await self.cache.stopped.wait():
+            self.cache.stopped.clear()
+            for uid in self.cache.unexplained():
+                fields, events = f"involvedObject.uid={uid}", []
+                try:
+                    events = await self.api.list(EVENTS, self.cache.key.namespace, fields=fields, limit=EVENTS_PER_POD)
+                except ApiError as error:
+                    log.warning("cannot list the Events of a pod that was stopped: %s", error)
+                why = stop_from_events(events)
+                self.cache.explain_stop(uid, why and replace(why, message=one_line(why.message)))
+
+    async def _explain_hold_ups(self) -> None:
         while True:
             now, held = self.clock(), self.cache.held_up()
             overdue = [pod for pod in held if pod.since + PATIENCE <= now]

@@ -16,9 +16,9 @@ from fedjob_operator.adapters.kube.documents import (
     job_of,
     uid_of,
 )
-from fedjob_operator.adapters.kube.pod_view import HeldUp, held_up, view
+from fedjob_operator.adapters.kube.pod_view import WITHOUT_CAUSE, HeldUp, held_up, view
 from fedjob_operator.api.types import Document
-from fedjob_operator.core.observed import Cause, PodView
+from fedjob_operator.core.observed import Cause, PodPhase, PodView
 
 _ROOM: Final = re.compile(r"Insufficient (cpu|memory|ephemeral-storage)|Too many pods")
 """The scheduler's message if other pods occupy the needed resources."""
@@ -35,10 +35,20 @@ class _Entry:
     held_up: HeldUp | None
     why: Cause | None
     """Cause of a hold-up from other sources."""
+    verdict: Cause | None = None
+    """Cause of a stop that the document does not explain, once the Events have been read."""
+
+    @property
+    def is_unexplained(self) -> bool:
+        """True if the pod was stopped for good, and only its Events can tell why."""
+        is_stopped = self.seen.exit is not None and self.seen.exit in WITHOUT_CAUSE
+        return is_stopped and self.seen.phase is PodPhase.EXITED and not self.seen.awaits_verdict
 
     @property
     def view(self) -> PodView:
-        """View of the pod, with the cause of a hold-up."""
+        """View of the pod, with the cause of a hold-up or a stop."""
+        if self.is_unexplained:
+            return replace(self.seen, exit=self.verdict or self.seen.exit, awaits_verdict=self.verdict is None)
         return replace(self.seen, waiting=self.why) if self.why else self.seen
 
 
@@ -60,6 +70,8 @@ class PodCache:
         self._ticks = 0
         self.listed = asyncio.Event()
         """Set once the pods have been listed, so that a missing pod does not exist."""
+        self.stopped = asyncio.Event()
+        """Set when a pod was stopped whose Events have to be read."""
 
     def pods(self) -> tuple[PodView, ...]:
         """Return the pods; may be called from another thread."""
@@ -74,6 +86,16 @@ class PodCache:
         entry = self._entries.get(pod_uid)
         if entry is not None and entry.held_up and entry.why != why:
             entry.why = why
+            self.changed()
+
+    def unexplained(self) -> list[str]:
+        """Return the unique ids of the stopped pods whose Events have to be read."""
+        return [uid for uid, entry in self._entries.items() if entry.is_unexplained and entry.verdict is None]
+
+    def explain_stop(self, pod_uid: str, why: Cause | None) -> None:
+        """Record why a pod was stopped; ``None`` if its Events do not tell either."""
+        if entry := self._entries.get(pod_uid):
+            entry.verdict = why or entry.seen.exit
             self.changed()
 
     def mark(self) -> int:
@@ -93,7 +115,9 @@ class PodCache:
             self.without_room.discard(uid)
         waits = held_up(document)
         why = before.why if before and waits else None
-        now = self._entries[uid] = _Entry(seen, self._ticks, waits, why)
+        now = self._entries[uid] = _Entry(seen, self._ticks, waits, why, before.verdict if before else None)
+        if now.is_unexplained and now.verdict is None:
+            self.stopped.set()
         if before is None or before.view != now.view:
             self.changed()
 

@@ -7,9 +7,11 @@ import ipaddress
 import re
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from signal import SIGKILL, SIGTERM
 from types import MappingProxyType
 from typing import Final
 
+from fedjob_operator.adapters.kube._stops import LOST_CONTAINER, disruption_of, is_refusal, stop_of
 from fedjob_operator.adapters.kube.documents import integer, job_of, label, meta, text, time, uid_of
 from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import INDEX_LABEL, ROLE_LABEL, TLS_LABEL
@@ -36,14 +38,16 @@ MAX_PULL_CAUSE: Final = 200
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 UNBOUND: Final = "unbound immediate PersistentVolumeClaims"
 """The scheduler's message about a pod whose claims have no volumes."""
-_EVICTED: Final = frozenset(
-    {"Evicted", "Preempting", "Preempted", "Shutdown", "NodeShutdown", "Terminated", "NodeLost"}
+_SIGNALLED: Final = frozenset({0, 128 + SIGKILL, 128 + SIGTERM})
+"""Exit codes of a container that a kubelet has stopped."""
+_ASKED_TO_STOP: Final = MappingProxyType(
+    {
+        code: Cause(reason=Reason.TERMINATED, message=f"the program {how}, and its pod names no cause")
+        for code, how in ((0, "was stopped, or ended without an error"), (128 + SIGTERM, "was stopped by SIGTERM"))
+    }
 )
-"""Reasons of nodes and schedulers for ending a pod through no fault of its own."""
-_REFUSED: Final = re.compile(
-    r"^(OutOf\w.*|UnexpectedAdmissionError|NodeAffinity|NodePorts|.*AdmissionError|AppArmor|.*Rejected)$"
-)
-"""Reasons of a kubelet for refusing a pod that was scheduled to it."""
+WITHOUT_CAUSE: Final = frozenset(_ASKED_TO_STOP.values())
+"""Ends of a pod that its Events may explain."""
 _INSUFFICIENT: Final = re.compile(r"Insufficient (\S+)")
 _MISSING_CLAIM: Final = re.compile(r'persistentvolumeclaim "[^"]*" (not found|is being deleted)|' + UNBOUND)
 _NOT_STARTED: Final = frozenset({"ContainerCreating", "PodInitializing"})
@@ -113,6 +117,10 @@ class _Pod:
         """Return whether a container keeps the pod from ending. The kubelet stops native sidecars by itself."""
         return not self.is_over and not all(map(_terminated, (self.container, *self.sidecars)))
 
+    def has_ended(self) -> bool:
+        """Return whether no container runs, or will run again."""
+        return self.is_over or not (self.restarts or self.lingers())
+
     def condition(self, kind: str) -> Document:
         """Return a condition of the pod."""
         return _first(self.status.get("conditions"), "type", kind)
@@ -161,6 +169,9 @@ def _view(document: Document, role: PodRole, index: int, ordinal: int) -> PodVie
         waiting=_waiting(pod) if phase is PodPhase.STARTING and end is None else None,
         silent_since=_silent_since(pod) if phase is PodPhase.STOPPING else None,
         is_kept=phase is PodPhase.STOPPING and pod.is_over and bool(pod.meta.get("finalizers")),
+        has_ended=phase is PodPhase.STOPPING and pod.has_ended(),
+        was_refused=phase is PodPhase.EXITED and is_refusal(pod.status) and not pod.container,
+        awaits_verdict=end is not None and phase is PodPhase.EXITED and _awaits_verdict(pod, end),
         lingers=phase is PodPhase.EXITED and role is not PodRole.AGGREGATOR and pod.lingers(),
         failed_sidecar=text(pod.ended_sidecar().get("name")) or None,
         pod_group=_number(label(document, POD_GROUP_LABEL), most=MAX_POD_GROUP),
@@ -236,13 +247,24 @@ def _number(value: str, *, most: int = MAX_INDEX) -> int | None:
 def _phase(pod: _Pod) -> tuple[PodPhase, Cause | None]:
     """Return the pod's phase, and why the program ended, for good or the last time."""
     if pod.meta.get("deletionTimestamp"):
-        return PodPhase.STOPPING, None
+        return PodPhase.STOPPING, _shown(disruption_of(pod.status))
     if pod.is_over or (pod.terminated and not pod.restarts) or pod.ended_sidecar():
         return PodPhase.EXITED, _end(pod)
     if pod.state.get("running") and pod.condition("Ready").get("status") == "True":
         return PodPhase.READY, None
     last = pod.terminated or pod.last_terminated
     return PodPhase.STARTING, _exit(pod, last) if last else None
+
+
+def _awaits_verdict(pod: _Pod, end: Cause) -> bool:
+    """Return whether the kubelet may have stopped a pod: it reports the containers first, and its reason at the end."""
+    code = integer((pod.terminated or _terminated(pod.ended_sidecar())).get("exitCode")) or 0
+    is_open = end.reason in (Reason.CRASHED, Reason.TERMINATED, Reason.SIDECAR_FAILED) and code in _SIGNALLED
+    return is_open and not pod.is_over
+
+
+def _shown(cause: Cause | None) -> Cause | None:
+    return cause and replace(cause, message=one_line(cause.message))
 
 
 def _since(pod: _Pod, phase: PodPhase) -> datetime:
@@ -278,12 +300,12 @@ def _url(document: Document, role: PodRole, index: int) -> str | None:
 
 
 def _silent_since(pod: _Pod) -> datetime | None:
-    """Return when a deleted pod should have ended, if its kubelet reports it neither ready nor ended.
+    """Return when a deleted pod should have ended, unless its kubelet reports it ready.
 
-    A live kubelet reports the end of the container before it removes the pod.
+    A live kubelet reports the end of the containers, and then removes the pod. A node may vanish before either.
     """
     is_ready = pod.condition("Ready").get("status") == "True"
-    if pod.is_over or pod.terminated or is_ready or not pod.spec.get("nodeName"):
+    if is_ready or not pod.spec.get("nodeName"):
         return None
     return time(pod.meta.get("deletionTimestamp"))
 
@@ -360,13 +382,8 @@ def _container_waiting(pod: _Pod, container: Document) -> Cause | None:
 def _end(pod: _Pod) -> Cause:
     """Return why a pod ended for good."""
     reason, message = text(pod.status.get("reason")), text(pod.status.get("message"))
-    disruption = pod.condition("DisruptionTarget")
-    if reason in _EVICTED or disruption.get("status") == "True":
-        return Cause(reason=Reason.EVICTED, message=one_line(message or text(disruption.get("message")) or reason))
-    if _REFUSED.match(reason):
-        # Also when a device plugin is gone or has no healthy device left.
-        cause = Reason.GPU_UNAVAILABLE if names_gpu(f"{reason} {message}") else Reason.POD_REFUSED
-        return Cause(reason=cause, message=one_line(f"{reason}: {message}"))
+    if stop := _shown(stop_of(pod.status)):
+        return stop
     for container in entries(pod.status.get("initContainerStatuses")):
         if pod.is_init(container) and integer(_terminated(container).get("exitCode")):
             return _added_exit(pod, container, _terminated(container))
@@ -374,6 +391,8 @@ def _end(pod: _Pod) -> Cause:
         return _added_exit(pod, sidecar, _terminated(sidecar))
     if pod.terminated:
         return _exit(pod, pod.terminated)
+    if text(pod.last_terminated.get("reason")) in LOST_CONTAINER:
+        return _exit(pod, pod.last_terminated)
     return Cause(
         reason=Reason.CRASHED, message=one_line(f"{reason}: {message}" if reason else message or "the pod ended")
     )
@@ -383,7 +402,7 @@ def _added_exit(pod: _Pod, container: Document, terminated: Document) -> Cause:
     """Return why an init container or a sidecar ended."""
     cause = _exit_of(terminated, container=text(container.get("name")))
     reason = Reason.INIT_CONTAINER_FAILED if pod.is_init(container) else Reason.SIDECAR_FAILED
-    return cause if cause.reason is Reason.OOM_KILLED else replace(cause, reason=reason)
+    return cause if cause.reason is Reason.OOM_KILLED or cause.is_disruption else replace(cause, reason=reason)
 
 
 def _exit(pod: _Pod, terminated: Document) -> Cause:
@@ -397,6 +416,9 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
     reason, code = text(terminated.get("reason")), integer(terminated.get("exitCode")) or 0
     prefix = f"container {one_line(container, 63)}: " if container else ""
     message = text(terminated.get("message"))
+    if reason in LOST_CONTAINER:
+        cause = f"{prefix}its node has lost the container, as in a restart of the node ({reason})"
+        return Cause(reason=Reason.EVICTED, message=cause, is_disruption=True)
     if reason == "OOMKilled":
         limit = f" of {one_line(memory, 32)}" if memory else ""
         cause = f"{prefix}exceeded its memory limit{limit}, exit code {code}"
@@ -407,6 +429,8 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
         is_too_old = own.reason is Reason.INVALID_SPEC and "needsCode" in own.message
         return _TOO_OLD if is_too_old else Cause(reason=own.reason, message=one_line(own.message))
     end = Cause.with_code(code)
+    if not container and code in _ASKED_TO_STOP:
+        return _ASKED_TO_STOP[code]
     if code in _NO_PROGRAM:
         end = Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=f"{_NO_PROGRAM[code]} (exit code {code})")
     if not container and code == EXIT_USAGE and REQUIRE_TLS_OPTION in message:
