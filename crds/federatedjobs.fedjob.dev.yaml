@@ -992,8 +992,10 @@ spec:
                       maximum: 64
                       default: 0
                     backoffLimit:
-                      description: Replacements of a client's pod before the client counts as lost; with clientPods PerRound,
-                        each time that it is selected. Immutable. Default 3.
+                      description: Replacements of a client's failed pod before the client counts as lost; with clientPods
+                        PerRound, each time that it is selected. Pods that their node or the cluster ends do not count, and
+                        the count begins anew once a pod has run for 10 minutes and takes part in a round. Immutable. Default
+                        3.
                       type: integer
                       minimum: 0
                       maximum: 1000
@@ -1290,7 +1292,8 @@ spec:
                 - name
               clientState:
                 description: 'Volumes for the state of clients, such as an optimizer. May be changed; pods and claims that
-                  exist stay as they are. Default: only with `model.exclude`, or a strategy with memory such as Scaffold.'
+                  exist stay as they are. Default: only with secure aggregation, `model.exclude`, or a strategy with memory
+                  such as Scaffold.'
                 type: object
                 properties:
                   persistent:
@@ -2327,7 +2330,7 @@ spec:
                     minimum: 0
                     maximum: 10000
                   lost:
-                    description: Number of lost clients, whose pods ended more often than backoffLimit.
+                    description: Number of lost clients, whose pods failed more often than backoffLimit.
                     type: integer
                     minimum: 0
                     maximum: 10000
@@ -2444,6 +2447,114 @@ spec:
                   - endedAt
                   - reason
                   - message
+                x-kubernetes-list-type: atomic
+              stoppedPods:
+                description: The last 5 pods that Kubernetes has stopped or refused, oldest first.
+                type: array
+                maxItems: 5
+                items:
+                  description: A pod that Kubernetes has stopped or refused.
+                  type: object
+                  properties:
+                    role:
+                      description: Role of the pod.
+                      type: string
+                      enum:
+                      - aggregator
+                      - client
+                      - evaluator
+                    index:
+                      description: Index of the client or the aggregator; 0 for the evaluator.
+                      type: integer
+                      minimum: 0
+                      maximum: 9999
+                    ordinal:
+                      description: Last number of the pod's name.
+                      type: integer
+                      minimum: 0
+                      maximum: 1000000
+                    stoppedAt:
+                      description: Time of the stop.
+                      type: string
+                      format: date-time
+                      maxLength: 64
+                    reason:
+                      description: Machine-readable reason in CamelCase.
+                      type: string
+                      maxLength: 1024
+                    message:
+                      description: Human-readable explanation.
+                      type: string
+                      maxLength: 1024
+                    isFailure:
+                      description: True if the pod was at fault, for example by exceeding its limits; false if its node or
+                        the cluster was.
+                      type: boolean
+                  required:
+                  - role
+                  - index
+                  - ordinal
+                  - stoppedAt
+                  - reason
+                  - message
+                  - isFailure
+                x-kubernetes-list-type: atomic
+              podTallies:
+                description: Counts of failures for programs that have lost pods to the cluster, or have recovered from failures.
+                type: array
+                maxItems: 10008
+                items:
+                  description: The failures and disruptions of some programs' pods. Without an entry, each earlier pod counts
+                    as a failure.
+                  type: object
+                  properties:
+                    role:
+                      description: Role of the pods.
+                      type: string
+                      enum:
+                      - aggregator
+                      - client
+                      - evaluator
+                    indices:
+                      description: Indices of the programs that have this tally, ascending.
+                      type: array
+                      maxItems: 10000
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 9999
+                      x-kubernetes-list-type: atomic
+                    ordinal:
+                      description: Lowest ordinal, the last number of a pod's name, that the tally does not cover.
+                      type: integer
+                      minimum: 0
+                      maximum: 1000001
+                    failures:
+                      description: Number of pods below that ordinal that count towards backoffLimit.
+                      type: integer
+                      minimum: 0
+                      maximum: 1000001
+                    disruptions:
+                      description: Number of pods in a row that the cluster has ended. The pause before the next pod grows
+                        with it.
+                      type: integer
+                      minimum: 0
+                      maximum: 1000
+                    disruptedAt:
+                      description: Time of the last disruption; unset once a new pod is ready at the start of an attempt.
+                      type: string
+                      format: date-time
+                      maxLength: 64
+                    disruptedPod:
+                      description: End of that pod's unique id.
+                      type: string
+                      maxLength: 1024
+                    isUnused:
+                      description: True if nodes have refused all pods below that ordinal, so that the program has never run.
+                      type: boolean
+                  required:
+                  - role
+                  - indices
                 x-kubernetes-list-type: atomic
               layout:
                 description: Client indices of the groups, fixed when the job is accepted.
@@ -2778,7 +2889,7 @@ spec:
               warnings:
                 description: 'Warnings about the result: one of each kind, and those of a study.'
                 type: array
-                maxItems: 33
+                maxItems: 34
                 items:
                   description: A way in which the result differs from what the manifest suggests.
                   type: object
@@ -2788,7 +2899,8 @@ spec:
                         StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit, DataChanged, CodeChanged,
                         CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored, UnweightedEvaluation,
                         UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned,
-                        ObjectiveReversed, ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or Study.
+                        ObjectiveReversed, ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept,
+                        SiteMissing or Study.
                       type: string
                       maxLength: 1024
                     round:
@@ -3263,6 +3375,11 @@ spec:
                     type: string
                     pattern: ^sha256:[0-9a-f]{64}$
                     maxLength: 71
+                  fingerprints:
+                    description: A short digest of each party's key and input under the seal, by which `SealBroken` names
+                      those that differ.
+                    type: string
+                    maxLength: 1024
                   sealedAt:
                     description: Time of the seal.
                     type: string
@@ -3299,6 +3416,10 @@ spec:
                           type: string
                           pattern: ^sha256:[0-9a-f]{64}$
                           maxLength: 71
+                        fingerprints:
+                          description: As in `secureSum`.
+                          type: string
+                          maxLength: 1024
                       required:
                       - purpose
                       - clients
@@ -3307,6 +3428,10 @@ spec:
                 required:
                 - purpose
                 - round
+              keepsSealedUpdates:
+                description: 'With secure aggregation: true if clients get claims unless `spec.clientState` says otherwise.
+                  Fixed when the job is accepted, so that a new operator adds no claims to a running job.'
+                type: boolean
               privacy:
                 description: The budget of differential privacy; unset without it.
                 type: object

@@ -318,9 +318,12 @@ spec:
                   properties:
                     backoffLimit:
                       default: 3
-                      description: Replacements of a client's pod before the client
-                        counts as lost; with clientPods PerRound, each time that it
-                        is selected. Immutable. Default 3.
+                      description: Replacements of a client's failed pod before the
+                        client counts as lost; with clientPods PerRound, each time
+                        that it is selected. Pods that their node or the cluster ends
+                        do not count, and the count begins anew once a pod has run
+                        for 10 minutes and takes part in a round. Immutable. Default
+                        3.
                       maximum: 1000
                       minimum: 0
                       type: integer
@@ -712,7 +715,8 @@ spec:
               clientState:
                 description: 'Volumes for the state of clients, such as an optimizer.
                   May be changed; pods and claims that exist stay as they are. Default:
-                  only with `model.exclude`, or a strategy with memory such as Scaffold.'
+                  only with secure aggregation, `model.exclude`, or a strategy with
+                  memory such as Scaffold.'
                 properties:
                   persistent:
                     default: true
@@ -2581,7 +2585,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   lost:
-                    description: Number of lost clients, whose pods ended more often
+                    description: Number of lost clients, whose pods failed more often
                       than backoffLimit.
                     maximum: 10000
                     minimum: 0
@@ -3123,6 +3127,11 @@ spec:
                     maxLength: 1024
                     type: string
                 type: object
+              keepsSealedUpdates:
+                description: 'With secure aggregation: true if clients get claims
+                  unless `spec.clientState` says otherwise. Fixed when the job is
+                  accepted, so that a new operator adds no claims to a running job.'
+                type: boolean
               keyId:
                 description: Fingerprint of the key that the credentials of the job's
                   pods are derived from.
@@ -3364,6 +3373,68 @@ spec:
                 - Complete
                 - Failed
                 type: string
+              podTallies:
+                description: Counts of failures for programs that have lost pods to
+                  the cluster, or have recovered from failures.
+                items:
+                  description: The failures and disruptions of some programs' pods.
+                    Without an entry, each earlier pod counts as a failure.
+                  properties:
+                    disruptedAt:
+                      description: Time of the last disruption; unset once a new pod
+                        is ready at the start of an attempt.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                    disruptedPod:
+                      description: End of that pod's unique id.
+                      maxLength: 1024
+                      type: string
+                    disruptions:
+                      description: Number of pods in a row that the cluster has ended.
+                        The pause before the next pod grows with it.
+                      maximum: 1000
+                      minimum: 0
+                      type: integer
+                    failures:
+                      description: Number of pods below that ordinal that count towards
+                        backoffLimit.
+                      maximum: 1000001
+                      minimum: 0
+                      type: integer
+                    indices:
+                      description: Indices of the programs that have this tally, ascending.
+                      items:
+                        maximum: 9999
+                        minimum: 0
+                        type: integer
+                      maxItems: 10000
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    isUnused:
+                      description: True if nodes have refused all pods below that
+                        ordinal, so that the program has never run.
+                      type: boolean
+                    ordinal:
+                      description: Lowest ordinal, the last number of a pod's name,
+                        that the tally does not cover.
+                      maximum: 1000001
+                      minimum: 0
+                      type: integer
+                    role:
+                      description: Role of the pods.
+                      enum:
+                      - aggregator
+                      - client
+                      - evaluator
+                      type: string
+                  required:
+                  - role
+                  - indices
+                  type: object
+                maxItems: 10008
+                type: array
+                x-kubernetes-list-type: atomic
               privacy:
                 description: The budget of differential privacy; unset without it.
                 properties:
@@ -3556,6 +3627,11 @@ spec:
                     maxItems: 10000
                     type: array
                     x-kubernetes-list-type: atomic
+                  fingerprints:
+                    description: A short digest of each party's key and input under
+                      the seal, by which `SealBroken` names those that differ.
+                    maxLength: 1024
+                    type: string
                   others:
                     description: The other sealed statistics of this round. After
                       a crash, they are repeated under the same seals.
@@ -3571,6 +3647,10 @@ spec:
                           maxItems: 10000
                           type: array
                           x-kubernetes-list-type: atomic
+                        fingerprints:
+                          description: As in `secureSum`.
+                          maxLength: 1024
+                          type: string
                         purpose:
                           description: The statistic.
                           enum:
@@ -3696,6 +3776,59 @@ spec:
                 required:
                 - beganAt
                 type: object
+              stoppedPods:
+                description: The last 5 pods that Kubernetes has stopped or refused,
+                  oldest first.
+                items:
+                  description: A pod that Kubernetes has stopped or refused.
+                  properties:
+                    index:
+                      description: Index of the client or the aggregator; 0 for the
+                        evaluator.
+                      maximum: 9999
+                      minimum: 0
+                      type: integer
+                    isFailure:
+                      description: True if the pod was at fault, for example by exceeding
+                        its limits; false if its node or the cluster was.
+                      type: boolean
+                    message:
+                      description: Human-readable explanation.
+                      maxLength: 1024
+                      type: string
+                    ordinal:
+                      description: Last number of the pod's name.
+                      maximum: 1000000
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: Machine-readable reason in CamelCase.
+                      maxLength: 1024
+                      type: string
+                    role:
+                      description: Role of the pod.
+                      enum:
+                      - aggregator
+                      - client
+                      - evaluator
+                      type: string
+                    stoppedAt:
+                      description: Time of the stop.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                  required:
+                  - role
+                  - index
+                  - ordinal
+                  - stoppedAt
+                  - reason
+                  - message
+                  - isFailure
+                  type: object
+                maxItems: 5
+                type: array
+                x-kubernetes-list-type: atomic
               summary:
                 description: Columns of `kubectl get`.
                 properties:
@@ -3872,7 +4005,8 @@ spec:
                         ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
                         NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller,
                         NothingLearned, ObjectiveReversed, ClassesDiffer, UpdateNotDelivered,
-                        EvaluationNotDelivered, SiteMissing or Study.
+                        EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing or
+                        Study.
                       maxLength: 1024
                       type: string
                     round:
@@ -3885,7 +4019,7 @@ spec:
                   - round
                   - message
                   type: object
-                maxItems: 33
+                maxItems: 34
                 type: array
                 x-kubernetes-list-type: atomic
             type: object

@@ -118,9 +118,15 @@ class SimulatedPods:
 
     def kill(self, view: PodView, reason: Reason = Reason.CRASHED) -> None:
         """Crash a program."""
+        self._exit(view, Cause(reason=reason, message="exit code 1"))
+
+    def evict(self, view: PodView) -> None:
+        """End a pod as a kubelet under pressure does."""
+        self._exit(view, Cause(reason=Reason.EVICTED, message="The node was low on resource", is_disruption=True))
+
+    def _exit(self, view: PodView, end: Cause) -> None:
         key = (view.role, view.index, view.ordinal)
         self._end(view.incarnation)
-        end = Cause(reason=reason, message="exit code 1")
         self._show(key, replace(view, phase=PodPhase.EXITED, since=self._simulation.now, url=None, exit=end))
         self._schedule()
 
