@@ -57,8 +57,10 @@ class JobSettings(Message):
     """Format of the pods' log lines."""
     fs_group: Annotated[int, Whole(0, MAX_SAFE_INTEGER)] | None = None
     """Group that owns the volumes; ``None`` leaves it to the cluster."""
-    pod_security: Literal["restricted", "privileged"] = "restricted"
+    pod_security: Literal["restricted", "baseline", "privileged"] = "restricted"
     """Pod Security Standard that pods must meet; ``privileged`` allows everything."""
+    extra_volume_types: frozenset[Annotated[str, Field(pattern=r"^[a-z][A-Za-z]*$")]] = frozenset()
+    """Types of volumes, such as ``nfs``, that pods may have although the standard forbids them."""
     service_accounts: frozenset[ObjectName] | None = None
     """ServiceAccounts that a template may name; ``None`` allows all but the operator's, as a batch Job does."""
     operator_account: OperatorAccount | None = None
