@@ -53,6 +53,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import server_config
 from fedjob_operator.core.clients import external_groups
 from fedjob_protocol import routes
+from fedjob_protocol._long_variables import as_variables
 from fedjob_protocol.concurrency import background, wait_while
 from fedjob_protocol.forkserver import ForkServer
 from fedjob_protocol.process import utc_now
@@ -308,7 +309,8 @@ def _member_variables(template: FederatedJob) -> dict[str, str]:
     if groups is None or not external_of(template).members:
         return {}
     tokens = Path(os.environ.get(MEMBER_TOKENS_VARIABLE, "")).resolve()
-    return {EXTERNAL_GROUPS_VARIABLE: groups.model_dump_json(by_alias=True), members_variable(0): str(tokens)}
+    listed = as_variables(EXTERNAL_GROUPS_VARIABLE, groups.model_dump_json(by_alias=True))
+    return listed | {members_variable(0): str(tokens)}
 
 
 @contextmanager

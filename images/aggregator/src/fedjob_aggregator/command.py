@@ -17,6 +17,7 @@ from fedjob_aggregator.app import Settings, create_app, create_service
 from fedjob_aggregator.http.server import AggregatorProtocol, Encrypted
 from fedjob_aggregator.members.groups import Group, open_group
 from fedjob_aggregator.metrics import MetricsRecorder
+from fedjob_protocol._long_variables import long_variable
 from fedjob_protocol.config import TERMINATION_LOG_VARIABLE
 from fedjob_protocol.credentials import AGGREGATOR_KEY_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.errors import FedJobError, Refusal
@@ -143,9 +144,10 @@ def _groups(max_clients: int, *, is_job: bool) -> tuple[Group, ...]:
     if not text:
         return (open_group(max_clients, token=os.environ.get(REGISTRATION_TOKEN_VARIABLE) or None),)
     try:
-        groups = ExternalGroups.model_validate_json(text).groups
-    except ValidationError as error:
-        sys.stderr.write(f"{PROGRAM}: {EXTERNAL_GROUPS_VARIABLE}: {describe(error)}\n")
+        groups = ExternalGroups.model_validate_json(long_variable(os.environ, EXTERNAL_GROUPS_VARIABLE)).groups
+    except ValueError as error:
+        found = describe(error) if isinstance(error, ValidationError) else error
+        sys.stderr.write(f"{PROGRAM}: {EXTERNAL_GROUPS_VARIABLE}: {found}\n")
         exit_now(EXIT_USAGE)
     accepted = []
     for position, group in enumerate(groups):

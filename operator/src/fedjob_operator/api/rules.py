@@ -45,6 +45,7 @@ from fedjob_protocol.builtin import DATA_SETS, MODELS, STRATEGIES
 from fedjob_protocol.config import DataOverride, Device, Partition, PartitionScheme
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
 from fedjob_protocol.object_urls import is_object_url, url_parts, url_problem
+from fedjob_protocol.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol.tables.summary import IMAGES, TEXTS
 
 # Built-in names and their parameters
@@ -130,6 +131,7 @@ def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
         *_strategy(spec),
         *_clients(spec),
         *_groups(spec),
+        *_too_large_for_members(spec),
         *federation_contradictions(spec),
         *privacy_contradictions(spec),
         *_storage(spec),
@@ -264,6 +266,15 @@ def _external(path: str, group: ClientGroup) -> Iterator[Problem]:
     members = group.external.members if group.external else ()
     if len(set(members)) < len(members):
         yield Problem(f"{path}.external.members", "a name is listed twice")
+
+
+def _too_large_for_members(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield a problem if the request that brings a member its job cannot have the model's parameters."""
+    if any(group.external for group in spec.client_groups):
+        size = len(json.dumps(dict(spec.model.parameters), separators=(",", ":"), ensure_ascii=False).encode())
+        if size > MAX_REQUEST_CHARACTERS:
+            found = f"has {size} bytes, but a member of an external group accepts {MAX_REQUEST_CHARACTERS}"
+            yield Problem("spec.model.parameters", f"{found}; move large values into the trainer's files")
 
 
 def _storage(spec: FederatedJobSpec) -> Iterator[Problem]:
