@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from fedjob_operator.api._federation_resource import Federation, HubStatus
@@ -12,6 +12,7 @@ from fedjob_operator.api.v1alpha1 import GROUP, ROLE_LABEL
 from fedjob_operator.build._peers import HUB_ROLE, egress_rules, hub_labels
 from fedjob_operator.build._pod_parts import annotations_of, http_probe, pod_spec, program_container, templated
 from fedjob_operator.build.access import secret_variable
+from fedjob_operator.build.merging import merged
 from fedjob_operator.build.names import (
     AGGREGATOR_CONTAINER,
     COMPONENT_LABEL,
@@ -132,9 +133,17 @@ class HubObjects:
             files = [{"key": name, "path": name} for name in ("tls.crt", "tls.key")]
             volumes.append({"name": "tls", "secret": {"secretName": spec.tls_secret_ref.name, "items": files}})
             container["volumeMounts"].append({"name": "tls", "mountPath": TLS_FOLDER, "readOnly": True})
-        pod, _ = templated(pod_spec(container, volumes, self.settings), spec.template, self.settings)
+        template = spec.template or {}
+        if spec.resources is not None:  # as a template, since only defaults give way to other fields
+            own = {"name": AGGREGATOR_CONTAINER, "resources": spec.resources}
+            template = merged({"spec": {"containers": [own]}}, template)
+        pod, _ = templated(pod_spec(container, volumes, self.settings), template, self.settings)
         check_allowed(pod, self.federation.metadata.namespace, self.settings)
         return self._revised("v1", "Pod", pod["spec"], as_object(pod.get("metadata")))
+
+    def pod_with(self, settings: JobSettings) -> Document:
+        """Return the pod with the settings of its namespace. A changed LimitRange is no reason to replace a hub."""
+        return {**self.pod(), "spec": replace(self, settings=settings).pod()["spec"]}
 
     def _container(self) -> Document:
         spec, program = self.federation.spec, self.settings.aggregator
@@ -142,7 +151,7 @@ class HubObjects:
             name=AGGREGATOR_CONTAINER,
             image=program.image,
             port=PUBLIC_PORT,
-            resources=program.resources if spec.resources is None else spec.resources,
+            resources=program.resources if spec.resources is None else {},
             environment=self._environment(),
         )
         flags = {"--behind-proxy": spec.behind_proxy, "--plain": spec.plain, "--insecure": spec.insecure}

@@ -1,16 +1,19 @@
 """The parts that the pods of jobs and hubs share."""
 
 from collections.abc import Mapping
+from functools import reduce
 from typing import Any, Final
 
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.types import Document, as_object, entries
+from fedjob_operator.build._conflicts import check_essentials, give_way, keep_https
 from fedjob_operator.build.merging import merged
 from fedjob_operator.build.names import (
     AGGREGATOR_CONTAINER,
     CLIENT_CONTAINER,
 )
 from fedjob_protocol._environment import FIXED_HASH_SEED
+from fedjob_protocol._long_variables import as_variables
 from fedjob_protocol.config import (
     ONE_THREAD,
     POD_IPS_VARIABLE,
@@ -39,8 +42,9 @@ def program_container(
         "NUMBA_CACHE_DIR": "/tmp/numba",  # noqa: S108 - a volume of the pod's own
         **ONE_THREAD,
         **FIXED_HASH_SEED,
-        **environment,
     }
+    for key, value in environment.items():
+        variables |= as_variables(key, value)
     return {
         "name": name,
         "image": image,
@@ -83,6 +87,8 @@ def pod_spec(container: Document, volumes: list[Document], settings: JobSettings
     security: Document = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
     if settings.fs_group is not None:
         security |= {"fsGroup": settings.fs_group, "fsGroupChangePolicy": "OnRootMismatch"}
+    scratch = {"tmp": {}, "home": {}, "shm": {"medium": "Memory"}}
+    claimed = {volume["name"] for volume in volumes}  # by `volumeClaimTemplates`
     return {
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
@@ -91,9 +97,11 @@ def pod_spec(container: Document, volumes: list[Document], settings: JobSettings
         "securityContext": security,
         "containers": [container],
         "volumes": [
-            {"name": "tmp", "emptyDir": {"sizeLimit": SCRATCH_SIZE}},
-            {"name": "home", "emptyDir": {"sizeLimit": SCRATCH_SIZE}},
-            {"name": "shm", "emptyDir": {"medium": "Memory", "sizeLimit": SCRATCH_SIZE}},
+            *(
+                {"name": name, "emptyDir": {**kind, "sizeLimit": SCRATCH_SIZE}}
+                for name, kind in scratch.items()
+                if name not in claimed
+            ),
             *volumes,
         ],
     }
@@ -103,18 +111,22 @@ def templated(spec: Document, template: Mapping[str, Any] | None, settings: JobS
     """Return a pod with the chart's template and its own merged over it, and the container of its program.
 
     Raises:
-        ValueError: The spec or that container is missing or invalid.
+        ValueError: The spec or that container is missing or invalid, or the program could not work in the pod.
     """
     own, policy = spec["containers"][0], spec["restartPolicy"]
     own["env"] = [_literal(variable) for variable in own["env"]]  # those of templates may refer to others
     own["env"].append({"name": POD_IPS_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}})
-    pod = merged(merged({"spec": spec}, _defaults(own["name"], settings)), template or {})
+    templates = _defaults(own["name"], settings), template or {}
+    give_way(spec, templates)
+    pod: Document = reduce(merged, templates, {"spec": spec})
     spec = _required(pod.get("spec"), "template.spec")
     spec["restartPolicy"] = policy
     container = next((item for item in entries(spec.get("containers")) if item.get("name") == own["name"]), None)
     if container is None:
         message = f"the container {own['name']} is missing; add to it instead of removing it"
         raise ValueError(f"template.spec.containers: {message}")
+    check_essentials(own, spec, container)
+    keep_https(own, container)
     _hide_gpus(container)
     return pod, container
 

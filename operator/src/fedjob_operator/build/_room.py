@@ -15,7 +15,9 @@ MEMORY: Final = "1Gi"
 def with_room_for_base(spec: Document) -> Document:
     """Return the spec of a client's pod, before any template, with more scratch space and memory."""
     volumes = [
-        {**volume, "emptyDir": {"sizeLimit": HOME_SIZE}} if volume["name"] == "home" else volume
+        {**volume, "emptyDir": {"sizeLimit": HOME_SIZE}}
+        if volume["name"] == "home" and "emptyDir" in volume
+        else volume
         for volume in spec["volumes"]
     ]
     (container,) = spec["containers"]

@@ -16,11 +16,16 @@ def with_state_volume(spec: Document, claim: str | None) -> Document:
     above = max((path for path in mounts if f"{folder}/".startswith(f"{path}/")), key=len, default="")
     name = as_object(mounts.get(above)).get("name")
     volume = next((item for item in entries(spec.get("volumes")) if item.get("name") == name), {})
-    if volume.keys() - {"name", "emptyDir", "ephemeral"}:
+    if _lasts(volume):
         return spec
-    if claim is None or not folder.startswith("/") or "$" in folder or folder in mounts:
+    default = {"name": STATE_VOLUME, "persistentVolumeClaim": {"claimName": claim}} if claim else {}
+    volume = next((item for item in entries(spec.get("volumes")) if item.get("name") == STATE_VOLUME), default)
+    if not _lasts(volume) or not folder.startswith("/") or "$" in folder or folder in mounts:
         variable = {"name": TEMPORARY_STATE_VARIABLE, "value": "1"}
         return merged(spec, {"containers": [{"name": CLIENT_CONTAINER, "env": [variable]}]})
     mounted = {"name": CLIENT_CONTAINER, "volumeMounts": [{"name": STATE_VOLUME, "mountPath": folder}]}
-    volume = {"name": STATE_VOLUME, "persistentVolumeClaim": {"claimName": claim}}
     return merged(spec, {"containers": [mounted], "volumes": [volume]})
+
+
+def _lasts(volume: Document) -> bool:
+    return any(source is not None for kind, source in volume.items() if kind not in ("name", "emptyDir", "ephemeral"))

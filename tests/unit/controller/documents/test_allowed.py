@@ -32,6 +32,29 @@ def test_an_administrator_can_allow_everything():
     assert built(JobSettings(pod_security="privileged"), hostNetwork=True)["spec"]["hostNetwork"] is True
 
 
+def test_baseline_allows_root_and_nfs_but_not_the_node():
+    baseline = JobSettings(pod_security="baseline")
+    built(baseline, securityContext={"runAsUser": 0}, volumes=[{"name": "v", "nfs": {"server": "s", "path": "/"}}])
+    with pytest.raises(ValueError, match=r'hostPath is not allowed \(Pod Security Standard "baseline"'):
+        built(baseline, volumes=[{"name": "v", "hostPath": {"path": "/"}}])
+
+
+def test_an_administrator_can_allow_one_type_of_volume_and_nothing_else():
+    settings, nfs = JobSettings(extra_volume_types={"nfs"}), {"name": "v", "nfs": {"server": "s", "path": "/"}}
+    assert nfs in built(settings, volumes=[nfs])["spec"]["volumes"]
+    with pytest.raises(ValueError, match=r"hostPath is not allowed.*jobs\.extraVolumeTypes"):
+        built(settings, volumes=[{"name": "v", "hostPath": {"path": "/"}}])
+    with pytest.raises(ValueError, match="runAsUser: 0"):
+        built(settings, volumes=[nfs], securityContext={"runAsUser": 0})
+
+
+def test_root_for_an_init_container_leaves_the_program_restricted():
+    first = {"name": "chown", "image": "i", "securityContext": {"runAsUser": 0}}
+    spec = built(JobSettings(pod_security="baseline"), initContainers=[first])["spec"]
+    assert "runAsNonRoot" not in spec["securityContext"]
+    assert spec["containers"][0]["securityContext"]["runAsNonRoot"] is True
+
+
 def test_service_accounts_in_templates_can_be_limited():
     limited = JobSettings(service_accounts=frozenset({"trainer"}))
     built(serviceAccountName="admin")

@@ -10,6 +10,7 @@ from pydantic import ValidationError
 
 from fedjob_operator.adapters._hub import call_peer, parse_view
 from fedjob_operator.adapters.kube._hubs import Hubs, is_owned
+from fedjob_operator.adapters.kube._limit_ranges import settings_in
 from fedjob_operator.adapters.kube.documents import (
     CLAIMS,
     FEDERATIONS,
@@ -107,7 +108,7 @@ class HubKeeper:
             seen = replace(seen, is_outdated=pod is not None and revision_of(pod) != revision_of(wanted))
             self._check_ours(PODS, pod)
             await self._prepare(objects, is_urgent=seen.view is None)
-            await self._change_pod(next_step(federation, seen, self.clock()), pod, wanted)
+            await self._change_pod(next_step(federation, seen, self.clock()), pod, objects)
         except _RefusedError as error:
             return replace(seen, refusal=error.obstacle)
         except ApiRefusedError as error:
@@ -133,9 +134,10 @@ class HubKeeper:
         except CallError as error:
             return replace(seen, view=None, call_error=str(error))
 
-    async def _change_pod(self, step: HubStep | None, pod: Document | None, wanted: Document) -> None:
+    async def _change_pod(self, step: HubStep | None, pod: Document | None, objects: HubObjects) -> None:
         if step not in (HubStep.CREATE_POD, HubStep.DELETE_POD):
             return
+        wanted = objects.pod_with(await settings_in(self._api, self._namespace, self.settings))
         try:
             await self._api.create(PODS, self._namespace, wanted, dry_run=True)
         except ApiRefusedError as error:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import urlsplit
 
+from fedjob_operator.adapters.kube._limit_ranges import settings_in
 from fedjob_operator.adapters.kube.client import KubeClient
 from fedjob_operator.adapters.kube.documents import (
     CLAIMS,
@@ -78,6 +79,8 @@ class KubePods:
         self._creating = asyncio.Lock()
         self._created: set[tuple[Kind, str]] = set()
         """Kind and name of the objects that pods need."""
+        self._limited: JobSettings | None = None
+        """The settings under the namespace's LimitRanges, as last read."""
         self._keeps_volumes = False
         self._volumes = Volumes(self.api, self.key)
 
@@ -91,6 +94,7 @@ class KubePods:
         documents = await self.api.list(PODS, self.key.namespace, labels=f"{JOB_UID_LABEL}={self.key.uid}")
         self.cache.replace(documents, mark=mark)
         self._created.clear()  # created again for the next pod, in case they were deleted
+        self._limited = None
         if job is not None and documents:
             service = await self.api.get(SERVICES, self.key.namespace, service_name(job))
             if service is None:
@@ -99,7 +103,7 @@ class KubePods:
     async def create(self, job: FederatedJob, action: CreatePod) -> None:
         """Create a pod and the objects that it needs, unless they exist already."""
         try:
-            pod = build_pod(job, action, self.settings)
+            pod = build_pod(job, action, await self._settings_here())
         except ValueError as error:
             raise CallError(str(error), code=Reason.INVALID_POD_TEMPLATE) from error
         try:
@@ -109,6 +113,14 @@ class KubePods:
         except ApiError as error:
             self.failed()
             raise _call_error(f"pod {name_of(pod)} cannot be created", error) from error
+
+    async def _settings_here(self) -> JobSettings:
+        async with self._creating:  # one request for all pods that are created together
+            try:
+                self._limited = self._limited or await settings_in(self.api, self.key.namespace, self.settings)
+            except ApiError as error:
+                raise CallError(f"cannot read the LimitRanges of the namespace: {error}") from error
+            return self._limited
 
     async def _create_needed(self, job: FederatedJob, action: CreatePod, pod: Document) -> None:
         # With standbys, a volume may be deleted for good: the next pod starts with an empty one.
@@ -135,7 +147,7 @@ class KubePods:
     async def serve(self, job: FederatedJob, serving: Serving) -> None:
         """Create or scale the Deployment that serves the job's model."""
         try:
-            wanted = server_deployment(job, serving, self.settings)
+            wanted = server_deployment(job, serving, await self._settings_here())
         except ValueError as error:
             raise CallError(str(error), code=Reason.INVALID_POD_TEMPLATE) from error
         try:
@@ -171,9 +183,11 @@ class KubePods:
 
     async def check(self, job: FederatedJob) -> PodCheck:
         """Validate one pod of each kind with a dry run. Then take the volume that a new job continues."""
-        answers = await asyncio.gather(*(self._check(job, where, action) for where, action in _samples(job)))
+        self._limited = None
+        settings = await self._settings_here()
+        answers = await asyncio.gather(*(self._check(job, where, action, settings) for where, action in _samples(job)))
         problem = next((answer for answer in answers if answer), None)
-        problem = problem or await shape_problem(self.api, job, self.settings)
+        problem = problem or await shape_problem(self.api, job, settings)
         check = PodCheck(generation=job.metadata.generation, problem=problem[:MAX_MESSAGE] if problem else None)
         if problem or job.status.volume or job.status.start_time:
             return check
@@ -184,9 +198,9 @@ class KubePods:
         except ApiError as error:
             raise CallError(f"cannot look for a kept volume: {error}", code=Reason.VOLUME_UNAVAILABLE) from error
 
-    async def _check(self, job: FederatedJob, where: str, action: CreatePod) -> str | None:
+    async def _check(self, job: FederatedJob, where: str, action: CreatePod, settings: JobSettings) -> str | None:
         try:
-            pod = build_pod(job, action, self.settings)
+            pod = build_pod(job, action, settings)
             await self.api.create(PODS, self.key.namespace, pod, dry_run=True)
         except ValueError as error:
             return f"{where}: {error}"
@@ -219,8 +233,11 @@ class KubePods:
         if claim is not None and not is_finished(job.status):  # a finished job needs the volume with the model
             documents.append((CLAIMS, claim))
         if action.role is PodRole.CLIENT:
-            used = [volume.get("name") for volume in entries(pod["spec"].get("volumes"))]
-            documents += [(CLAIMS, claim) for name, claim in client_claims(job, action.index).items() if name in used]
+            sources = (as_object(volume.get("persistentVolumeClaim")) for volume in entries(pod["spec"].get("volumes")))
+            used = [source.get("claimName") for source in sources]
+            documents += [
+                (CLAIMS, claim) for claim in client_claims(job, action.index).values() if name_of(claim) in used
+            ]
         return documents
 
     async def _create(self, kind: Kind, document: Document, kept: KeptVolume | None = None) -> Document:
