@@ -12,6 +12,7 @@ from pydantic import ValidationError
 from fedjob._errors import ProgramError
 from fedjob._observer import observer
 from fedjob_protocol._environment import FIXED_HASH_SEED
+from fedjob_protocol._long_variables import as_variables
 from fedjob_protocol._user import user_variables
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
 from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
@@ -132,7 +133,7 @@ def start_predictor(config: ClientConfig, *, log: Path, folder: Path) -> Program
     environment = {
         **os.environ,
         **user_variables(os.environ),
-        CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True),
+        **as_variables(CONFIG_VARIABLE, config.model_dump_json(by_alias=True, exclude_none=True)),
     }
     return Program("fedjob_client", "--host", HOST, "--port", "0", environment=environment, log=log, folder=folder)
 

@@ -14,7 +14,7 @@ from fedjob._manifest.checks import missing_paths, problems_here
 from fedjob._manifest.grouping import host_to_measure
 from fedjob._manifest.reading import with_layout
 from fedjob._observer import option, warn
-from fedjob_operator.adapters.kube.admission import cluster_demands
+from fedjob_operator.adapters.kube.admission import cluster_demands, template_faults
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import built_in_model, evaluation_modes, federation_group, group_size
 from fedjob_operator.api.rules import unsupported_on_cluster
@@ -26,6 +26,7 @@ from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.rounds import training_config
 from fedjob_protocol._environment import FIXED_HASH_SEED
 from fedjob_protocol._gpus import gpus_variable
+from fedjob_protocol._long_variables import as_variables
 from fedjob_protocol._user import user_variables
 from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig, PartitionScheme
@@ -56,10 +57,10 @@ def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
     """Import the trainers of a job, and return why it cannot run on this machine.
 
     Raises:
-        ManifestError: If it can run neither here nor on a cluster, or a trainer cannot be imported.
+        ManifestError: If it can run neither here nor on a cluster, or a template or a trainer is invalid.
     """
     here, on_cluster = problems_here(job), unsupported_on_cluster(job.spec)
-    if nowhere := [problem for problem in here if problem in on_cluster]:
+    if nowhere := [problem for problem in here if problem in on_cluster] + [*template_faults(job)]:
         raise ManifestError(nowhere)
     for demand in cluster_demands(job):
         warn(f"warning: a cluster refuses {demand}")
@@ -99,14 +100,17 @@ def trial_settings(
         leaks=_leak_check(job, index, import_path, hosting),
         host=host_to_measure(job, index, import_path, hosting.chosen),
     )
-    arguments = [_training(job, index).model_dump_json(by_alias=True), options.model_dump_json(by_alias=True)]
-    return arguments, {
+    environment = {
         **FIXED_HASH_SEED,
         **os.environ,
         **user_variables(os.environ),
         **gpus_variable(group.gpus),
-        CONFIG_VARIABLE: config,
+        **as_variables(CONFIG_VARIABLE, config),
     }
+    documents = {"FEDJOB_TRIAL_TRAINING": _training(job, index), "FEDJOB_TRIAL_OPTIONS": options}
+    for name, document in documents.items():  # they may be too long for arguments
+        environment |= as_variables(name, document.model_dump_json(by_alias=True))
+    return [*documents], environment
 
 
 def data_at_sites(job: FederatedJob) -> str | None:

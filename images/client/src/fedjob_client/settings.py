@@ -22,6 +22,7 @@ from fedjob_client.site._authority import server_context
 from fedjob_client.site._job_policy import need_of_agent
 from fedjob_client.site.proxies import Proxy
 from fedjob_protocol._cgroups import usable_cores
+from fedjob_protocol._long_variables import long_variable
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.code_settings import ARCHIVE_VARIABLE, ConfigWithCode
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device, Role
@@ -167,13 +168,15 @@ def state_folder(environment: Mapping[str, str], port: int) -> Path | None:
 
 def read_config(environment: Mapping[str, str]) -> ClientConfig | None:
     """Read the job from the environment; return ``None`` if there is none."""
-    text = environment.get(CONFIG_VARIABLE)
-    if not text:
+    if not environment.get(CONFIG_VARIABLE):
         return None
     try:
+        text = long_variable(environment, CONFIG_VARIABLE)
         return (ConfigWithCode if ARCHIVE_VARIABLE in environment else ClientConfig).model_validate_json(text)
     except ValidationError as problem:
         raise SettingsError(f"{CONFIG_VARIABLE}: {describe(problem, ClientConfig)}") from None
+    except ValueError as problem:
+        raise SettingsError(f"{CONFIG_VARIABLE}: {problem}") from None
 
 
 def prepare_environment(environment: MutableMapping[str, str]) -> None:

@@ -39,6 +39,7 @@ from fedjob_operator.core.startup import choose_checkpoint
 from fedjob_operator.ports import CallError, StatusConflictError, StoreUnavailableError
 from fedjob_protocol._environment import FIXED_HASH_SEED
 from fedjob_protocol._gpus import SLOT_VARIABLE, free_slot, gpus_variable
+from fedjob_protocol._long_variables import as_variables
 from fedjob_protocol.aggregator_api import checkpoint_name
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, TERMINATION_LOG_VARIABLE, Device
 from fedjob_protocol.credentials import REQUIRE_TLS_OPTION, credential, pod_environment, pod_holder
@@ -338,7 +339,7 @@ class LocalPods:
             as_host=True,
         )
         extra = {
-            CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True),
+            **as_variables(CONFIG_VARIABLE, config.model_dump_json(by_alias=True, exclude_none=True)),
             "FEDJOB_STATE_DIR": str(settings.folder / "clients"),
             **ledger_variables(job),
             **self._take_gpus(job, action),
@@ -360,13 +361,14 @@ class LocalPods:
         groups = None if self._settings.sessions is not None else external_groups(job)
         if groups is None:
             return {}
+        listed = as_variables(EXTERNAL_GROUPS_VARIABLE, groups.model_dump_json(by_alias=True))
         if federation_of(job.spec):  # its tokens are derived
-            return {EXTERNAL_GROUPS_VARIABLE: groups.model_dump_json(by_alias=True)}
+            return listed
         token = self._settings.environment.get(REGISTRATION_TOKEN_VARIABLE, "")
         folder = str(Path(self._settings.environment.get(MEMBER_TOKENS_VARIABLE, "")).resolve())
         tokens = {registration_variable(position): token for position in range(len(groups.groups))}
         tokens |= {members_variable(position): folder for position, group in enumerate(groups.groups) if group.members}
-        return {EXTERNAL_GROUPS_VARIABLE: groups.model_dump_json(by_alias=True), **tokens}
+        return listed | tokens
 
     def _termination_log(self, key: ProcessKey) -> Path:
         return self._settings.folder / "run" / "{}-{}-{}.termination".format(*key)

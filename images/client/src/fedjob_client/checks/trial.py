@@ -15,6 +15,7 @@ from fedjob_client.checks.leaks import Verdict, judge, unknown
 from fedjob_client.checks.orders import Orders, UnfinishedError
 from fedjob_client.errors import ArchitectureError, DataError, SettingsError, TrainerError, explained
 from fedjob_client.settings import prepare_environment, read_config
+from fedjob_protocol._long_variables import long_variable
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.process import log_to_stderr
 from fedjob_protocol.training import TrainingConfig
@@ -36,7 +37,10 @@ SET_ORDER: Final = (
 
 
 def main() -> None:
-    """Call a trainer, or only import it: ``json|text HYPERPARAMETERS OPTIONS`` or ``import TRAINER FOLDER``."""
+    """Call a trainer, or only import it: ``json|text HYPERPARAMETERS OPTIONS`` or ``import TRAINER FOLDER``.
+
+    Hyperparameters and options are the names of variables.
+    """
     log_to_stderr("warning")
     prepare_environment(os.environ)
     config = read_config(os.environ)
@@ -44,15 +48,18 @@ def main() -> None:
         case ["import", trainer, folder]:
             sys.exit(_import(trainer, folder))
         case ["text", training, options] if config:
-            _try(config, TrainingConfig.model_validate_json(training), TrialOptions.model_validate_json(options))
+            _try(config, *_read(training, options))
         case ["json", training, options] if config:
             with redirect_stdout(sys.stderr):
-                found = _try(
-                    config, TrainingConfig.model_validate_json(training), TrialOptions.model_validate_json(options)
-                )
+                found = _try(config, *_read(training, options))
             print(json.dumps(found))
         case _:
             sys.exit("start this program with: fedjob try FILE")
+
+
+def _read(training: str, options: str) -> tuple[TrainingConfig, TrialOptions]:
+    read = partial(long_variable, os.environ)
+    return TrainingConfig.model_validate_json(read(training)), TrialOptions.model_validate_json(read(options))
 
 
 def _import(trainer: str, folder: str) -> int:
