@@ -48,7 +48,7 @@ jobs:
   client:
     # Image of client groups that set none.
     image: {repository: client, tag: "", digest: ""}
-    # There are no limits, so that a LimitRange of the namespace can set them. null: no requests either.
+    # These requests give way to a LimitRange of the namespace, and to limits in a template. null: no requests.
     resources:
       requests: {cpu: 50m, memory: 128Mi}
   # Image of pods with a pretrained model, or whose submitted code imports PyTorch.
@@ -63,8 +63,10 @@ jobs:
   # PodTemplateSpec that is merged over all pods: labels, tolerations, nodeSelector, imagePullSecrets, volumes. A container
   # called client or aggregator only applies to pods of this kind. README.md has an example with a proxy and a private CA.
   template: {}
-  # Pod Security Standard that all pods have to meet; privileged allows everything.
+  # Pod Security Standard that all pods have to meet: restricted, baseline, or privileged, which allows everything.
   podSecurity: restricted
+  # Types of volumes that pods may have although that standard forbids them, such as [nfs].
+  extraVolumeTypes: []
   # Group that owns the volumes. Not set if the cluster assigns one (OpenShift).
   fsGroup: 10001
   # For jobs that do not set them; null: no limit.

@@ -7,6 +7,7 @@ import pytest
 import yaml
 
 from fedjob_operator.__main__ import main
+from fedjob_operator.api.settings import JobSettings
 from tests.chart.helm import CHART, NAMESPACE, HelmError, parse
 from tests.support.repository import ROOT
 
@@ -147,6 +148,16 @@ def test_several_operators_are_spread_and_never_all_disrupted(helm):
     assert spread["labelSelector"] == spec["selector"]
     budget = out.one("PodDisruptionBudget")["spec"]
     assert budget == {"maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow", "selector": spec["selector"]}
+
+
+def test_the_standard_and_further_types_of_volumes_reach_the_operator(helm):
+    def settings(**values):
+        (container,) = helm.template(**values).one("Deployment")["spec"]["template"]["spec"]["containers"]
+        return container["args"][0].removeprefix("--jobs=")
+
+    found = JobSettings.model_validate_json(settings(jobs__podSecurity="baseline", jobs__extraVolumeTypes=["nfs"]))
+    assert (found.pod_security, found.extra_volume_types) == ("baseline", {"nfs"})
+    assert "extraVolumeTypes" not in settings(), "an older operator would refuse it"
 
 
 def pods(out):

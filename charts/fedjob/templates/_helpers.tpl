@@ -53,6 +53,9 @@ app.kubernetes.io/part-of: fedjob
 {{- $_ := set $torch "repository" (printf "%s-torch" $jobs.client.image.repository) -}}
 {{- end -}}
 {{- $_ := unset $jobs "clientTorch" -}}
+{{- if not $jobs.extraVolumeTypes -}}
+{{- $_ := unset $jobs "extraVolumeTypes" -}}
+{{- end -}}
 {{- if $torch.repository -}}
 {{- $_ := set $jobs "clientTorch" (dict "image" (include "fedjob.image" (dict "image" $torch "root" $))) -}}
 {{- end -}}
@@ -124,6 +127,9 @@ app.kubernetes.io/part-of: fedjob
 - apiGroups: [apps]
   resources: [deployments]
   verbs: [create, get, update, delete]
+- apiGroups: [""]
+  resources: [limitranges]
+  verbs: [list]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [create, list, delete]
