@@ -53,7 +53,6 @@ from fedjob_operator.core.clients import client_group, external_groups, pod_name
 from fedjob_operator.core.gpus import GPU_RESOURCE, gpu_limits, gpus_of
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import PodRole
-from fedjob_operator.core.pods import is_admitted_together
 from fedjob_protocol._gpus import gpus_variable
 from fedjob_protocol.code_settings import ConfigWithCode
 from fedjob_protocol.config import (
@@ -201,9 +200,9 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
     if gpus:  # a request of an extended resource has to equal its limit
         resources = merged(resources, {kind: {GPU_RESOURCE: str(gpus)} for kind in ("limits", "requests")})
     container = _client_container(job, config, resources, settings)
-    if is_admitted_together(job):
-        # Kueue only accepts replacements for failed pods, and a drained client would exit with 0.
-        container["env"].append({"name": STOPPED_EXIT_CODE_VARIABLE, "value": str(128 + SIGTERM)})
+    # The kubelet drops its reason for stopping a pod that exits with 0, and Kueue only accepts replacements for failed
+    # pods.
+    container["env"].append({"name": STOPPED_EXIT_CODE_VARIABLE, "value": str(128 + SIGTERM)})
     claims = client_claims(job, action.index) if action.role is PodRole.CLIENT else {}
     has_ledger = differential(job.spec.privacy, PrivacyUnit.RECORD)
     templates = client_group(job, action.index).volume_claim_templates
@@ -215,7 +214,8 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
     ]
     if STATE_VOLUME in claims and has_ledger:
         container["volumeMounts"].append({"name": STATE_VOLUME, "mountPath": STATE_FOLDER})
-        variables = ledger_variables(job, is_first_pod=action.ordinal == 0 and job.status.volume is None)
+        is_first = action.ordinal == 0 or action.follows_refusals
+        variables = ledger_variables(job, is_first_pod=is_first and job.status.volume is None)
         container["env"] += [{"name": name, "value": value} for name, value in variables.items()]
     volumes += _initial_model_volumes(job, container) + code_volumes(code_of(job, action.index), container)
     return _client_spec(job, action.index, container, volumes, settings)

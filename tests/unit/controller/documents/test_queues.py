@@ -70,11 +70,11 @@ def test_queue_metadata_round_trips():
     assert view(without).pod_group is None
 
 
-def test_a_stopped_client_of_a_group_counts_as_failed_so_that_it_is_replaced():
+def test_a_stopped_client_fails_so_that_it_is_replaced_and_keeps_the_kubelets_reason():
     def exit_code(job, action):
         (container,) = build_pod(job, action, SETTINGS)["spec"]["containers"]
         return {item["name"]: item.get("value") for item in container["env"]}.get("FEDJOB_STOPPED_EXIT_CODE")
 
     assert [exit_code(queued(), action) for action in (CLIENT, EVALUATOR, AGGREGATOR)] == ["143", "143", None]
-    assert exit_code(queued(clientPods="PerRound"), CLIENT) is None
-    assert exit_code(queued(labels={}), CLIENT) is None
+    assert exit_code(queued(clientPods="PerRound"), CLIENT) == "143"
+    assert exit_code(queued(labels={}), CLIENT) == "143"
