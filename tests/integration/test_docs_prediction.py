@@ -2,7 +2,6 @@
 
 import html
 import runpy
-import shutil
 import subprocess
 
 import numpy as np
@@ -15,11 +14,11 @@ from tests.support.cohorts import cohort, study, write_table
 from tests.support.repository import ROOT, blocks
 from tests.support.runs import environment
 
-GENERATE, THREE_COMMANDS, PREDICT, COX = blocks(ROOT / "docs/studies/prediction.md", "sh")
+GENERATE = blocks(ROOT / "docs/start/first-study.md", "sh")[0]
+THREE_COMMANDS, PREDICT, COX = blocks(ROOT / "docs/studies/prediction.md", "sh")
 
 
 def follow(commands, folder):
-    shutil.copytree(ROOT / "examples/60-study", folder / "examples/60-study")
     command = ["bash", "-euc", GENERATE + commands]
     done = subprocess.run(command, cwd=folder, env=environment(), capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -30,12 +29,12 @@ def follow(commands, folder):
 @pytest.mark.timeout(300)
 def test_three_commands_give_a_model_and_say_how_it_was_made(tmp_path):
     folder = follow(THREE_COMMANDS + PREDICT, tmp_path)
-    report = fedjob.open(folder / "runs/study").report().to_dict()
+    report = fedjob.open(folder / "runs/prediction").report().to_dict()
     low, high = report["metrics"]["aucInterval"]
     assert 0.6 < low < report["metrics"]["overall"]["auc"] < high < 0.9
     assert sum(group["rows"] for group in report["calibration"]) == report["rows"][1]["overall"]["count"] == 450
     assert (report["warnings"], "not checked" in report["methods"]) == ([], False)
-    page = html.unescape((folder / "study-report.html").read_text("utf-8"))
+    page = html.unescape((folder / "prediction-report.html").read_text("utf-8"))
     for words in (
         "450 rows were held out",
         "Gaps in BMI",
@@ -50,8 +49,8 @@ def test_three_commands_give_a_model_and_say_how_it_was_made(tmp_path):
 @pytest.mark.timeout(300)
 def test_the_hazard_ratios_are_those_of_the_pooled_rows(tmp_path):
     folder = follow(COX, tmp_path)
-    found = pd.DataFrame(fedjob.open(folder / "runs/cox").report().to_dict()["coefficients"])
-    patients = runpy.run_path(folder / "make_data.py")["patients"]
+    found = pd.DataFrame(fedjob.open(folder / "runs/hazard").report().to_dict()["coefficients"])
+    patients = runpy.run_path(ROOT / "examples/60-study/make_data.py")["patients"]
     sites = [("north", 900, 66), ("south", 700, 69), ("east", 500, 62), ("west", 150, 64)]
     rows = pd.DataFrame([row for site in sites for row in patients(*site)])
     x = pd.get_dummies(rows.drop(columns="Patient"), prefix_sep="=", drop_first=True, dtype=float)

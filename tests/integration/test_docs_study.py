@@ -1,4 +1,4 @@
-"""docs/start/first-study.md and examples/60-study: from four files to the report, by the commands of the page."""
+"""docs/start/first-study.md, the guides to formulas in docs/studies, and examples/60-study, by their commands."""
 
 import csv
 import html
@@ -23,8 +23,9 @@ from tests.support.repository import ROOT, blocks
 from tests.support.runs import environment
 
 PAGE, EXAMPLE = ROOT / "docs/start/first-study.md", ROOT / "examples/60-study"
-GENERATE, THREE_COMMANDS, COX = blocks(PAGE, "sh")
-BY_HAND, GROUP = blocks(PAGE, "yaml")
+GUIDES = ROOT / "docs/studies"
+GENERATE, *THREE_COMMANDS = blocks(PAGE, "sh")
+BY_HAND, GROUP = blocks(GUIDES / "running.md", "yaml")
 EXPORT = "fedjob report runs/study -o json > study.json\nfedjob report runs/study -o csv --file study.csv\n"
 
 
@@ -37,9 +38,15 @@ def shell(script, folder):
 
 @pytest.fixture
 def folder(tmp_path):
-    shutil.copytree(EXAMPLE, tmp_path / "examples/60-study")
     shell(GENERATE, tmp_path)
     return tmp_path / "study"
+
+
+def follow(guide, folder):
+    """Run the example of a guide, and check the output that the guide quotes."""
+    (commands,) = blocks(GUIDES / guide, "sh")
+    output = shell(commands, folder)
+    assert [text for text in blocks(GUIDES / guide, "text") if text not in output] == []
 
 
 def pooled_rows():
@@ -51,8 +58,12 @@ def pooled_rows():
 
 @pytest.mark.timeout(300)
 def test_three_commands_lead_from_the_files_to_the_pooled_estimates(folder):
-    output = shell(THREE_COMMANDS, folder)
-    assert blocks(PAGE, "text")[0] in output
+    output = shell("".join(THREE_COMMANDS), folder)
+    first_rows, notes, estimates, _ = blocks(PAGE, "text")
+    assert (folder / "north.csv").read_text("utf-8").startswith(first_rows)
+    assert notes in output
+    assert estimates in output
+    assert blocks(GUIDES / "tables.md", "text")[0] in (folder / "job.yaml").read_text("utf-8")
     assert "  fedjob report runs/study\n" in output
     assert "warning" not in output
     report = json.loads(invoke("report", "runs/study", "-o", "json", cwd=folder).stdout)
@@ -61,12 +72,38 @@ def test_three_commands_lead_from_the_files_to_the_pooled_estimates(folder):
     pooled = sm.formula.logit("Readmitted ~ Diabetes + Age + Sex + BMI + Smoking + Creatinine + site", rows).fit(disp=0)
     assert [found["low"], found["high"]] == pytest.approx([*pooled.conf_int().loc["Diabetes"]], rel=1e-6)
     assert report["methods"] in html.unescape((folder / "study-report.html").read_text("utf-8"))
-    assert load_manifest(folder / "job.yaml").spec == load_manifest(EXAMPLE / "job.yaml").spec
+
+
+def test_files_in_four_formats_give_the_example_and_name_each_guess(tmp_path):
+    shutil.copytree(EXAMPLE, tmp_path / "examples/60-study")
+    follow("files.md", tmp_path)
+    assert load_manifest(tmp_path / "formats/job.yaml").spec == load_manifest(EXAMPLE / "job.yaml").spec
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_the_example_of_a_prediction_has_its_report_and_its_model(folder):
+def test_a_subset_and_another_reference_give_the_pooled_estimates(folder):
+    follow("regression.md", folder)
+    report = json.loads(invoke("report", "runs/older", "-o", "json", cwd=folder).stdout)
+    formula = "Readmitted ~ Diabetes + I(Age / 10) + C(Smoking, Treatment('never')) + site"
+    pooled = sm.formula.logit(formula, pooled_rows().query("Age >= 65")).fit(disp=0).params
+    found = [item["estimate"] for item in report["coefficients"] if not item["term"].startswith((".site", "(inter"))]
+    assert sorted(found) == pytest.approx(sorted(pooled.filter(regex="Diabetes|Age|Smoking")), rel=1e-6)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_a_random_intercept_has_its_deviation_in_the_report(folder):
+    follow("site-effects.md", folder)
+    report = json.loads(invoke("report", "runs/mixed", "-o", "json", cwd=folder).stdout)
+    assert 0 <= report["model"]["siteDeviation"] < 0.2  # the hospitals differ only in age
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_the_example_of_a_prediction_has_its_report_and_its_model(tmp_path):
+    folder = tmp_path
+    runpy.run_path(shutil.copy(EXAMPLE / "make_data.py", folder), run_name="__main__")
     tables = "--table north.xlsx --table south.csv --table east.txt --table west.parquet"
     commands = f"fedjob init --label Readmitted --ignore Days {tables}\nfedjob run job.yaml\nfedjob report runs/study\n"
     output = shell(commands + EXPORT, folder).partition("study: runs/study")[2]
@@ -107,7 +144,7 @@ def test_the_example_of_a_prediction_has_its_report_and_its_model(folder):
 
 @pytest.mark.slow
 def test_the_hazard_ratios_are_those_of_the_pooled_rows(folder):
-    shell(COX, folder)
+    follow("survival.md", folder)
     report = json.loads(invoke("report", "runs/cox", "-o", "json", cwd=folder).stdout)
     rows, found = pooled_rows(), pd.DataFrame(report["coefficients"])
     pooled = sm.PHReg(

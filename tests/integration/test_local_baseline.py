@@ -1,6 +1,5 @@
 """``training.localBaseline`` in real processes, and docs/studies/local-baseline.md."""
 
-import shutil
 import subprocess
 import sys
 
@@ -24,13 +23,14 @@ def test_the_guide_gives_a_verdict_for_each_hospital(tmp_path):
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
-    shutil.copytree(ROOT / "examples/60-study", tmp_path / "examples/60-study")
-    printed, folder = output(tmp_path, "bash", "-euc", blocks(PAGE, "sh")[0]), tmp_path / "study"
-    report = fedjob.open(folder / "runs/study").report()
+    commands = blocks(ROOT / "docs/start/first-study.md", "sh")[0] + blocks(PAGE, "sh")[0]
+    printed, folder = output(tmp_path, "bash", "-euc", commands), tmp_path / "study"
+    assert blocks(PAGE, "text")[0] in printed
+    report = fedjob.open(folder / "runs/compare").report()
     summary = report.local_baseline.details["summary"]
     assert f"against training alone: {summary} (round " in printed
-    assert summary in output(folder, "fedjob", "describe", "runs/study")
-    assert "Did federating help?" in (folder / "study-report.html").read_text("utf-8")
+    assert summary in output(folder, "fedjob", "describe", "runs/compare")
+    assert "Did federating help?" in (folder / "compare-report.html").read_text("utf-8")
     lines = output(folder, sys.executable, "-c", blocks(PAGE, "python")[0]).splitlines()
     assert [line.split()[0] for line in lines] == ["north", "south", "east", "west"]
 
