@@ -16,7 +16,7 @@ from tokenizers import Tokenizer, models, pre_tokenizers
 
 from fedjob._manifest.flower import app_document
 from fedjob._manifest.reading import read_document
-from tests.support.repository import ROOT, section
+from tests.support.repository import ROOT, blocks
 from tests.support.runs import fedjob
 
 STANDINS = Path(__file__).parent / "standins"
@@ -174,8 +174,7 @@ def test_a_numpy_client_creates_the_model_for_a_custom_strategy(small):
 
 
 def test_the_documented_commands_work(small):
-    written = section(ROOT / "docs/training/flower.md", "Flower")
-    commands = [line for line in written.splitlines() if line.startswith("fedjob ")]
+    commands = "".join(blocks(ROOT / "docs/training/flower.md", "sh")).splitlines()
     assert len(commands) == 4
     for command in commands:
         done = fedjob(*shlex.split(command)[1:], cwd=small)

@@ -2,6 +2,7 @@
 
 import json
 import textwrap
+from contextlib import chdir
 from dataclasses import replace
 
 import numpy as np
@@ -353,22 +354,19 @@ def test_the_example_is_short_and_learns(tmp_path):
 
 @pytest.fixture
 def guide(tmp_path):
-    """The guide to trainers, whose script, client and manifest are in `tmp_path` beside the clients' files."""
-    guide = ROOT / "docs/training/trainer.md"
-    script, client = blocks(guide, "python")[:2]
+    """The guide to PyTorch, whose script, client and manifest are in `tmp_path` beside the clients' files."""
+    guide = ROOT / "docs/training/pytorch.md"
+    script, client, data = blocks(guide, "python")[:3]
     (tmp_path / "wear.py").write_text(script, encoding="utf-8")
     (tmp_path / "client.py").write_text(client, encoding="utf-8")
     (tmp_path / "job.yaml").write_text(blocks(guide, "yaml")[0], encoding="utf-8")
-    (tmp_path / "data").mkdir()
-    generator = np.random.default_rng(1)
-    for name in ("north", "south", "held-out"):
-        x = generator.normal(size=(300, 8)).astype(np.float32)
-        np.savez(tmp_path / "data" / name, x=x, y=(x[:, 0] > 0).astype(np.int64))
+    with chdir(tmp_path):
+        exec(data, {})
     return guide
 
 
 def test_the_guide_takes_a_script_to_a_job_and_the_model_back_to_the_script(guide, tmp_path, monkeypatch):
-    back = blocks(guide, "python")[2]
+    back = blocks(guide, "python")[3]
     commands = [line.split("#")[0].split() for line in blocks(guide, "sh")[0].splitlines()]
     # `fedjob open` serves its page until it is interrupted.
     typed = [command[1:] for command in commands if command[0] == "fedjob" and command[1] != "open"]
@@ -391,7 +389,7 @@ def test_the_guide_takes_a_script_to_a_job_and_the_model_back_to_the_script(guid
 
 
 def test_the_objective_of_the_guide_is_a_metric_of_the_trainers_own_evaluation(guide, tmp_path):
-    own = blocks(guide, "python")[3].partition("    ...\n")[2]
+    own = blocks(guide, "python")[4].partition("    ...\n")[2]
     with (tmp_path / "client.py").open("a", encoding="utf-8") as file:
         file.write(own)
     with (tmp_path / "wear.py").open("a", encoding="utf-8") as file:
