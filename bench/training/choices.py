@@ -1,4 +1,4 @@
-"""Compare strategies and training settings for docs/training/strategies.md: print tables, and write docs/pictures.
+"""Compare strategies and epochs for the guides in docs/training: print tables, and write docs/pictures.
 
     python -m bench choices [--seeds 3]
 

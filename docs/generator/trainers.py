@@ -34,7 +34,7 @@ def trainers() -> str:
             blocks += [f"## {name}", f"In `{module}`:", fence("python", shown)]
     return page(
         "Trainers",
-        "The interface between a client and your code. The [guide](../training/trainer.md) explains how to start. "
+        "The interface between a client and your code. The [guide](../training/index.md) explains how to start. "
         "`Params` is a dict from names to float32 or float64 arrays, `Metrics` a dict from names to numbers.",
         *blocks,
     )

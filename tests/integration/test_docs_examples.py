@@ -15,7 +15,7 @@ from sklearn.linear_model import SGDClassifier
 
 from tests.integration.steering import invoke
 from tests.support.repository import ROOT, blocks
-from tests.support.runs import PROGRAMS, fedjob, manifest, write_manifest
+from tests.support.runs import PROGRAMS, fedjob
 
 EXAMPLES = ROOT / "examples"
 TWO_ROUNDS = "spec.rounds=2"
@@ -129,9 +129,9 @@ def test_the_programs_install_and_run_as_in_the_readme(tmp_path):
     run_briefly(EXAMPLES / "01-minimal.yaml", tmp_path, TWO_CLIENTS, settings={"PYTHONPATH": str(tmp_path / "site")})
 
 
-def test_the_manifest_of_the_readme_runs_with_the_trainer_of_the_docs(tmp_path):
+def test_the_manifest_of_the_guide_runs_with_the_trainer_of_the_guide(tmp_path):
     (code,) = [block for block in blocks(ROOT / "docs/training/trainer.md", "python") if "class MyTrainer:" in block]
-    (manifest,) = blocks(ROOT / "README.md", "yaml")
+    manifest = blocks(ROOT / "docs/training/jobs.md", "yaml")[0]
     (tmp_path / "my_package").mkdir()
     (tmp_path / "my_package/client.py").write_text(code, encoding="utf-8")
     file = tmp_path / "job.yaml"
@@ -141,32 +141,18 @@ def test_the_manifest_of_the_readme_runs_with_the_trainer_of_the_docs(tmp_path):
 
 
 def test_the_guide_for_scikit_learn_trains_on_own_files_and_gives_the_model_back(tmp_path):
-    trainer, loading = [
-        block for block in blocks(ROOT / "docs/training/trainer.md", "python") if "SGDClassifier" in block
-    ][:2]
+    guide = ROOT / "docs/training/scikit-learn.md"
+    trainer, loading = blocks(guide, "python")
+    (tmp_path / "job.yaml").write_text(blocks(guide, "yaml")[0])
     (tmp_path / "client.py").write_text(trainer)
     random = np.random.default_rng(1)
     centers = random.normal(size=(3, 4)) * 3
     for name in ("north", "south", "held-out"):
         y = random.integers(0, 3, 200)
         np.savez(tmp_path / f"{name}.npz", x=centers[y] + random.normal(size=(200, 4)), y=y)
-    groups = [
-        {"name": name, "replicas": 1, "trainer": "client:Linear", "data": {"path": f"{name}.npz"}}
-        for name in ("north", "south")
-    ]
-    job = manifest(
-        "wear",
-        rounds=3,
-        model={"name": "wear"},
-        training={"learningRate": 0.01},
-        clientGroups=groups,
-        evaluation={"data": {"path": "held-out.npz"}},
-        objective={"metric": "accuracy", "mode": "Max"},
-    )
-    done = fedjob("run", write_manifest(tmp_path, job), cwd=tmp_path)
-    assert done.returncode == 0, done.stdout + done.stderr
-    pulled = invoke("model", "pull", "runs/wear", "--format", "npz", "--file", "wear.npz", cwd=tmp_path)
-    assert pulled.exit_code == 0, pulled.stderr
+    for command in blocks(guide, "sh")[0].splitlines():
+        done = fedjob(*command.split()[1:], cwd=tmp_path)
+        assert done.returncode == 0, done.stdout + done.stderr
     names = {"np": np, "SGDClassifier": SGDClassifier}
     exec(loading.replace('"wear.npz"', repr(str(tmp_path / "wear.npz"))), names)  # as a reader does
     with np.load(tmp_path / "held-out.npz") as held_out:

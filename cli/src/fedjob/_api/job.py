@@ -113,7 +113,7 @@ class Job:
         clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`. Default: all.
         clients_per_pod: Clients that share a pod or process, in all groups that are not external. Default: 1 on a
             cluster; `run` chooses more if a process for each would not fit.
-        vectorize: Let the clients of a process [train together](../training/simulation.md#clients-that-train-together).
+        vectorize: Let the clients of a process [train together](../training/vectorize.md).
         **spec: [Fields of the spec](federatedjob.md), as for `replace`.
     """
 
@@ -235,7 +235,7 @@ class Job:
             clients: Divide the examples of one path among this many clients.
             privacy: The field of the spec, such as `{"secure_aggregation": {}}`.
             local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
-            **parameters: `label`, `group` and the other [parameters of the data set](../training/data.md), also in
+            **parameters: `label`, `group` and the other [parameters](../training/images-and-texts.md), also in
                 snake_case.
         """
         request = _examples_request(IMAGES, images, base, parameters)
@@ -268,7 +268,7 @@ class Job:
             clients: Divide the examples of one file among this many clients.
             privacy: The field of the spec, such as `{"secure_aggregation": {}}`.
             local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
-            **parameters: `text`, `label`, `group` and the other [parameters of the data set](../training/data.md),
+            **parameters: `text`, `label`, `group` and the other [parameters](../training/images-and-texts.md),
                 also in snake_case. Without `label`, the job tunes a language model.
         """
         request = _examples_request(TEXTS, texts, base, parameters)
@@ -318,7 +318,7 @@ class Job:
             clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`.
             clients_per_pod: Clients that share a pod or process, in all groups that are not external.
             vectorize: Let the clients of a process
-                [train together](../training/simulation.md#clients-that-train-together).
+                [train together](../training/vectorize.md).
             **spec: Fields of the spec, in camelCase or snake_case. A mapping is merged, a list is replaced, and `None`
                 restores the default. `strategy="FedAdam"` sets the name of a section; a new name drops its parameters.
                 The name of a strategy may be your class: `strategy={"name": Mine, "parameters": {"rate": 2}}`.
@@ -475,7 +475,7 @@ class Job:
         replace: bool = False,
         **where: Unpack[ClusterArguments],
     ) -> Run:
-        """Create the job on a cluster, [with its code](../training/trainer.md#on-a-cluster), and return at once.
+        """Create the job on a cluster, [with its code](../training/submitting.md), and return at once.
 
         Args:
             code: Send the files of trainer and algorithm. Default: for a trainer alone, unless it has an image.

@@ -1,6 +1,6 @@
 """The interface of trainers. A manifest names yours as ``trainer: my_package.client:MyTrainer``.
 
-`docs/training/trainer.md` has examples with PyTorch and scikit-learn.
+`docs/training/trainer.md` has an example.
 """
 
 import importlib

@@ -12,7 +12,7 @@ For example, with the manifest's data set::
 For your own data override `TorchTrainer.make_loader`, for your own training loop `TorchTrainer.fit`. PyTorch is not a
 dependency of this package; install it yourself.
 
-`docs/training/trainer.md` says which tensors are shared.
+`docs/training/tensors.md` says which tensors are shared.
 """
 
 from fedjob_client.torch.proximal import each_step
