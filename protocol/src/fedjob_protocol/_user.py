@@ -47,6 +47,17 @@ def _exists_or_can_be_created(folder: Path) -> bool:
     return nearest == folder or (nearest.is_dir() and os.access(nearest, os.W_OK))
 
 
+def keep_files_private(folder: Path | None) -> None:
+    """Hide this process's new files from other users, if ``folder`` is open to all like /tmp or the images' /state.
+
+    In any other folder, its owner has decided who may read.
+    """
+    shared = stat.S_ISVTX | stat.S_IWOTH
+    with suppress(OSError):  # it does not exist yet
+        if folder and folder.stat().st_mode & shared == shared:
+            os.umask(0o077)
+
+
 def compiled_code_folder(environment: Mapping[str, str]) -> Path:
     """Return a folder for compiled kernels that only this user can write, since Numba executes its content."""
     base = environment.get("XDG_CACHE_HOME") or (environment.get("HOME") and f"{environment['HOME']}/.cache")

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from fedjob_protocol._code_folder import enter_code_folder
-from fedjob_protocol._user import compiled_code_folder, user_variables
+from fedjob_protocol._user import compiled_code_folder, keep_files_private, user_variables
 from fedjob_protocol.code_archive import digest_of, pack
 from fedjob_protocol.code_settings import ARCHIVE_VARIABLE, DIGEST_VARIABLE
 
@@ -84,6 +84,19 @@ def test_a_temporary_folder_that_others_can_write_is_not_used(unwritable, tempor
 def test_a_program_starts_without_any_writable_folder(unwritable, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", unwritable)
     assert user_variables({"HOME": unwritable}) == {}
+
+
+@pytest.mark.parametrize(("folder", "file"), [(0o1777, 0o600), (0o750, 0o644), (0o2777, 0o644)])
+def test_new_files_are_private_in_a_folder_that_all_users_share(tmp_path, folder, file):
+    tmp_path.chmod(folder)
+    before = os.umask(0o022)
+    try:
+        keep_files_private(tmp_path / "missing")
+        keep_files_private(tmp_path)
+        (tmp_path / "audit.jsonl").touch()
+    finally:
+        os.umask(before)
+    assert stat.S_IMODE((tmp_path / "audit.jsonl").stat().st_mode) == file
 
 
 def test_submitted_code_is_unpacked_without_a_home(tmp_path, unwritable, temporary, monkeypatch):

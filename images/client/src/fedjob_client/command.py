@@ -41,6 +41,7 @@ from fedjob_client.site._job_policy import mandate_of, need_of_agent
 from fedjob_client.site.policy_file import check_record_rules
 from fedjob_client.site.proxies import proxies_for
 from fedjob_client.tasks.metrics import MetricsRecorder
+from fedjob_protocol._user import keep_files_private
 from fedjob_protocol.config import NEW_LEDGER_VARIABLE, ClientConfig
 from fedjob_protocol.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.http_server import open_ports
@@ -108,6 +109,7 @@ class LedgerOptions:
         folder = self.state_dir or state_folder(os.environ, self.port)
         if folder is None:
             raise SettingsError("there is no default state directory here; name one with --state-dir")
+        keep_files_private(folder)
         return folder
 
 
@@ -138,6 +140,7 @@ def start(*, port: Port | None = None, options: Settings = Settings(), policy: S
         )
         settings = with_mandate(settings, os.environ)
         settings.check()
+        keep_files_private(settings.state_dir)
         settings = replace(settings, proxies=proxies_for(servers, os.environ))
     except SettingsError as error:
         _die(error, EXIT_USAGE)

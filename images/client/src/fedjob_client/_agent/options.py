@@ -10,6 +10,7 @@ from cyclopts.types import Directory
 
 from fedjob_client.errors import SettingsError
 from fedjob_client.settings import state_folder
+from fedjob_protocol._user import keep_files_private
 from fedjob_protocol.config import Device
 from fedjob_protocol.object_urls import is_object_url, url_problem
 from fedjob_protocol.options import CommandSettings, between
@@ -34,6 +35,7 @@ class FolderOptions:
         path: Path | None = self.state_dir or state_folder(os.environ, MEMBER_PORT)
         if path is None:
             raise SettingsError("there is no default state directory here; name one with --state-dir")
+        keep_files_private(path)
         return AgentFolder(path, is_default=self.state_dir is None)
 
     def open(self) -> "AgentFolder":
