@@ -4,7 +4,7 @@
 ARG BASE=docker.io/library/python:3.11-slim-bookworm
 
 # Install hash-pinned packages into an environment without pip. Build tools use a separate environment. The Kubernetes
-# models are not compiled: they take 50 MB and the operator never imports them.
+# models are not compiled, because the next step removes them.
 FROM ${BASE} AS packages
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore
 WORKDIR /build
@@ -15,6 +15,8 @@ RUN python3 -m venv /build/tools \
     && /build/tools/bin/pip --python /opt/fedjob/bin/python install --quiet --no-compile --no-deps --require-hashes -r requirements/image-operator.txt \
     && find /opt/fedjob/lib -type d -name tests -path '*/site-packages/*' -prune -exec rm -rf {} + \
     && /opt/fedjob/bin/python -m compileall -q -j 0 -x 'kubernetes/(aio/)?client/(models|api)/' /opt/fedjob/lib
+COPY images/prune.py ./
+RUN /opt/fedjob/bin/python prune.py /opt/fedjob
 
 # Install our distributions into a separate folder, which becomes a small layer above the dependencies.
 FROM packages AS programs
@@ -28,9 +30,10 @@ RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation
     && /opt/fedjob/bin/python -m compileall -q /build/programs
 
 FROM ${BASE}
+# Any user id may write to the home folder, as to /tmp.
 RUN echo 'fedjob:x:10001:10001:FederatedJob:/home/fedjob:/usr/sbin/nologin' >> /etc/passwd \
     && echo 'fedjob:x:10001:' >> /etc/group \
-    && mkdir -p /home/fedjob && chown 10001:10001 /home/fedjob
+    && mkdir -p /home/fedjob && chown 10001:10001 /home/fedjob && chmod 1777 /home/fedjob
 COPY --from=packages /opt/fedjob /opt/fedjob
 COPY --from=programs /build/programs /opt/fedjob
 ENV PATH=/opt/fedjob/bin:$PATH \

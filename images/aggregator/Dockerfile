@@ -14,6 +14,8 @@ RUN python3 -m venv /build/tools \
     && /build/tools/bin/pip --python /opt/fedjob/bin/python install --quiet --no-compile --no-deps --require-hashes -r requirements/image-aggregator.txt \
     && find /opt/fedjob/lib -type d -name tests -path '*/site-packages/*' -prune -exec rm -rf {} + \
     && /opt/fedjob/bin/python -m compileall -q -j 0 /opt/fedjob/lib
+COPY images/prune.py ./
+RUN /opt/fedjob/bin/python prune.py /opt/fedjob
 
 # Install our distributions into a separate folder, which becomes a small layer above the dependencies.
 FROM packages AS programs
@@ -27,9 +29,10 @@ RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation
     && /opt/fedjob/bin/python -m compileall -q /build/programs
 
 FROM ${BASE}
+# Any user id may write to these folders, as to /tmp. A new Docker volume or tmpfs takes the mode of its folder.
 RUN echo 'fedjob:x:10001:10001:FederatedJob:/home/fedjob:/usr/sbin/nologin' >> /etc/passwd \
     && echo 'fedjob:x:10001:' >> /etc/group \
-    && mkdir -p /home/fedjob /data && chown 10001:10001 /home/fedjob /data
+    && mkdir -p /home/fedjob /data && chown 10001:10001 /home/fedjob /data && chmod 1777 /home/fedjob /data
 COPY --from=packages /opt/fedjob /opt/fedjob
 COPY --from=programs /build/programs /opt/fedjob
 # NVIDIA_VISIBLE_DEVICES hides the GPUs from runtimes that expose all of them by default.

@@ -1,4 +1,4 @@
-# The client and evaluator of a federated job, and the base image for custom trainers (see README.md in this folder).
+# The client and evaluator of a federated job, and the base image for custom trainers (see docs/operate/images.md).
 # The context is the repository's root:  docker build -f images/client/Dockerfile --target client -t fedjob.invalid/client:VERSION .
 # --target client-cuda adds NVIDIA GPU support: CUDA comes as Python wheels, the driver from the node.
 # --target client-torch adds PyTorch as well, both for CUDA 13, and the libraries of pretrained models.
@@ -16,6 +16,8 @@ RUN python3 -m venv /build/tools \
     && /build/tools/bin/pip --python /opt/fedjob/bin/python install --quiet --no-compile --no-deps --require-hashes -r requirements/image-client.txt \
     && find /opt/fedjob/lib -type d -name tests -path '*/site-packages/*' -prune -exec rm -rf {} + \
     && /opt/fedjob/bin/python -m compileall -q -j 0 /opt/fedjob/lib
+COPY images/prune.py ./
+RUN /opt/fedjob/bin/python prune.py /opt/fedjob
 
 # Install our distributions into a separate folder, which becomes a small layer above the dependencies.
 FROM packages AS programs
@@ -30,10 +32,10 @@ RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation
 
 # All but our programs and their version, so that layers of libraries above it outlast a change of either.
 FROM ${BASE} AS runtime
-# A new Docker volume at /state takes the owner and mode of this folder; without it, only root could write there.
+# Any user id may write to these folders, as to /tmp. A new Docker volume or tmpfs takes the mode of its folder.
 RUN echo 'fedjob:x:10001:10001:FederatedJob:/home/fedjob:/usr/sbin/nologin' >> /etc/passwd \
     && echo 'fedjob:x:10001:' >> /etc/group \
-    && mkdir -p /home/fedjob /opt/trainer /state && chown 10001:10001 /home/fedjob /state && chmod 700 /state
+    && mkdir -p /home/fedjob /opt/trainer /state && chown 10001:10001 /home/fedjob /state && chmod 1777 /home/fedjob /state
 COPY --from=packages /opt/fedjob /opt/fedjob
 # COPY a custom trainer to /opt/trainer and install its dependencies with pip, which targets the client's environment.
 # NVIDIA_* makes the container runtime mount the driver's compute libraries if a GPU is requested.

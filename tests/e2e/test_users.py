@@ -4,12 +4,15 @@ import json
 
 import pytest
 
-from tests.e2e.jobs import JOB_SECONDS, digits, is_complete
-from tests.support.kubectl import command
+from tests.e2e.installation import OPERATOR_SELECTOR
+from tests.e2e.jobs import JOB_SECONDS, MANY_ROUNDS, digits, is_complete, job_selector
+from tests.support.kubectl import RESOURCE, command, committed
 
 CLASS = "by-hand"
 ASSIGNED = {"runAsUser": 1_000_650_000, "runAsGroup": 0, "fsGroup": 1_000_650_000}
 """As OpenShift does."""
+OTHER_GROUP = {"runAsUser": 4321, "runAsGroup": 4321, "fsGroup": 4321}
+CONTEXT_VALUES = ("operator.podSecurityContext", "jobs.template.spec.securityContext")
 
 
 @pytest.fixture
@@ -39,3 +42,27 @@ def test_a_job_writes_to_a_root_owned_volume_and_its_clients_run_as_any_user(kub
     kubectl.apply(digits("users", rounds=2, aggregator={"storage": storage}, group=clients))
     status = kubectl.wait_for_job("users", is_complete, "Complete", JOB_SECONDS)
     assert status["rounds"]["committed"] == 2, json.dumps(status)
+
+
+@pytest.mark.parametrize("ids", [ASSIGNED, OTHER_GROUP], ids=["group-0", "other-group"])
+def test_the_chart_runs_the_operator_and_all_pods_of_a_job_under_another_id(kubectl, installation, ids):
+    """The variable USER stays unset, and the images have no account with these ids."""
+    options = [f"--set-json={value}={json.dumps(ids)}" for value in CONTEXT_VALUES]
+    try:
+        installation.install(*options)  # it waits until the operator's watches run
+        (operator, *_) = (pod for pod in installation.kubectl.list("pods", OPERATOR_SELECTOR) if stays(pod))
+        kubectl.apply(digits("ids", rounds=MANY_ROUNDS, clients=2))
+        kubectl.wait_for_job("ids", lambda status: committed(status) >= 2, "two rounds", JOB_SECONDS)
+        pods = kubectl.list("pods", job_selector("ids"))
+        assert {"client", "aggregator"} <= {pod["metadata"]["labels"]["fedjob.dev/role"] for pod in pods}
+        for pod in (operator, *pods):
+            there, name = kubectl.within(pod["metadata"]["namespace"]), pod["metadata"]["name"]
+            found = there("exec", name, "--", "sh", "-c", "id -u; id -g").split()
+            assert found == [str(ids["runAsUser"]), str(ids["runAsGroup"])], name
+        kubectl("delete", RESOURCE, "ids")
+    finally:
+        installation.install()
+
+
+def stays(pod):
+    return "deletionTimestamp" not in pod["metadata"]

@@ -88,6 +88,17 @@ def test_the_runtime_stage_only_copies_and_runs_as_the_pod_user(image):
     assert "HOME=/home/fedjob" in environment
 
 
+@each_image
+def test_libraries_are_pruned_before_the_runtime_stage_copies_them(image):
+    assert stages(image)["packages"][-1] == ("RUN", "/opt/fedjob/bin/python prune.py /opt/fedjob")
+
+
+@each_image
+def test_any_user_can_write_to_the_folders_of_the_default_user(image):
+    (setup,) = (argument for name, argument in runtime_stage(image) if name == "RUN")
+    assert re.search(r"chown 10001:10001 (/home/fedjob[^&]*) && chmod 1777 \1$", setup)
+
+
 def test_the_default_target_is_the_client_for_the_cpu():
     assert stages("client")["last"] == [("FROM", "client")]
 
