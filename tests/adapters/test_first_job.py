@@ -3,6 +3,8 @@
 import re
 import subprocess
 
+import pytest
+
 from tests.support.repository import ROOT, blocks
 from tests.support.runs import RUN_SECONDS, environment
 
@@ -29,6 +31,7 @@ def without_measurements(text):
     return re.sub(r"\d+\.\d+", "N", re.sub(r"http://\S+", "URL", text)).splitlines()
 
 
+@pytest.mark.timeout(600)  # each command and each client imports PyTorch
 def test_the_tutorial_trains_a_model_that_reads_its_drawing(tmp_path):
     trainer, script = blocks(TUTORIAL, "python")
     (manifest,) = blocks(TUTORIAL, "yaml")
