@@ -21,7 +21,7 @@ class Privacy:
     tls: bool = False
     """True if its pods use TLS. False on one machine, whose programs talk over loopback."""
     min_parties: int | None = None
-    """With secure sums: the fewest parties in a sum."""
+    """With secure aggregation: the fewest parties in a sum."""
     unit: str | None = None
     """With differential privacy: `Record` or `Client`."""
     epsilon: float | None = None
