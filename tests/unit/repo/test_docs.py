@@ -1,5 +1,6 @@
 """Everything that the documentation refers to exists."""
 
+import importlib
 import re
 import shlex
 import subprocess
@@ -10,7 +11,7 @@ import pytest
 
 from fedjob.__main__ import cli
 from fedjob._manifest.reading import load_manifest
-from tests.support.repository import ROOT, anchors, blocks, links, pages
+from tests.support.repository import ROOT, anchors, blocks, files, links, pages
 
 README = ROOT / "README.md"
 ARCHITECTURE = ROOT / "ARCHITECTURE.md"
@@ -110,3 +111,28 @@ def test_the_map_names_every_folder():
 def test_the_readme_links_to_every_section_of_the_manual():
     linked = {Path(link).parent for link in links(README)}
     assert {page.parent.relative_to(ROOT) for page in ROOT.glob("docs/*/*.md")} - linked == set()
+
+
+def test_the_navigation_has_every_page_once():
+    navigation = (ROOT / "docs/mkdocs.yml").read_text(encoding="utf-8").partition("\nnav:")[2]
+    listed = [path for path in re.findall(r": (\S+\.md)$", navigation, re.MULTILINE) if "repository/" not in path]
+    manual = ROOT / "docs"
+    assert sorted(listed) == sorted(page.relative_to(manual).as_posix() for page in manual.rglob("*.md"))
+
+
+def test_the_index_lists_every_example():
+    examples = {path.parts[1] for path in files() if path.parts[0] == "examples"}
+    assert examples - set(links(ROOT / "examples/README.md")) == {"README.md"}
+
+
+def test_the_site_has_a_page_for_each_linked_file_of_the_repository(monkeypatch):
+    monkeypatch.syspath_prepend(str(ROOT / "docs"))
+    site = importlib.import_module("assemble_site").site_files([path.as_posix() for path in files()])
+    example = (ROOT / "examples/02-kubernetes.yaml").read_bytes()
+
+    assert b"](../repository/examples/02-kubernetes.yaml.md)" in site["start/first-cluster.md"]
+    assert example in site["repository/examples/02-kubernetes.yaml.md"]
+    assert site["repository/files/examples/02-kubernetes.yaml"] == example
+    assert b"](../contribute/terms.md)" in site["repository/ARCHITECTURE.md"]
+    navigation = (ROOT / "docs/mkdocs.yml").read_text(encoding="utf-8")
+    assert set(re.findall(r": (\S+\.md)$", navigation, re.MULTILINE)) - site.keys() == set()
