@@ -73,6 +73,12 @@ def test_the_claim_has_the_aggregators_class_by_default_and_names_its_setting_wh
     assert "spec.clientState" in unprovisioned(claim, []).message
 
 
+def test_a_claim_without_a_class_says_that_nothing_provisions_it():
+    claim = client_claims(a_job(clientState={}), 1)[STATE_VOLUME]
+    assert "it has no StorageClass" in unprovisioned(claim, []).message
+    assert "being provisioned" in unprovisioned({**claim, "spec": {"storageClassName": "a"}}, []).message
+
+
 SECURE = {"privacy": {"secureAggregation": {}}}
 IMAGES = Images(client="client:1", aggregator="aggregator:1")
 

@@ -53,6 +53,7 @@ _REASONS: Final = MappingProxyType(
 """Reasons of Events by kubelet and volume controller about a pod that cannot start."""
 _STATE_REMEDY: Final = "spec.clientState chooses its storageClassName, or does without it"
 """The job may have got this claim without asking for it."""
+_NO_CLASS: Final = "it has no StorageClass, so nothing provisions it; name one, or make one the default of the cluster"
 _SUMMARY: Final = "Unable to attach or mount volumes"
 """Start of Events that name the missing volumes but not the cause."""
 
@@ -60,7 +61,9 @@ _SUMMARY: Final = "Unable to attach or mount volumes"
 def unprovisioned(claim: Document, events: Iterable[Document]) -> Cause:
     """Return why a claim has no volume, by the newest warning about it. Pure."""
     newest = max(events, key=_relevance, default={})
-    why = text(newest.get("message")) or "it is being provisioned"
+    # The API server has filled in the default class, if there is one. Without a class, Kubernetes gives no warning.
+    lacks_class = "spec" in claim and not as_object(claim["spec"]).get("storageClassName")
+    why = text(newest.get("message")) or (_NO_CLASS if lacks_class else "it is being provisioned")
     remedy = f" ({_STATE_REMEDY})" if name_of(claim).rpartition("-")[0].endswith(STATE_VOLUME) else ""
     message = one_line(f"the volume claim {name_of(claim)} has no volume yet{remedy}: {why}")
     return Cause(reason=Reason.VOLUME_UNAVAILABLE, message=message)
