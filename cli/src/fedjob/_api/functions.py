@@ -1,7 +1,6 @@
 """Functions that need no job."""
 
 import os
-from dataclasses import asdict
 from pathlib import Path
 from typing import Unpack
 
@@ -39,8 +38,11 @@ def list_runs(dir: StrPath = "runs", *, all_namespaces: bool = False, **where: U
 
 
 def doctor(**where: Unpack[ClusterArguments]) -> Records[None]:
-    """Check whether a cluster can run jobs: a record for each check, whose `remedy` is empty if it passed."""
-    return Records(map(asdict, check_cluster(cluster_of(where))), None)
+    """Check whether a cluster can run jobs: a record for each check, with `check`, `status`, `found` and `remedy`.
+
+    `status` is `ok`, `fix`, or `skipped` for a check that could not be done, usually for lack of a permission.
+    """
+    return Records([finding.document() for finding in check_cluster(cluster_of(where))], None)
 
 
 def fetch_data(name: str, dir: StrPath | None = None, *, mirror: str | None = None) -> Path:

@@ -53,6 +53,7 @@ from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.client_api import Survey
 from fedjob_protocol.tables.summary import IMAGES, TABLE, TEXTS, TableSurvey
 
+UNCHECKED_CATALOGUE: Final = "the catalogue was not checked"
 _REPLICAS: Final = "spec.clientGroups[0].replicas"
 
 
@@ -391,7 +392,7 @@ class Job:
         except FedjobError as error:
             if error.reason != NO_HUB:
                 raise
-            problems.append(Problem("spec.clientGroups", f"the catalogue was not checked: {error.message}"))
+            problems.append(Problem("spec.clientGroups", f"{UNCHECKED_CATALOGUE}: {error.message}"))
         if job.spec.strategy.traits and not self.spec.strategy.traits:
             inform(f"note: for kubectl apply, write below spec.strategy: `{traits_line(job.spec.strategy.traits)}`")
         if found := self.budget():

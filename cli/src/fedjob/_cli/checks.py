@@ -4,7 +4,7 @@ import os
 import sys
 from pathlib import Path
 
-from fedjob._api.job import Job
+from fedjob._api.job import UNCHECKED_CATALOGUE, Job
 from fedjob._cli.output import answer, wants_json
 from fedjob._cli.run import load_for_here
 from fedjob._cluster.client import Cluster
@@ -28,10 +28,15 @@ def validate(file: Path, overrides: tuple[str, ...], cluster: Cluster | None = N
         answer({"problems": error.problems})
         raise
     budget = job.budget() if wants_json() else None
+    unchecked = [note.message for note in notes if note.message.startswith(UNCHECKED_CATALOGUE)]
+    lines = [f"note: cannot be used with `fedjob run`: {note}" for note in notes if note.message not in unchecked]
+    lines += [f"note: {message}" for message in unchecked]
+    if cluster:
+        lines.append("note: the cluster was not asked whether it accepts the job; `fedjob submit --dry-run` does that")
     answer(
         {"job": job.name, "problems": [], "notes": notes} | ({"budget": budget} if budget else {}),
         f"{file}: {job.name} is valid",
-        *(f"note: cannot be used with `fedjob run`: {note}" for note in notes),
+        *lines,
     )
 
 

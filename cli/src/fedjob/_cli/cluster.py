@@ -8,10 +8,9 @@ from typing import Final
 from fedjob._cli.output import answer, say, wants_json
 from fedjob._cli.watch import watch
 from fedjob._cluster.client import Cluster, parsed
-from fedjob._cluster.doctor import check_cluster
+from fedjob._cluster.doctor import check_cluster, verdict
 from fedjob._cluster.job import ClusterJob
 from fedjob._cluster.submission import SubmitOptions, resume_job
-from fedjob._errors import EXIT_FAILED
 from fedjob._federation.submission import submit_job
 from fedjob._local.code import Code
 from fedjob._manifest.checks import home_of
@@ -83,8 +82,9 @@ def show_jobs(cluster: Cluster, *, everywhere: bool) -> None:
         say("   ".join([*map(str.ljust, row, widths)][0 if everywhere else 1 :]).rstrip())
 
 
-def examine(cluster: Cluster) -> int:
+def examine(cluster: Cluster, *, is_strict: bool = False) -> int:
     """Print the result of each check; return the exit code."""
     findings = check_cluster(cluster)
-    answer(findings, *map(str, findings))
-    return EXIT_FAILED if any(finding.remedy for finding in findings) else 0
+    summary, code = verdict(findings, is_strict=is_strict)
+    answer([finding.document() for finding in findings], *map(str, findings), "", summary)
+    return code

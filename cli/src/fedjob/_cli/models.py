@@ -59,6 +59,7 @@ def verify(source: Source) -> None:
     """Check the rounds of a job and the models that it keeps, and print the result."""
     found = verification(source)
     document = {"job": found.job, "rounds": found.rounds, "digest": found.digest, "problems": found.problems}
+    document["models"] = found.models
     answer(document)
     found.check()
     lines = [f"rounds 0 to {found.rounds}: none is missing or repeated, each starts from the model before it"]

@@ -36,7 +36,12 @@ WITHOUT_FEDERATIONS: Final = "this cluster does not know federations; install or
 ANSWER_SECONDS: Final = 30
 """Timeout of the API server."""
 
-_FORBIDDEN: Final = re.compile(r'cannot (\w+) resource "([^"]+)" in API group "[^"]*" in the namespace "([^"]+)"')
+_FORBIDDEN: Final = re.compile(
+    r'cannot (\w+) resource "([^"]+)" in API group "[^"]*" (?:in the namespace "([^"]+)"|at the cluster scope)'
+)
+NO_PERMISSION: Final = "you need permission to "
+"""Start of the message about a missing permission."""
+ASK_FOR_IT: Final = "; ask your cluster's administrator"
 
 
 class Cluster:
@@ -212,4 +217,5 @@ def with_permission(message: str) -> str:
     if not (missing := _FORBIDDEN.search(message)):
         return message
     verb, resource, namespace = missing.groups()
-    return f"you need permission to {verb} {resource} in namespace {namespace}"
+    place = f"namespace {namespace}" if namespace else "the whole cluster"
+    return f"{NO_PERMISSION}{verb} {resource} in {place}{ASK_FOR_IT}"

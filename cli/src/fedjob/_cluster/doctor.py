@@ -10,24 +10,29 @@ from typing import Final
 
 from typing_extensions import override
 
-from fedjob._cluster.client import RESOURCE, Cluster
+from fedjob._cluster.client import ASK_FOR_IT, NO_PERMISSION, RESOURCE, UNREACHABLE, Cluster
 from fedjob._cluster.federation import named_federations, parse_federation
-from fedjob._errors import FedjobError
-from fedjob_operator.adapters.kube.documents import DEPLOYMENTS, FEDERATIONS, JOBS, LEASES, PODS
+from fedjob._cluster.operators import OURS, deployments, find_operators, visible
+from fedjob._errors import EXIT_FAILED, FedjobError
+from fedjob_operator.adapters.kube.documents import FEDERATIONS, JOBS, PODS
 from fedjob_operator.api._federation_resource import FEDERATION_RESOURCE
 from fedjob_operator.api.types import Document
-from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
+from fedjob_operator.api.v1alpha1 import API_VERSION, JOB_LABEL, KIND
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.process import utc_now
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import PROTOCOL_VERSION, __version__
 from fedjob_protocol.stored import FORMAT
 
-LEASE: Final = "fedjob-operator"
 OLD_LEASE: Final = timedelta(seconds=30)
 """Time without a renewal after which no operator is running."""
 INSTALL: Final = (
-    "Install the Helm chart: helm install fedjob charts/fedjob --namespace fedjob-system --create-namespace"
+    "Install the Helm chart, or ask your cluster's administrator to: "
+    "helm install fedjob charts/fedjob --namespace fedjob-system --create-namespace"
+)
+INSTALL_HERE: Final = (
+    "Ask your cluster's administrator whether an operator should watch this namespace, or install your own: "
+    "helm install fedjob charts/fedjob --namespace {} --set namespaced=true"
 )
 SMALL_JOB: Final = {
     "apiVersion": API_VERSION,
@@ -43,21 +48,41 @@ SMALL_JOB: Final = {
 }
 IMAGE_REASONS: Final = frozenset({"ErrImagePull", "ErrImageNeverPull", "ImagePullBackOff", "InvalidImageName"})
 """Reasons of the kubelet for an image that it cannot pull."""
-OURS: Final = "app.kubernetes.io/part-of=fedjob"
 REVIEWS: Final = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 GPU: Final = "nvidia.com/gpu"
 DEFAULT_CLASS: Final = "storageclass.kubernetes.io/is-default-class"
 RIGHTS: Final = {
     ("create", RESOURCE): "submit jobs",
+    ("get", RESOURCE): "read jobs",
+    ("list", RESOURCE): "list jobs",
+    ("watch", RESOURCE): "wait for jobs",
     ("patch", RESOURCE): "stop and resume jobs, and read the models of finished ones",
+    ("delete", RESOURCE): "delete and replace jobs",
     ("create", "configmaps"): "submit code",
     ("patch", "configmaps"): "submit code",
     ("delete", "configmaps"): "submit code",
     ("get", "configmaps"): "resume a failed job that has code",
+    ("list", "pods"): "read logs, rounds and models",
     ("get", "pods/log"): "read logs",
     ("get", "pods/proxy"): "read rounds and models",
     ("get", "secrets"): "read rounds and models",
 }
+FURTHER_RIGHTS: Final = {
+    ("list", "secrets"): "read the logs of deleted pods",
+    ("create", "pods/proxy"): "ask model servers, and invite sites",
+    ("list", "events"): "see the Events of jobs",
+    ("list", "persistentvolumeclaims"): "find kept volumes",
+    ("get", "persistentvolumeclaims"): "read kept volumes",
+    ("get", FEDERATION_RESOURCE): "use federations",
+    ("patch", FEDERATION_RESOURCE): "invite and remove sites",
+}
+"""Permissions without which you can still run jobs and get their models."""
+ESSENTIAL: Final = ("resource", "operator")
+"""Checks without which nobody can say that jobs would run."""
+EXIT_UNKNOWN: Final = 3
+UNREAD_AFTER: Final = timedelta(seconds=20)
+"""Time in which a running operator reads a new job."""
+_WORDS: Final = {"ok": "ok", "fix": "FIX", "skipped": "SKIP"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,29 +96,69 @@ class Finding:
     remedy: str = ""
     """How to fix the problem; empty if there is none."""
 
+    is_skipped: bool = False
+    """True if it could not be done; `found` says why."""
+
+    @property
+    def status(self) -> str:
+        """``ok``, ``fix`` or ``skipped``."""
+        return "skipped" if self.is_skipped else "fix" if self.remedy else "ok"
+
+    def document(self) -> dict[str, str]:
+        """Return the finding for programs."""
+        return {"check": self.check, "status": self.status, "found": self.found, "remedy": self.remedy}
+
     @override
     def __str__(self) -> str:
         """Return the finding, and the remedy in a second line."""
-        found = f"{self.check}: {self.found}"
-        return f"FIX  {found}\n     {self.remedy}" if self.remedy else f"ok   {found}"
+        found = f"{_WORDS[self.status]:<5}{self.check}: {self.found}"
+        return f"{found}\n     {self.remedy}" if self.remedy else found
+
+
+def _skipped(check: str, why: str) -> Finding:
+    return Finding(check=check, found=f"not checked: {why.replace(ASK_FOR_IT, '')}", is_skipped=True)
 
 
 def check_cluster(cluster: Cluster) -> list[Finding]:
     """Return the result of each check."""
     version = Finding(check="cluster", found=f"Kubernetes {cluster.request('GET', '/version').get('gitVersion')}")
-    checks = (_resource, _operator, _images, _rights, _storage, _gpus, _federations, _versions)
-    return [version, *(_checked(check, cluster) for check in checks)]
+    checks = {
+        "resource": _resource,
+        "operator": _operator,
+        "images": _images,
+        "rights": _rights,
+        "storage": _storage,
+        "GPUs": _gpus,
+        "federations": _federations,
+        "versions": _versions,
+    }
+    return [version, *(_checked(name, check, cluster) for name, check in checks.items())]
 
 
-def _checked(check: Callable[[Cluster], Finding], cluster: Cluster) -> Finding:
+def verdict(findings: list[Finding], *, is_strict: bool = False) -> tuple[str, int]:
+    """Return the summary of all checks, and the exit code. Tenants' scripts rely on 0 if nothing needs a fix."""
+    wrong, skipped = ([each.check for each in findings if each.status == status] for status in ("fix", "skipped"))
+    rest = f" Not checked: {', '.join(skipped)}." if skipped else ""
+    if any(NO_PERMISSION in each.found for each in findings if each.is_skipped):
+        rest += " Your cluster's administrator can check what you may not read."
+    if wrong:
+        return f"Not ready. To fix: {', '.join(wrong)}.{rest}", EXIT_FAILED
+    if not set(ESSENTIAL).isdisjoint(skipped):
+        return (
+            f"No problem was found, but it is unknown whether jobs would run.{rest}",
+            EXIT_UNKNOWN if is_strict else 0,
+        )
+    return (f"No problem was found.{rest}" if skipped else "Ready: all checks have passed."), 0
+
+
+def _checked(name: str, check: Callable[[Cluster], Finding], cluster: Cluster) -> Finding:
     """Return the finding of a check, or the reason why it cannot be done."""
     try:
         return check(cluster)
     except FedjobError as error:
-        found = error.message
+        return _skipped(name, error.message)
     except (AttributeError, KeyError, TypeError, ValueError) as error:
-        found = f"the cluster answered something unexpected: {type(error).__name__}: {error}"
-    return Finding(check=check.__name__.removeprefix("_"), found=f"not checked: {found}")
+        return _skipped(name, f"the cluster answered something unexpected: {type(error).__name__}: {error}")
 
 
 def _resource(cluster: Cluster) -> Finding:
@@ -103,18 +168,45 @@ def _resource(cluster: Cluster) -> Finding:
     except FedjobError as error:
         if error.reason == "NotInstalled":
             return Finding(check="resource", found=f"there is no {RESOURCE}", remedy=INSTALL)
-        remedy = "If a field is unknown, the CRD is from another version: upgrade the chart with its CRD."
-        return Finding(check="resource", found=error.message, remedy=remedy)
+        if error.reason == UNREACHABLE or error.message.startswith(NO_PERMISSION):
+            raise
+        if error.reason != "AlreadyExists":  # the name is checked last
+            remedy = "If a field is unknown, the CRD is from another version: upgrade the chart with its CRD."
+            return Finding(check="resource", found=error.message, remedy=remedy)
     return Finding(check="resource", found=f"a job would be accepted in namespace {cluster.current_namespace}")
 
 
 def _operator(cluster: Cluster) -> Finding:
-    return operator_finding(operator_leases(cluster), utc_now())
+    found, namespace, now = find_operators(cluster), cluster.current_namespace, utc_now()
+    finding = operator_finding(found.leases, now)
+    if not finding.remedy:
+        return finding
+    if found.installed:
+        return _not_running(found.installed[0])
+    if found.refusal:
+        if unread := _unread_jobs(cluster, now):
+            text = f"none is running in namespace {namespace}, and no other has read job {shortened(unread, 3)}"
+            return Finding(check="operator", found=text, remedy=INSTALL_HERE.format(namespace))
+        return _skipped("operator", f"none is running in namespace {namespace}; to look in others, {found.refusal}")
+    if found.has_others and not found.leases:
+        remedy = f"Add {namespace} to the value watchNamespaces of an operator's chart, or work in another namespace."
+        return Finding(check="operator", found=f"none watches namespace {namespace}", remedy=remedy)
+    return finding
+
+
+def _unread_jobs(cluster: Cluster, now: datetime) -> list[str]:
+    return [
+        job["metadata"]["name"]
+        for job in cluster.items(cluster.path(JOBS))
+        if not job.get("status") and now - datetime.fromisoformat(job["metadata"]["creationTimestamp"]) > UNREAD_AFTER
+    ]
 
 
 def operator_leases(cluster: Cluster) -> list[Document]:
-    """Return the Leases of the operators that the chart has installed."""
-    return cluster.items(LEASES.path(None), fieldSelector=f"metadata.name={LEASE}")
+    """Return the Leases that show whether an operator runs the jobs of the namespace."""
+    found = find_operators(cluster)
+    # An operator that the user cannot see may have followed the uninstalled one of the namespace.
+    return found.leases if found.installed or not found.refusal else []
 
 
 def operator_finding(leases: list[Document], now: datetime) -> Finding:
@@ -129,24 +221,39 @@ def operator_finding(leases: list[Document], now: datetime) -> Finding:
     }
     if running := [name for name, age in held.items() if age < OLD_LEASE]:
         return Finding(check="operator", found=", ".join(running))
-    namespace = leases[0]["metadata"]["namespace"]
-    return Finding(
-        check="operator",
-        found="none is running; jobs wait",
-        remedy=f"See why: kubectl get deployments,pods -n {namespace}; kubectl logs -n {namespace} deployment/{LEASE}",
-    )
+    return _not_running(leases[0]["metadata"]["namespace"])
+
+
+def _not_running(namespace: str) -> Finding:
+    logs = f"kubectl logs -n {namespace} -l app.kubernetes.io/name=fedjob-operator"
+    remedy = f"See why: kubectl get deployments,pods -n {namespace}; {logs}"
+    return Finding(check="operator", found="none is running; jobs wait", remedy=remedy)
 
 
 def _images(cluster: Cluster) -> Finding:
-    """Check that the images of the operator and of jobs can be pulled."""
-    operators = cluster.items(DEPLOYMENTS.path(None), labelSelector=OURS)
-    used = {image for operator in operators for image in images_of(operator)}
-    pods = cluster.items(PODS.path(None), labelSelector=OURS)
-    missing = sorted({image for pod in pods for image in unavailable_images(pod)})
-    if not missing:
-        return Finding(check="images", found=", ".join(sorted(used)) or "not checked: no operator is installed")
-    remedy = "Push them to your registry, and set it as the chart's registry. On kind, run `kind load docker-image`."
-    return Finding(check="images", found=f"cannot be pulled: {', '.join(missing)}", remedy=remedy)
+    """Check the images of the chart by the pods that use them."""
+    operators = deployments(cluster)
+    if not (used := {image for operator in operators.items for image in images_of(operator)}):
+        hidden = f"no operator is installed in namespace {cluster.current_namespace}; to look in others, "
+        return _skipped("images", hidden + operators.refusal if operators.refusal else "no operator is installed")
+    homes = {operator["metadata"]["namespace"] for operator in operators.items}
+    own = [pod for pod in visible(cluster, PODS, labelSelector=OURS).items if pod["metadata"]["namespace"] in homes]
+    pods = [*own, *(pod for pod in cluster.pods(JOB_LABEL) if used.issuperset(unavailable_images(pod)))]
+    if missing := sorted({image for pod in pods for image in unavailable_images(pod)}):
+        remedy = (
+            "Push them to your registry, and set it as the chart's registry. On kind, run `kind load docker-image`."
+        )
+        return Finding(check="images", found=f"cannot be pulled: {', '.join(missing)}", remedy=remedy)
+    if untried := sorted(used.difference(image for pod in pods for image in _pulled_images(pod))):
+        return _skipped("images", f"no pod is using {', '.join(untried)} at the moment; `helm test` tries them")
+    return Finding(check="images", found=", ".join(sorted(used)))
+
+
+def _pulled_images(pod: Document) -> list[str]:
+    """Return the images of started containers, under their names in the spec: the status has the runtime's."""
+    statuses = pod.get("status", {}).get("containerStatuses") or ()
+    started = {item["name"] for item in statuses if item["state"].keys() & {"running", "terminated"}}
+    return [container["image"] for container in pod["spec"]["containers"] if container["name"] in started]
 
 
 def unavailable_images(pod: Document) -> list[str]:
@@ -180,11 +287,17 @@ def is_allowed(cluster: Cluster, verb: str, resource: str) -> bool:
 
 def _rights(cluster: Cluster) -> Finding:
     """Check the permissions that the other commands need."""
-    missing = {" ".join(right): purpose for right, purpose in RIGHTS.items() if not is_allowed(cluster, *right)}
+    missing = {
+        right: purpose for right, purpose in (RIGHTS | FURTHER_RIGHTS).items() if not is_allowed(cluster, *right)
+    }
     if not missing:
-        return Finding(check="rights", found="you may use all commands")
-    found = "; ".join(f"you may not {right}, which is needed to {purpose}" for right, purpose in missing.items())
-    return Finding(check="rights", found=found, remedy="Ask an administrator for a Role with these permissions.")
+        return Finding(check="rights", found=f"you may use all commands in namespace {cluster.current_namespace}")
+    found = "; ".join(f"you may not {' '.join(right)}, which is needed to {why}" for right, why in missing.items())
+    if missing.keys().isdisjoint(RIGHTS):
+        return Finding(check="rights", found=f"you may run jobs and get their models, but {found}")
+    return Finding(
+        check="rights", found=found, remedy="Ask your cluster's administrator for a Role with these permissions."
+    )
 
 
 def _storage(cluster: Cluster) -> Finding:

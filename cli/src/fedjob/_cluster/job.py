@@ -148,8 +148,14 @@ class ClusterJob:
         return ""
 
     def events(self, job: FederatedJob) -> list[Document]:
-        """Return the Events about the job."""
-        return self.cluster.items(self.cluster.path(EVENTS), fieldSelector=f"involvedObject.uid={job.metadata.uid}")
+        """Return the Events about the job; none, with a warning, if the user may not list them."""
+        try:
+            return self.cluster.items(self.cluster.path(EVENTS), fieldSelector=f"involvedObject.uid={job.metadata.uid}")
+        except ClusterError as error:
+            if error.reason != "Forbidden":
+                raise
+            warn(f"warning: the timeline has no Events: {error}")
+            return []
 
     def rounds(self, job: FederatedJob, since: int = 0, limit: int | None = None) -> list[RoundRecord]:
         """Read the round log, from a round on: all of it, or at most ``limit`` rounds."""

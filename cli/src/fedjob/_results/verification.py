@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from fedjob._errors import FedjobError, ResultError
+from fedjob._errors import ClusterError, FedjobError, ResultError
 from fedjob._results.models import read_model
 from fedjob._results.source import Source
 from fedjob_operator.api.status import FederatedJobStatus
@@ -44,7 +44,7 @@ def verification(source: Source) -> Verification:
         damaged = _damaged(source, job, [record for record in records if record.round in kept])
         problems = [*broken_links(records), *dict.fromkeys(_wrong_ends(records, status)), *damaged]
     except FedjobError as error:
-        records, problems = [], [error.message]
+        records, kept, problems = [], [], [_problem(error, "its rounds")]
     last = records[-1].digest if records else None
     return Verification(
         job=job.metadata.name, rounds=len(records) - 1, digest=last, models=tuple(kept), problems=tuple(problems)
@@ -82,4 +82,9 @@ def _damaged(source: Source, job: FederatedJob, records: Sequence[RoundRecord]) 
             if header.metadata.get(PARENT_KEY) != record.parent:
                 yield f"{path} and the round log name different parents"
         except FedjobError as error:
-            yield error.message
+            yield _problem(error, f"the model of round {record.round}")
+
+
+def _problem(error: FedjobError, subject: str) -> str:
+    """Return an error as a problem. One of the cluster, such as a missing permission, does not show any damage."""
+    return f"{subject} could not be checked: {error.message}" if isinstance(error, ClusterError) else error.message

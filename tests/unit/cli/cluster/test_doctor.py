@@ -5,7 +5,10 @@ from datetime import timedelta
 
 import pytest
 
-from fedjob._cluster.doctor import images_of, operator_finding, unavailable_images
+from fedjob._cluster import doctor
+from fedjob._cluster.client import Cluster
+from fedjob._cluster.doctor import Finding, images_of, operator_finding, unavailable_images, verdict
+from fedjob._errors import ClusterError
 from tests.support.builders import EPOCH
 
 
@@ -40,3 +43,72 @@ def test_an_image_is_missing_if_a_pod_waits_for_it():
     running = {"image": "r/client:1", "state": {"running": {}}}
     assert unavailable_images({"status": {"containerStatuses": [running, waiting]}}) == ["r/client:2"]
     assert unavailable_images({"status": {}}) == []
+
+
+class Listed(Cluster):
+    """Lists objects by kind; as a tenant, only those of the namespace `fedjob`."""
+
+    def __init__(self, *, is_tenant=False, **objects):
+        super().__init__(namespace="fedjob")
+        self._objects, self._is_tenant = objects, is_tenant
+
+    def items(self, path, **_):
+        if self._is_tenant and "/namespaces/" not in path:
+            raise ClusterError("you need permission to list it", reason="Forbidden")
+        return self._objects.get(path.rpartition("/")[2], [])
+
+
+def deployment(*arguments):
+    spec = {"containers": [{"image": "r/operator:1", "args": [*arguments]}]}
+    return {"metadata": {"namespace": "fedjob"}, "spec": {"template": {"spec": spec}}}
+
+
+@pytest.mark.parametrize(
+    ("objects", "start"),
+    [
+        ({"leases": [lease(5)], "deployments": [deployment("--namespaces=a,fedjob")]}, "ok   operator: operator-1"),
+        ({"leases": [lease(5)], "deployments": [deployment("--namespaces=a")]}, "FIX  operator: none watches"),
+        ({"leases": [lease(500)], "deployments": [deployment()], "is_tenant": True}, "FIX  operator: none is running"),
+        ({"leases": [lease(500)], "is_tenant": True}, "SKIP operator: not checked"),
+    ],
+)
+def test_only_an_operator_of_the_namespace_counts(objects, start, monkeypatch):
+    monkeypatch.setattr(doctor, "utc_now", lambda: EPOCH)
+    assert str(doctor._operator(Listed(**objects))).startswith(start)
+
+
+@pytest.mark.parametrize(
+    ("state", "status"),
+    [({"running": {}}, "ok"), ({"waiting": {}}, "skipped"), ({"waiting": {"reason": "ErrImagePull"}}, "fix")],
+)
+def test_an_image_is_fine_only_if_a_pod_has_started_with_it(state, status):
+    container = {"name": "c", "image": "r/operator:1"}
+    pod = {"metadata": {"namespace": "fedjob"}, "spec": {"containers": [container]}}
+    pod["status"] = {"containerStatuses": [{**container, "state": state}]}
+    assert doctor._images(Listed(deployments=[deployment()], pods=[pod])).status == status
+
+
+@pytest.mark.parametrize(
+    ("check", "fields", "expected"),
+    [
+        ("GPUs", {}, ("Ready: all checks have passed.", 0)),
+        ("GPUs", {"is_skipped": True}, ("No problem was found. Not checked: GPUs.", 0)),
+        ("storage", {"remedy": "r"}, ("Not ready. To fix: storage.", 1)),
+        (
+            "operator",
+            {"is_skipped": True},
+            ("No problem was found, but it is unknown whether jobs would run. Not checked: operator.", 3),
+        ),
+    ],
+)
+def test_the_summary_names_what_was_not_checked(check, fields, expected):
+    findings = [Finding(check=check, found="", **fields)]
+    assert verdict(findings, is_strict=True) == expected
+    assert verdict(findings) == (expected[0], int("remedy" in fields))
+
+
+@pytest.mark.parametrize(("lacked", "status"), [(("list", "secrets"), "ok"), (("list", "pods"), "fix")])
+def test_each_missing_permission_is_named_but_only_a_basic_one_needs_a_fix(lacked, status, monkeypatch):
+    monkeypatch.setattr(doctor, "is_allowed", lambda _, *right: right != lacked)
+    finding = doctor._rights(Listed())
+    assert (finding.status, f"you may not {' '.join(lacked)}," in finding.found) == (status, True)

@@ -109,15 +109,19 @@ def describe_command(target: str, cluster: "Cluster | None") -> None:
 
 
 @cli.command("doctor")
+@click.option("--strict", "is_strict", is_flag=True, help="Exit with 3 if the resource or the operator is not checked.")
 @CLUSTER
-def doctor_command(cluster: "Cluster") -> None:
+def doctor_command(is_strict: bool, cluster: "Cluster") -> None:
     """Check whether a cluster can run jobs, and say what to fix.
 
-    Checks the resource, the operator, its images, your permissions, storage and GPUs. Exit codes: 0 ready, 1 not ready.
+    Checks the resource, the operator, its images, your permissions, storage and GPUs. A check that cannot be done is
+    marked SKIP.
+
+    Exit codes: 0 no problem was found, 1 not ready, 3 unknown (only with --strict).
     """
     from fedjob._cli.cluster import examine
 
-    sys.exit(examine(cluster))
+    sys.exit(examine(cluster, is_strict=is_strict))
 
 
 @cli.command("logs")
@@ -130,7 +134,7 @@ def doctor_command(cluster: "Cluster") -> None:
 def logs_command(target: str, cluster: "Cluster | None", follow: bool, tail: int, **programs: Any) -> None:
     """Print the logs of a job's programs.
 
-    On a cluster, also print the tracebacks of failed clients.
+    On a cluster, also print the last lines of deleted pods, and the tracebacks of failed clients.
     """
     from fedjob._cli.logs import show_logs, show_run_logs
     from fedjob._local.logs import ProgramFilter

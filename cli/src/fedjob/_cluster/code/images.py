@@ -7,9 +7,9 @@ from importlib.metadata import packages_distributions
 from typing import Any, Final
 
 from fedjob._cluster.client import UNREACHABLE, Cluster
-from fedjob._cluster.doctor import OURS, job_settings
+from fedjob._cluster.doctor import job_settings
+from fedjob._cluster.operators import deployments
 from fedjob._errors import ClusterError
-from fedjob_operator.adapters.kube.documents import DEPLOYMENTS
 from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_protocol.code_settings import FLOWER_PACKAGE
 
@@ -82,9 +82,9 @@ def brings_code(template: Mapping[str, Any] | None, program: str = "client") -> 
 
 
 def default_image(cluster: Cluster, *, has_torch: bool = False, program: str = "client") -> Image:
-    """Return the kind of the chart's image. Most tenants may not read the operator's Deployment, which shows it."""
+    """Return the kind of the chart's image. The operator's Deployment shows it, if the user may read that."""
     try:
-        operators = cluster.items(DEPLOYMENTS.path(None), labelSelector=OURS)
+        operators = deployments(cluster).items
     except ClusterError as error:
         if error.reason == UNREACHABLE:
             raise

@@ -1,0 +1,75 @@
+"""Find the operators of a namespace, as far as the user may look."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from fedjob._cluster.client import Cluster
+from fedjob._errors import ClusterError
+from fedjob_operator.adapters.kube.documents import DEPLOYMENTS, LEASES, Kind
+from fedjob_operator.api.types import Document
+
+LEASE: Final = "fedjob-operator"
+OURS: Final = "app.kubernetes.io/part-of=fedjob"
+_NAMESPACES: Final = "--namespaces="
+
+
+@dataclass(frozen=True, slots=True)
+class Visible:
+    """The objects of the whole cluster, or else of the user's namespace."""
+
+    items: list[Document]
+    refusal: str = ""
+    """Why those of other namespaces are missing."""
+
+
+def visible(cluster: Cluster, kind: Kind, **query: str) -> Visible:
+    """List objects in all namespaces; without that permission, in the current one."""
+    try:
+        return Visible(cluster.items(kind.path(None), **query))
+    except ClusterError as error:
+        if error.reason != "Forbidden":
+            raise
+        return Visible(cluster.items(cluster.path(kind), **query), error.message)
+
+
+def watches(operator: Document, namespace: str) -> bool:
+    """Return whether the Deployment of an operator runs the jobs of a namespace."""
+    arguments = operator["spec"]["template"]["spec"]["containers"][0].get("args", [])
+    named = [item.removeprefix(_NAMESPACES) for item in arguments if item.startswith(_NAMESPACES)]
+    return not named or not named[-1] or namespace in named[-1].split(",")
+
+
+def deployments(cluster: Cluster) -> Visible:
+    """Return the Deployments of the operators that run the jobs of the current namespace."""
+    found = visible(cluster, DEPLOYMENTS, labelSelector=OURS)
+    return Visible([each for each in found.items if watches(each, cluster.current_namespace)], found.refusal)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Operators:
+    """The traces of operators. A Lease outlasts `helm uninstall`, and an operator needs no Deployment."""
+
+    leases: list[Document]
+    """Without those of operators that are known to watch only other namespaces."""
+    installed: list[str]
+    """Namespaces with the Deployment of an operator of the current namespace."""
+    has_others: bool
+    """True if an operator is installed for other namespaces only."""
+    refusal: str
+    """Why other namespaces were not searched."""
+
+
+def find_operators(cluster: Cluster) -> Operators:
+    """Return the operators that may run the jobs of the current namespace."""
+    leases, found = visible(cluster, LEASES, fieldSelector=f"metadata.name={LEASE}"), list[Document]()
+    with suppress(ClusterError):  # the Leases alone show whether any is running
+        found = visible(cluster, DEPLOYMENTS, labelSelector=OURS).items
+    own = {each["metadata"]["namespace"] for each in found if watches(each, cluster.current_namespace)}
+    others = {each["metadata"]["namespace"] for each in found} - own
+    return Operators(
+        leases=[lease for lease in leases.items if lease["metadata"]["namespace"] not in others],
+        installed=sorted(own),
+        has_others=bool(others),
+        refusal=leases.refusal,
+    )
