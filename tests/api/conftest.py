@@ -16,6 +16,7 @@ import pytest
 
 from tests.support.cluster.apiserver import ApiServer, find_assets
 from tests.support.cluster.cluster import Cluster
+from tests.support.cluster.node_logs import LoggingKubelet
 from tests.support.cluster.operators import OperatorProcess, Operators, tracebacks
 from tests.support.cluster.proxy import Proxy
 from tests.support.repository import ROOT
@@ -113,7 +114,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 @pytest.fixture(scope="session")
 def cluster(api_server: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """The API server with a fake node, on which pods are processes."""
-    cluster = Cluster(api_server, tmp_path_factory.mktemp("node"))
+    cluster = Cluster(api_server, tmp_path_factory.mktemp("node"), node=LoggingKubelet)
     yield cluster
     cluster.close()
     assert cluster.node_errors() == []

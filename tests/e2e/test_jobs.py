@@ -2,6 +2,7 @@
 
 import re
 
+import fedjob
 from tests.e2e.jobs import JOB_SECONDS, client_selector, digits, is_complete, job_selector
 from tests.support.kubectl import RESOURCE, committed, condition
 from tests.support.waiting import wait_until
@@ -26,6 +27,8 @@ def test_a_finished_job_releases_its_pods_and_still_serves_its_model(kubectl):
     kubectl.apply(digits("served", rounds=2))
     status = kubectl.wait_for_job("served", is_complete, "Complete", JOB_SECONDS)
     wait_until(lambda: not kubectl.names("pods", client_selector("served")), "the end of the client pods")
+    logs = fedjob.open("served", namespace=kubectl.namespace).logs(role="client", index=0)
+    assert re.search(r"^\[pod/served-client-0-\d+/client, deleted\] .*round 2", logs, re.MULTILINE), logs
     (pod,) = kubectl.list("pods", f"{job_selector('served')},fedjob.dev/role=aggregator")
     state = kubectl(
         "exec",

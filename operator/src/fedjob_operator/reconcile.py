@@ -29,6 +29,7 @@ from fedjob_operator.core.observed import (
     ModelServersSeen,
     Observed,
     PodLog,
+    PodPhase,
     PodRole,
     PodView,
 )
@@ -105,6 +106,8 @@ class Reconciler:
     """Returns whether a pod of any job waits for resources that others hold."""
     read_log: Callable[[PodView], Awaitable[PodLog]] | None = None
     """Returns the end of a pod's log; only pods with several containers need it."""
+    save_log: Callable[[FederatedJob, PodView], Awaitable[None]] | None = None
+    """Called before a pod is deleted, if its log would go with it."""
     direct: Callable[[FederatedJob, Observed], Direction] | None = None
     """Called before each decision if another program directs the rounds."""
     hub: Hub | None = None
@@ -113,6 +116,8 @@ class Reconciler:
     def __post_init__(self) -> None:
         self._woken = asyncio.Event()
         self._takeovers = Takeovers()
+        self._leaving: dict[str, datetime] = {}
+        """Incarnations of the pods whose deletion waits for their log, and since when."""
         self._store_failures = 0
         self._job: FederatedJob | None = None
         """The job as last read or written; ``None`` before it is claimed."""
@@ -182,7 +187,7 @@ class Reconciler:
             if job is None:
                 return None
             started, now = loop.time(), self.clock()
-            seen = self._observations.look(self.pods.pods(), others_lack_room=self.others_lack_room())
+            seen = self._observations.look(self._pods(), others_lack_room=self.others_lack_room())
             seen = replace(seen, direction=self.direct(job, seen)) if self.direct else seen
             seen = replace(seen, analysis=self._analysis(job)) if job.status.federation else seen
             key_id = job_key_id(job, self.platform.key_id)
@@ -204,6 +209,28 @@ class Reconciler:
                 return job
             await self._wait(decision, now, held_back)
 
+    def _pods(self) -> tuple[PodView, ...]:
+        """Return the pods. One whose deletion has begun is stopping, so that it gets no further task."""
+        if not self._leaving:
+            return self.pods.pods()
+        return tuple(
+            replace(
+                pod, phase=PodPhase.STOPPING, since=self._leaving[pod.incarnation], url=None, exit=None, waiting=None
+            )
+            if pod.incarnation in self._leaving and pod.phase in (PodPhase.STARTING, PodPhase.READY)
+            else pod
+            for pod in self.pods.pods()
+        )
+
+    async def _delete(self, job: FederatedJob, action: actions.DeletePod) -> None:
+        try:
+            if self.save_log:
+                self._leaving[action.pod.incarnation] = self.clock()
+                await self.save_log(job, action.pod)
+            await self.pods.delete(action)
+        finally:
+            self._leaving.pop(action.pod.incarnation, None)
+
     async def perform(self, job: FederatedJob, action: Action) -> Answer:
         """Perform an action through its port."""
         match action:
@@ -211,7 +238,7 @@ class Reconciler:
                 await self.pods.create(job, action)
                 return None
             case actions.DeletePod():
-                await self.pods.delete(action)
+                await self._delete(job, action)
                 return None
             case actions.ReadLog():
                 return await self.read_log(action.pod) if self.read_log else PodLog(text="")

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from fedjob_operator.api._saved_logs import SECRET_TYPE
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME, RoundRecord
 from tests.e2e.faults.logs import JobLogs
@@ -97,6 +98,7 @@ class Run:
             secrets={
                 f"{name} {key}": base64.b64decode(value).decode()
                 for name, item in tokens.items()
+                if item["type"] != SECRET_TYPE
                 for key, value in item["data"].items()
             },
         )

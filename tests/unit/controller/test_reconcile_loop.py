@@ -9,10 +9,11 @@ import pytest
 
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
-from fedjob_operator.core.actions import Action, FetchInfo, ReadState
+from fedjob_operator.core.actions import Action, DeletePod, FetchInfo, ReadState
 from fedjob_operator.core.conditions import finish
 from fedjob_operator.core.context import LOCAL
 from fedjob_operator.core.decide import HEAR_SECONDS
+from fedjob_operator.core.observed import PodRole
 from fedjob_operator.ports import StatusConflictError, StoreUnavailableError
 from fedjob_operator.reconcile import (
     MAX_STAND_DOWN_SECONDS,
@@ -385,3 +386,18 @@ async def test_cancelling_the_loop_cancels_running_actions(stage):
     with pytest.raises(asyncio.CancelledError):
         await stage.running
     assert stage.programs.cancelled == ["open/aggregator-0-0/0/1/1"]
+
+
+@in_virtual_time
+async def test_a_pod_is_deleted_after_its_log_is_saved_and_gets_no_call_meanwhile():
+    stage, saved = Stage(pods=READY), asyncio.Event()
+    leaving = next(view for view in READY if view.role is PodRole.CLIENT)
+    stage.reconciler.save_log = lambda _job, _pod: saved.wait()
+    deleting = asyncio.create_task(stage.reconciler.perform(APPLIED, DeletePod(pod=leaving)))
+    await stage.started()
+    called = {call.pod.incarnation for call in stage.programs.calls}
+    assert (called, stage.pods.deleted) == ({view.incarnation for view in READY if view is not leaving}, [])
+    saved.set()
+    await deleting
+    assert stage.pods.deleted == [DeletePod(pod=leaving)]
+    await stage.stop()

@@ -232,6 +232,7 @@ class Run:
         """Return the last `tail` lines of each program, or all with -1.
 
         `role` is `client`, `aggregator`, `evaluator` or `server`. A client's log is that of its host, if it has one.
+        Of a deleted pod, the operator has saved at most 200 lines. If there is no log, a warning says why.
         """
         lines = self.iter_logs(role=role, index=index, tail=tail, follow=False)
         return Logs(printable_lines("\n".join(map(str, lines))))

@@ -4,17 +4,21 @@ import queue
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from typing import Final
 from urllib.parse import urlencode
 
 from fedjob._cluster.job import ClusterJob
+from fedjob._cluster.saved_logs import read_saved, saved_lines, why_no_log
 from fedjob._errors import ClusterError, FedjobError
 from fedjob._local.logs import LOOK_SECONDS, LogLine, ProgramFilter
 from fedjob._observer import observed_thread, warn
 from fedjob_operator.adapters.kube.documents import PODS
+from fedjob_operator.adapters.kube.pod_view import pod_uid
+from fedjob_operator.api.resolve import has_on_demand_pods
 from fedjob_operator.api.status import EndedPod, FederatedJobStatus
 from fedjob_operator.api.types import Document, Phase
-from fedjob_operator.api.v1alpha1 import ROLE_LABEL, FederatedJob
+from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, ROLE_LABEL, FederatedJob
 from fedjob_operator.core.clients import pod_name
 from fedjob_operator.core.conditions import is_finished
 from fedjob_operator.core.observed import PodRole
@@ -24,23 +28,65 @@ DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
 
 
 def pod_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Iterator[LogLine]:
-    """Yield the last lines of each pod, and the tracebacks of failed clients."""
-    job = source.load()
-    failures: list[LoggedFailure] = []
-    reads_failures = which.role in (None, PodRole.CLIENT)
-    needs_aggregator = reads_failures or (is_finished(job.status) and which.role == PodRole.AGGREGATOR)
-    if needs_aggregator and job.status.start_time is not None:
-        try:
-            source.start_aggregator(job)
-            failures = source.failures(job) if reads_failures else []
-        except (FedjobError, ValueError) as error:  # the logs of other pods can still be read
-            if is_finished(job.status) or _has_failures(job.status):
-                warn(f"fedjob: {'cannot read the log of failures: ' if reads_failures else ''}{error}")
+    """Yield the last lines of each pod, also of deleted ones, and the tracebacks of failed clients."""
+    job, started = source.load(), list[Document]()
     yield from saved_logs(job, which, tail=tail)
-    yield from container_logs(source, which, tail=tail)
-    for failure in failures:
+    # The operator saves a log before it deletes the pod, so in this order no pod falls between the two.
+    for pod in source.cluster.pods(_selector(job, which)):
+        lines = [line for name in shown_containers(pod) for line in container_log(source, pod, name, tail=tail)]
+        if lines or (shown_containers(pod) and tail == 0):
+            started.append(pod)
+        yield from lines
+    yield from _deleted_logs(source, job, which, started, tail=tail)
+    for failure in _failures(source, job) if which.role in (None, PodRole.CLIENT) else ():
         if which.index in (None, failure.client):
             yield from failure_lines(failure)
+
+
+def _selector(job: FederatedJob, which: ProgramFilter) -> str:
+    """Return the selector of some programs' pods, without those of a replaced job of the same name."""
+    return f"{which.selector()},{JOB_UID_LABEL}={job.metadata.uid}"
+
+
+def _failures(source: ClusterJob, job: FederatedJob) -> list[LoggedFailure]:
+    try:
+        if job.status.start_time is not None:
+            source.start_aggregator(job)
+            return source.failures(job)
+    except (FedjobError, ValueError) as error:  # the logs of the pods can still be read
+        if is_finished(job.status) or _has_failures(job.status):
+            warn(f"fedjob: cannot read the log of failures: {error}")
+    return []
+
+
+def _deleted_logs(
+    source: ClusterJob,
+    job: FederatedJob,
+    which: ProgramFilter,
+    shown: list[Document],
+    *,
+    tail: int,
+    waits: bool = False,
+) -> Iterator[LogLine]:
+    """Yield the saved logs of other pods than those `shown`. If there is none, say why, unless the caller `waits`."""
+    records = [each for each in job.status.ended_pods or () if each.log and which.matches(each.role, each.index)]
+    known = {pod["metadata"]["uid"] for pod in shown} | {pod_uid(record.uid) for record in records}
+    roles = {pod["metadata"]["labels"].get(ROLE_LABEL) for pod in shown} | {record.role for record in records}
+    has_deleted = is_finished(job.status) or job.spec.suspend or has_on_demand_pods(job.spec)
+    try:
+        saved = [log for log in read_saved(source, job, which) if log.uid not in known]
+    except ClusterError as error:
+        if has_deleted or not (roles or waits):
+            warn(f"fedjob: cannot read the logs of deleted pods: {error}")
+        return
+    yield from saved_lines(saved, tail=tail)
+    roles |= {log.role for log in saved}
+    if waits:
+        return
+    if not roles:
+        warn(f"fedjob: {why_no_log(job, which, source.target)}")
+    elif has_deleted and (which.role, which.index) == (None, None) and PodRole.CLIENT not in roles:
+        warn(f"fedjob: {why_no_log(job, replace(which, role=PodRole.CLIENT), source.target)}")
 
 
 def container_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Iterator[LogLine]:
@@ -79,9 +125,13 @@ def followed_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Ite
         is_over, is_first = False, True
         while not is_over:
             job = source.load()
-            yield from saved_logs(job, which, tail=tail) if is_first else ()
+            pods = source.cluster.pods(_selector(job, which))
+            if is_first:
+                started, waits = [*filter(shown_containers, pods)], not (is_finished(job.status) or job.spec.suspend)
+                yield from saved_logs(job, which, tail=tail)
+                yield from _deleted_logs(source, job, which, started, tail=tail, waits=waits)
             is_over, is_first = is_finished(job.status), False
-            for pod in source.cluster.pods(which.selector()):
+            for pod in pods:
                 for container in shown_containers(pod):
                     if (key := (pod["metadata"]["uid"], container)) not in followers:
                         followers[key] = _Follower(source, pod, container, tail, lines.put)

@@ -7,6 +7,8 @@ from http import HTTPStatus
 import pytest
 
 import fedjob
+from fedjob._results.verification import verification
+from fedjob_operator.api._saved_logs import SavedLog, packed
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION
 from fedjob_protocol.aggregator_api import LoggedFailure
@@ -23,7 +25,7 @@ COMPLETE["metadata"]["resourceVersion"] = "999"
 @pytest.fixture
 def scripted(tmp_path, monkeypatch):
     """Return a job and the answers by the end of their path. The last one of each repeats; a number is a status."""
-    answers = {"job": [RUNNING]}
+    answers = {"job": [RUNNING], "secrets": [{}]}
 
     class Scripted(Handler):
         def do_GET(self):  # noqa: N802 - called by the base class
@@ -109,7 +111,50 @@ def test_logs_have_an_exception_of_which_the_status_has_no_trace(scripted):
     answers.update(
         pods=[{"items": [aggregator]}], reader=[{"data": {"token": "dA=="}}], failures=[{"failures": [dump(healed)]}]
     )
-    assert [line.line for line in run.iter_logs(role="client", follow=False)] == ["TrainerError: m", "reset"]
+    with pytest.warns(fedjob.FedjobWarning, match="no such pod has started yet"):
+        assert [line.line for line in run.iter_logs(role="client", follow=False)] == ["TrainerError: m", "reset"]
+
+
+def saved(uid, **fields):
+    return SavedLog(role="client", index=0, pod=uid, uid=uid, container="client", at=EPOCH, **fields)
+
+
+def test_a_pod_that_is_being_deleted_appears_once_and_lost_logs_are_named(scripted):
+    run, answers = scripted
+    logs = packed([saved("a", text="old\n"), saved("b", text="twice\n"), saved("c", problem="no route")])
+    secret = {"metadata": {"name": "s"}, "data": {"client-0": logs, "client-1": logs[:40], "client-2": "AAAA"}}
+    answers.update(pods=[{"items": [pod("b", "running")]}], log=["new"], secrets=[{"items": [secret]}])
+    with pytest.warns(fedjob.FedjobWarning) as warned:
+        assert run.logs().splitlines() == ['[pod/b/client] "new"', "[pod/a/client, deleted] old"]
+    assert [str(each.message) for each in warned] == [
+        "the log of client-1 in Secret s is damaged",
+        "the log of client-2 in Secret s is damaged",
+        "the operator could not save the log of pod c: no route",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("job", "which", "why"),
+    [
+        (RUNNING, {}, "has no log: no such pod has started yet"),
+        (COMPLETE, {"role": "aggregator"}, "has no log of aggregator: no such pod is left, and the operator has saved"),
+        (RUNNING, {"role": "client", "index": 99}, "has no log of client 99: it has no such client"),
+        (RUNNING, {"role": "evaluator", "index": 1}, "it has no such evaluator"),
+        (COMPLETE, {"role": "server"}, "no model server is running"),
+    ],
+)
+def test_missing_logs_are_explained(scripted, job, which, why):
+    run, answers = scripted
+    answers.update(job=[job], pods=[{"items": []}])
+    with pytest.warns(fedjob.FedjobWarning, match=why):
+        assert run.logs(**which) == ""
+
+
+def test_verify_does_not_list_models_that_it_could_not_read(scripted):
+    run, answers = scripted
+    answers.update(job=[COMPLETE], pods=[403])
+    found = verification(run._source)
+    assert (found.models, found.problems[0].partition(":")[0]) == ((), "its rounds could not be checked")
 
 
 def test_describe_looks_at_the_lease_if_it_may(scripted):

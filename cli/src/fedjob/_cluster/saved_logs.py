@@ -1,0 +1,68 @@
+"""Read the logs that the operator has saved of deleted pods, and explain why there are none."""
+
+from collections.abc import Iterator
+
+from fedjob._cluster.job import ClusterJob
+from fedjob._local.logs import LogLine, ProgramFilter
+from fedjob._observer import warn
+from fedjob_operator.adapters.kube.documents import SECRETS
+from fedjob_operator.api._saved_logs import SECRET_TYPE, SavedLog, unpacked
+from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
+from fedjob_operator.core.clients import client_group, needs_evaluator
+from fedjob_operator.core.conditions import is_finished
+from fedjob_operator.core.observed import PodRole
+
+
+def read_saved(source: ClusterJob, job: FederatedJob, which: ProgramFilter) -> list[SavedLog]:
+    """Return the saved logs of some programs, by program and time."""
+    cluster, found = source.cluster, dict[str, SavedLog]()
+    query = {"labelSelector": f"{JOB_UID_LABEL}={job.metadata.uid}", "fieldSelector": f"type={SECRET_TYPE}"}
+    for secret in cluster.items(cluster.path(SECRETS), **query):
+        for key, value in (secret.get("data") or {}).items():
+            try:
+                found |= {log.uid: log for log in unpacked(value) if which.matches(log.role, log.index)}
+            except ValueError:
+                warn(f"fedjob: the log of {key} in Secret {secret['metadata']['name']} is damaged")
+    return sorted(found.values(), key=lambda log: (log.role, log.index, log.at))
+
+
+def saved_lines(logs: list[SavedLog], *, tail: int) -> Iterator[LogLine]:
+    """Yield the last lines of each pod, and warn of the logs that the operator could not read."""
+    for log in logs:
+        lines = log.text.splitlines()
+        for line in lines[max(len(lines) - tail, 0) :] if tail >= 0 else lines:
+            yield LogLine(f"pod/{log.pod}/{log.container}, deleted", line)
+    if lost := [log for log in logs if log.problem]:
+        others = f" and of {len(lost) - 1} more" if len(lost) > 1 else ""
+        warn(f"fedjob: the operator could not save the log of pod {lost[0].pod}{others}: {lost[0].problem}")
+
+
+def why_no_log(job: FederatedJob, which: ProgramFilter, target: str) -> str:
+    """Return why some programs have neither a started pod nor a saved log."""
+    subject = " ".join(str(part) for part in (which.role, which.index) if part is not None)
+    subject = f" of {subject if which.role else f'index {subject}'}" if subject else ""
+    return f"job {job.metadata.name} has no log{subject}: {_cause(job, which, target)}"
+
+
+def _cause(job: FederatedJob, which: ProgramFilter, target: str) -> str:
+    if which.role == "server":
+        return "no model server is running, and the logs of ended ones are not saved"
+    if which.role == PodRole.EVALUATOR and (which.index or not needs_evaluator(job)):
+        return "it has no such evaluator"
+    if which.role == PodRole.AGGREGATOR and (which.index or 0) >= job.spec.aggregator.replicas:
+        return "it has no such aggregator"
+    if which.role == PodRole.CLIENT or (which.role is None and which.index and job.status.layout):
+        try:
+            is_one = which.index is not None and job.status.layout
+            groups = [client_group(job, which.index or 0)] if is_one else job.spec.client_groups
+        except LookupError:
+            return "it has no such client"
+        if all(group.external is not None for group in groups):
+            return "external clients keep their own logs"
+    if not is_finished(job.status) and not job.spec.suspend:
+        return f"no such pod has started yet; `fedjob describe {target}` says what the job waits for"
+    return (
+        "no such pod is left, and the operator has saved none. Either no pod has started, or a drain or a lost node "
+        "took it, or the operator saves no logs (before 0.3.0, with the chart's value rbac.podLogs off, or if a quota "
+        "refuses Secrets)"
+    )
