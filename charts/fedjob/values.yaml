@@ -1,5 +1,9 @@
 # Values of the chart. README.md lists them, and values.schema.json validates them.
 
+# Install with rights in the release's namespace only: the operator watches that namespace, and the chart neither reads nor
+# creates anything cluster-wide, whatever crds, rbac.userRoles and admissionPolicy say. See docs/operate/tenants.md.
+namespaced: false
+
 # Namespaces whose jobs the operator runs. Empty: all, with a ClusterRole. Otherwise the operator has a Role in each of these
 # namespaces, which have to exist, and no permissions in others.
 watchNamespaces: []
@@ -88,7 +92,7 @@ rbac:
   create: true
   # ClusterRoles that add permissions for FederatedJobs and Federations to the built-in view, edit and admin.
   userRoles: true
-  # Let the operator read logs, to save that of a failed pod with a sidecar before it deletes the pod.
+  # Let the operator read logs and update Secrets, to save the end of a pod's log before it deletes the pod.
   podLogs: true
   # Let the operator get ConfigMaps by name, to pass the code of a job on to the sites of a federation.
   federationCode: true

@@ -120,7 +120,8 @@ def test_a_release_adopts_the_crd_on_request(api_server, installing, namespace, 
 def test_crds_enabled_false_ignores_the_crd(api_server, installing, namespace):
     notes = installing.install(RELEASE, namespace, crds__enabled=False)
     assert crd(api_server) is None
-    assert "kubectl apply -f crds/federatedjobs.fedjob.dev.yaml" in notes
+    assert "kubectl apply --server-side --force-conflicts -f crds/" in notes
+    assert "kubectl delete crd" not in notes
 
 
 def test_the_plain_install_manifest_applies_unchanged(api_server, installing):

@@ -87,6 +87,21 @@ app.kubernetes.io/part-of: fedjob
 {{- toYaml (mergeOverwrite $restricted (deepCopy .Values.operator.securityContext)) -}}
 {{- end -}}
 
+{{/* The watched namespaces as a JSON list, which is empty for all. */}}
+{{- define "fedjob.namespaces" -}}
+{{- if .Values.namespaced -}}
+{{- $others := without (append (default list .Values.watchNamespaces) .Values.test.namespace) .Release.Namespace "" -}}
+{{- if $others -}}
+{{- fail (printf "namespaced is for the namespace %s only; remove %s from watchNamespaces and test.namespace" .Release.Namespace (join ", " $others)) -}}
+{{- else if or .Values.createNamespace .Values.crds.adopt .Values.admissionPolicy.namespaceLabels -}}
+{{- fail "namespaced creates nothing cluster-wide; remove createNamespace, crds.adopt and admissionPolicy.namespaceLabels" -}}
+{{- end -}}
+{{- toJson (list .Release.Namespace) -}}
+{{- else -}}
+{{- toJson (default list .Values.watchNamespaces) -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "fedjob.testNamespace" -}}
 {{- default (default .Release.Namespace (first .Values.watchNamespaces)) .Values.test.namespace -}}
 {{- end -}}
@@ -109,6 +124,9 @@ app.kubernetes.io/part-of: fedjob
 - apiGroups: [""]
   resources: [pods/log]
   verbs: [get]
+- apiGroups: [""]
+  resources: [secrets]
+  verbs: [update]
 {{- end }}
 {{- if dig "federationCode" true .Values.rbac }}
 - apiGroups: [""]

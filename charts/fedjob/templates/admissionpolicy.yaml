@@ -1,5 +1,5 @@
 {{- with .Values.admissionPolicy }}
-{{- if .enabled }}
+{{- if and .enabled (not $.Values.namespaced) }}
 {{- $name := printf "%s.%s" (include "fedjob.operator" $) $.Release.Namespace }}
 # RBAC cannot limit permissions by label or owner, and creating pods in all namespaces would give access to everything there.
 apiVersion: admissionregistration.k8s.io/v1

@@ -48,7 +48,7 @@ spec:
         imagePullPolicy: {{ .Values.operator.image.pullPolicy }}
         args:
         - {{ printf "--jobs=%s" (include "fedjob.jobs" . | replace "$" "$$") | quote }}
-        {{- with .Values.watchNamespaces }}
+        {{- with include "fedjob.namespaces" . | fromJsonArray }}
         - --namespaces={{ join "," . }}
         {{- end }}
         - --log-level={{ .Values.operator.logLevel }}

@@ -50,7 +50,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- with $.Values.watchNamespaces }}
+  {{- with include "fedjob.namespaces" $ | fromJsonArray }}
   namespaceSelector: {matchNames: {{ toJson . }}}
   {{- else }}
   namespaceSelector: {any: true}

@@ -34,7 +34,7 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "fedjob.operator" . }}}
 subjects:
 {{ toYaml $subjects }}
-{{- range .Values.watchNamespaces }}
+{{- range include "fedjob.namespaces" . | fromJsonArray }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

@@ -1,4 +1,4 @@
-{{- if .Values.rbac.userRoles }}
+{{- if and .Values.rbac.userRoles (not .Values.namespaced) }}
 # Users who may view, edit or administer a namespace may do the same with its FederatedJobs and Federations. Users who can create
 # one can run pods in that namespace, as with a Job.
 {{- $read := list "get" "list" "watch" }}
