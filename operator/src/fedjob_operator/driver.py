@@ -30,6 +30,7 @@ from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters._hub import HttpHub
 from fedjob_operator.adapters.kube._disruption_budgets import DisruptionBudgets
 from fedjob_operator.adapters.kube._federations import HUB_PODS, Federations
+from fedjob_operator.adapters.kube._log_saver import LogSaver
 from fedjob_operator.adapters.kube.client import KubeClient, Login
 from fedjob_operator.adapters.kube.documents import (
     FEDERATIONS,
@@ -379,6 +380,7 @@ class JobDriver:
         self._hub = shared.hub(self._pods) if shared.hub else None
         self.is_deleted = False
         """Set before the task is cancelled, if that is not for the loss of the Lease."""
+        reader = partial(read_log, shared.login, key) if shared.login else None
         self.reconciler: Reconciler = Reconciler(
             store=self.store,
             pods=self._pods,
@@ -389,7 +391,8 @@ class JobDriver:
             on_pass=metrics.PASS_DURATIONS.observe,
             platform=shared.platform,
             others_lack_room=lambda: bool(shared.without_room),
-            read_log=partial(read_log, shared.login, key) if shared.login else None,
+            read_log=reader,
+            save_log=LogSaver(api, reader, clock).save if reader else None,
         )
         self._stale = asyncio.Event()
 
