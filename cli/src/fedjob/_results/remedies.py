@@ -6,6 +6,7 @@ One reason can have several repairs, which only the words of Kubernetes tell apa
 import re
 from typing import Final
 
+from fedjob._results._scheduling import scheduling_remedy
 from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.types import as_object, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -100,22 +101,6 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
             "pods, run `kubectl cordon NODE`."
         ),
     },
-    Reason.UNSCHEDULABLE: {
-        r"Insufficient|Too many pods": Reason.UNSCHEDULABLE.remedy,  # some node would do if it had room
-        r"scheduling gates|SchedulingGated": (
-            "Wait for the queue to admit the pods; with Kueue: `kubectl get workloads`."
-        ),
-        r"volume node affinity|PersistentVolume's node": "Allow the pod on a node that can reach its volume.",
-        r"untolerated taint.*affinity/selector|affinity/selector.*untolerated taint": (
-            "Correct `nodeSelector`, `affinity` or `tolerations` in `template`; see `kubectl describe nodes`."
-        ),
-        r"affinity/selector": (
-            "Correct `nodeSelector` or `affinity` in `template`; see `kubectl get nodes --show-labels`."
-        ),
-        r"the scheduler (\S+) has given": "Check that the scheduler {0} runs, or remove `template.spec.schedulerName`.",
-        r"were unschedulable": "Open a node for pods again: `kubectl uncordon NODE`.",
-        r"untolerated taint": "Add the node's taint to `template.spec.tolerations`; see `kubectl describe nodes`.",
-    },
     Reason.IMAGE_PULL_FAILED: {
         r"\(pull secrets: ([^)]+)\)": (
             "Correct the name of the image, or check that the job's namespace has a valid pull secret: {0}."
@@ -173,6 +158,8 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
     matches = ((re.search(pattern, message), text) for pattern, text in _SPECIFIC.get(cause, {}).items())
     specific = (text.format(*found.groups(), target=target) for found, text in matches if found)
     remedy = next(specific, cause.remedy.replace("NAME", target))
+    if cause in (Reason.UNSCHEDULABLE, Reason.GPU_UNAVAILABLE):
+        remedy = scheduling_remedy(cause, message).replace("NAME", target)
     if has_formula(job.spec) and cause in _OF_FORMULAS:
         remedy = "Correct the formula, its settings or the tables as the message says, and start a new job."
     is_on_cluster = status.images is not None or cause is Reason.INVALID_POD_TEMPLATE
