@@ -1,3 +1,4 @@
+#!/usr/bin/env python3
 """Collect the sources of the manual's site in ``build/manual``. Run it with `make docs`.
 
 The pages link to examples, source files and READMEs by relative paths, which work in the repository. On the site, each
