@@ -6,6 +6,8 @@ import pytest
 
 from tests.support.repository import ROOT
 
+WRITTEN_BY_HAND = {f"docs/reference/{page}.md" for page in ("index", "compatibility", "performance", "upgrading")}
+
 
 @pytest.fixture
 def generate(monkeypatch):
@@ -21,4 +23,4 @@ def test_generated_files_are_up_to_date(generate):
 @pytest.mark.parametrize("folder", ["docs/reference", "charts/fedjob/files"])
 def test_nothing_else_is_in_a_generated_folder(generate, folder):
     there = {f"{folder}/{path.name}" for path in (ROOT / folder).iterdir()}
-    assert there <= set(generate.FILES)
+    assert there <= {*generate.FILES, *WRITTEN_BY_HAND}
