@@ -288,8 +288,8 @@ def abandoned(what, *failures, attempt=1):
 
 @pytest.mark.parametrize(
     "loss",
-    [OTHERS.pod(as_pod(EVICTED)), OTHERS.pod(as_pod(DRAINED)), OTHERS.pod(CUT_OFF), OTHERS],
-    ids=["evicted", "drained", "cut off", "vanished"],
+    [OTHERS.pod(as_pod(EVICTED)), OTHERS.pod(as_pod(DRAINED)), OTHERS.pod(CUT_OFF), OTHERS.stopping(0), OTHERS],
+    ids=["evicted", "drained", "cut off", "deleted", "vanished"],
 )
 def test_an_attempt_that_a_disruption_spoils_is_repeated_for_free(loss):
     job, _ = settle(STRICT, OTHERS.ready(0).round(2))
@@ -315,3 +315,10 @@ def test_a_disruption_does_not_excuse_the_failure_of_another_client():
     job, _ = settle(STRICT, OTHERS.pod(as_pod(EVICTED)).round(2), 10)
     job, _ = settle(job, abandoned(OTHERS.pod(as_pod(EVICTED)), LATE, failure(1)), 20)
     assert (job.status.phase, job.status.reason) == (Phase.FAILED, Reason.TRAINER_ERROR)
+
+
+def test_a_job_that_fails_promises_no_replacement():
+    job = STRICT.in_round(2, 0, 1, 2, state="Provisioning", deadline=None)
+    job, _ = settle(job, OTHERS.pod(as_pod(CRASHED, now=9000)), 9000)
+    assert job.status.phase is Phase.FAILED
+    assert "client 0: Crashed: exit code 1;" in job.status.message

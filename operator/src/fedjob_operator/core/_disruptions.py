@@ -132,6 +132,8 @@ def _has_vanished(context: Context, state: SlotState) -> bool:
         return False
     if state.pod is None:  # unless the operator has asked for another pod
         return all(entry.first_ordinal != state.successor.ordinal for entry in _replaced(context, state))
+    if state.pod.phase is PodPhase.STOPPING:
+        return not state.is_blocked and not state.pod.awaits_verdict
     current = context.status.current_round
     began = current.started_at if current else None
     return state.pod.phase is PodPhase.EXITED and began is not None and state.pod.since < began

@@ -20,7 +20,7 @@ from fedjob_operator.core.actions import ReadState
 from fedjob_operator.core.clients import has_external, pod_name, pod_title
 from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.gpus import count_gpus
-from fedjob_operator.core.inventory import ORDINARY, UNREACHABLE_AFTER, refusal_of
+from fedjob_operator.core.inventory import ORDINARY, TO_BE_REPLACED, UNREACHABLE_AFTER, refusal_of
 from fedjob_operator.core.observed import END_OF_TIME, MAX_MESSAGE, CallFailure, Cause, PodPhase, PodRole, PodView
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import BEFORE_PODS, NO_QUORUM, UNREADY, Reason
@@ -212,7 +212,8 @@ def _metric_text(job: FederatedJob, status: FederatedJobStatus) -> str:
 
 
 def failed(context: Context, status: FederatedJobStatus, reason: Reason, message: str) -> Step:
-    """Return the step that fails the job."""
+    """Return the step that fails the job, which replaces no pod any more."""
+    message = message.replace(f" ({TO_BE_REPLACED})", "")
     return Step(status=finish(status, failed=True, reason=reason, message=message, now=context.now))
 
 

@@ -56,6 +56,7 @@ NOT_REGISTERED: Final = "has not registered"
 NOT_LISTED: Final = "unknown until the aggregator answers"
 JUST_REGISTERED: Final = "was just registered"
 BEING_STOPPED: Final = "being stopped"
+TO_BE_REPLACED: Final = "to be replaced"
 ORDINARY: Final = frozenset({STARTING, NOT_CREATED, NOT_REGISTERED, NOT_LISTED, JUST_REGISTERED, BEING_STOPPED})
 """Messages about healthy pods."""
 
@@ -200,7 +201,7 @@ class SlotState:
             return NotReady(reason=None, message=NOT_CREATED)
         match pod.phase:
             case PodPhase.EXITED if pod.exit:
-                return named(pod.exit.reason, pod.exit.message, "given up" if self.is_lost else "to be replaced")
+                return named(pod.exit.reason, pod.exit.message, "given up" if self.is_lost else TO_BE_REPLACED)
             case PodPhase.STARTING if pod.waiting:
                 return named(pod.waiting.reason, pod.waiting.message)
             case PodPhase.STARTING if pod.exit:
