@@ -53,7 +53,8 @@ def site_files(tracked: list[str]) -> dict[str, bytes]:
     while waiting:
         path = waiting.pop()
         folder = path if (ROOT / path).is_dir() else posixpath.dirname(path)
-        files[locations[path]] = _relinked(_markdown(path, tracked), folder, locations[path], locate).encode()
+        text = _relinked(_markdown(path, tracked), folder, locations[path], locate)
+        files[locations[path]] = _with_plain_bars(text).encode()
     downloads = [path for path in tracked if path.startswith(EXAMPLES) and not path.endswith(".md")]
     return files | {f"{PREFIX}/files/{path}": (ROOT / path).read_bytes() for path in downloads}
 
@@ -71,6 +72,15 @@ def _relinked(text: str, folder: str, location: str, locate: Callable[[str], str
         return f"]({posixpath.relpath(target, posixpath.dirname(location) or '.')}{match[3] or ''})"
 
     return _CODE_OR_LINK.sub(translate, text)
+
+
+def _with_plain_bars(text: str) -> str:
+    """Unescape the bars of code in tables: GitHub needs the backslash there, and the site would show it."""
+
+    def unescaped(row: re.Match[str]) -> str:
+        return re.sub(r"`[^`]*`", lambda code: code[0].replace("\\|", "|"), row[0])
+
+    return re.sub(r"^\| .* \|$", unescaped, text, flags=re.MULTILINE)
 
 
 def _markdown(path: str, tracked: list[str]) -> str:

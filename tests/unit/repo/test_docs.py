@@ -134,5 +134,6 @@ def test_the_site_has_a_page_for_each_linked_file_of_the_repository(monkeypatch)
     assert example in site["repository/examples/02-kubernetes.yaml.md"]
     assert site["repository/files/examples/02-kubernetes.yaml"] == example
     assert b"](../contribute/terms.md)" in site["repository/ARCHITECTURE.md"]
+    assert b"`(1 | .site)`" in site["studies/formulas.md"]
     navigation = (ROOT / "docs/mkdocs.yml").read_text(encoding="utf-8")
     assert set(re.findall(r": (\S+\.md)$", navigation, re.MULTILINE)) - site.keys() == set()
