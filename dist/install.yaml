@@ -351,14 +351,16 @@ spec:
                           minimum: 1
                           type: integer
                         name:
-                          description: 'Another data set. Default: that of `spec.data`.'
+                          description: 'Name of another dataset. Default: the dataset
+                            of `spec.data`.'
                           maxLength: 63
                           minLength: 1
                           pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                           type: string
                         parameters:
-                          description: 'All parameters of the data set. For `table`,
-                            those that differ. Default: those of `spec.data`.'
+                          description: 'Parameters of the dataset, which replace all
+                            of `spec.data.parameters`. For the dataset `table`, give
+                            only the parameters that differ. Default: `spec.data.parameters`.'
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         partition:
@@ -428,7 +430,7 @@ spec:
                         path:
                           description: 'File or folder of the data in the client''s
                             file system, or its URL: `s3://`, `gs://` or `az://`.
-                            Default: depends on the data set.'
+                            Default: depends on the dataset.'
                           maxLength: 4096
                           minLength: 1
                           type: string
@@ -831,8 +833,8 @@ spec:
                     type: string
                   parameters:
                     default: {}
-                    description: 'Parameters of the data set, such as the names of
-                      arrays or columns. Default: those of the data set.'
+                    description: 'Parameters of the dataset, such as the names of
+                      arrays or columns. Default: the dataset''s defaults.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   partition:
@@ -899,7 +901,7 @@ spec:
                   path:
                     description: 'File or folder of the data in the client''s file
                       system, or its URL: `s3://`, `gs://` or `az://`. Default: depends
-                      on the data set.'
+                      on the dataset.'
                     maxLength: 4096
                     minLength: 1
                     type: string
@@ -961,14 +963,16 @@ spec:
                         minimum: 1
                         type: integer
                       name:
-                        description: 'Another data set. Default: that of `spec.data`.'
+                        description: 'Name of another dataset. Default: the dataset
+                          of `spec.data`.'
                         maxLength: 63
                         minLength: 1
                         pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                         type: string
                       parameters:
-                        description: 'All parameters of the data set. For `table`,
-                          those that differ. Default: those of `spec.data`.'
+                        description: 'Parameters of the dataset, which replace all
+                          of `spec.data.parameters`. For the dataset `table`, give
+                          only the parameters that differ. Default: `spec.data.parameters`.'
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       partition:
@@ -1038,7 +1042,7 @@ spec:
                       path:
                         description: 'File or folder of the data in the client''s
                           file system, or its URL: `s3://`, `gs://` or `az://`. Default:
-                          depends on the data set.'
+                          depends on the dataset.'
                         maxLength: 4096
                         minLength: 1
                         type: string
@@ -1758,15 +1762,15 @@ spec:
                       strategy.'
                     properties:
                       beta1:
-                        description: Decay of the mean of the updates (FedAdam, FedYogi,
-                          FedAdagrad).
+                        description: Decay rate of the moving average of the updates
+                          (FedAdam, FedYogi, FedAdagrad).
                         exclusiveMaximum: true
                         maximum: 1
                         minimum: 0
                         type: number
                       beta2:
-                        description: Decay of the mean of their squares (FedAdam,
-                          FedYogi).
+                        description: Decay rate of the moving average of the squared
+                          updates (FedAdam, FedYogi).
                         exclusiveMaximum: true
                         maximum: 1
                         minimum: 0
@@ -1806,8 +1810,9 @@ spec:
                           instead of failing (Newton).
                         type: boolean
                       ridge:
-                        description: 'Penalty: this times half the sum of the squared
-                          coefficients of the standardised inputs (Newton).'
+                        description: Strength of the ridge penalty, which is this
+                          value times half the sum of the squared coefficients of
+                          the standardised inputs (Newton).
                         maximum: 1000000000000
                         minimum: 0
                         type: number
@@ -1818,13 +1823,14 @@ spec:
                         type: integer
                       serverLearningRate:
                         description: Step size of the aggregator (FedAvgM, FedAdam,
-                          FedYogi, FedAdagrad).
+                          FedYogi, FedAdagrad, Scaffold).
                         exclusiveMinimum: true
                         maximum: 1000000
                         minimum: 0
                         type: number
                       tau:
-                        description: Added to the root of the squares (FedAdam, FedYogi,
+                        description: Added to the square root of v_t, the second moment
+                          of the updates, to limit the step size (FedAdam, FedYogi,
                           FedAdagrad).
                         exclusiveMinimum: true
                         maximum: 1000000
@@ -1845,27 +1851,28 @@ spec:
                     properties:
                       fitsRegression:
                         default: false
-                        description: It estimates the coefficients of the regression
-                          in `spec.model`. Default false.
+                        description: The algorithm estimates the coefficients of the
+                          regression in `spec.model`. Default false.
                         type: boolean
                       growsModel:
                         description: The shapes of the model's tensors may change
                           from round to round. Default false.
                         type: boolean
                       hasQueries:
-                        description: Within a round, it puts queries to all sites,
-                          each of which may depend on the totals before. It implies
-                          `needsAllSites`. Default false.
+                        description: Within a round, the algorithm sends queries to
+                          all sites; each query may depend on the totals of earlier
+                          ones. Implies `needsAllSites`. Default false.
                         type: boolean
                       hasSiteCode:
                         default: true
-                        description: Clients run a part of it. Otherwise they send
-                          a plain update, and need not know it. Default true.
+                        description: Clients run a part of the algorithm. If false,
+                          they send a plain update and do not need the algorithm's
+                          code. Default true.
                         type: boolean
                       keepsMemory:
                         default: false
-                        description: Clients keep arrays of it between rounds. Default
-                          false.
+                        description: Clients keep arrays for the algorithm between
+                          rounds. Default false.
                         type: boolean
                       needsAllSites:
                         default: false
@@ -1874,23 +1881,25 @@ spec:
                         type: boolean
                       needsSgd:
                         default: false
-                        description: It corrects or counts the steps of the local
-                          training, which must be those of SGD. Default false.
+                        description: The algorithm corrects or counts the steps of
+                          the local training, so the optimizer must be SGD. Default
+                          false.
                         type: boolean
                       readsEachSite:
                         default: false
-                        description: It reads the answers of single sites, not only
-                          their totals. Default false.
+                        description: The algorithm reads the answers of individual
+                          sites, not only their totals. Default false.
                         type: boolean
                       stopsItself:
                         default: false
-                        description: It decides when it is done, and the job fails
-                          if `spec.rounds` ends before that. Default false.
+                        description: The algorithm decides when it is done, and the
+                          job fails if `spec.rounds` ends before that. Default false.
                         type: boolean
                       trains:
                         default: true
-                        description: It calls the clients' trainers. Otherwise it
-                          computes sums of their tables, on the CPU. Default true.
+                        description: The algorithm calls the clients' trainers. If
+                          false, it computes sums of their tables, on the CPU. Default
+                          true.
                         type: boolean
                     type: object
                     x-kubernetes-validations:
@@ -2096,8 +2105,8 @@ spec:
                     minimum: 1
                     type: integer
                   gradientAccumulation:
-                    description: 'With PyTorch: batches whose gradients make one step.
-                      Default 1.'
+                    description: 'With PyTorch: number of batches whose gradients
+                      are accumulated for one step. Default 1.'
                     maximum: 100000
                     minimum: 1
                     type: integer
@@ -2140,13 +2149,14 @@ spec:
                       reason: FieldValueForbidden
                       rule: self.parameters == oldSelf.parameters
                   localBaseline:
-                    description: Each client also trains a model alone, which stays
-                      with it; the report compares the two. Default false.
+                    description: Each client also trains a model on its data alone.
+                      That model stays at the client, and the report compares it with
+                      the federated model. Default false.
                     type: boolean
                   localSteps:
                     description: 'Steps of the optimizer in one round, in place of
                       epochs; the data are shuffled anew whenever they run out. Default:
-                      as many as the epochs have.'
+                      the number of steps follows from `epochs`.'
                     maximum: 1000000
                     minimum: 1
                     type: integer
@@ -2165,8 +2175,8 @@ spec:
                     properties:
                       name:
                         default: SGD
-                        description: A built-in optimizer (SGD, Adam), or one of your
-                          trainer. Default SGD.
+                        description: A built-in optimizer (SGD, Adam), or a name that
+                          your own trainer understands. Default SGD.
                         maxLength: 63
                         minLength: 1
                         pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -2175,9 +2185,10 @@ spec:
                         additionalProperties:
                           type: number
                         default: {}
-                        description: 'Of SGD: momentum, weightDecay. Of Adam: beta1,
-                          beta2, epsilon, weightDecay. Default momentum 0, beta1 0.9,
-                          beta2 0.999, epsilon 1e-8, weightDecay 0.'
+                        description: 'Parameters of the optimizer. For SGD: momentum,
+                          weightDecay. For Adam: beta1, beta2, epsilon, weightDecay.
+                          Default momentum 0, beta1 0.9, beta2 0.999, epsilon 1e-8,
+                          weightDecay 0.'
                         maxProperties: 64
                         type: object
                     type: object
@@ -2203,8 +2214,9 @@ spec:
                     - Int8
                     type: string
                   vectorize:
-                    description: Train the clients of a host together, as one computation.
-                      The result differs within rounding. Default false.
+                    description: Train the clients that share a pod or process (`clientsPerPod`)
+                      together, as one computation. The result differs only by rounding.
+                      Default false.
                     type: boolean
                 type: object
                 x-kubernetes-validations:

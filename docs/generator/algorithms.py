@@ -33,10 +33,18 @@ def algorithms() -> str:
     signature, docstring, _ = inspect.getsource(simulate).split('"""')
     return page(
         "Algorithms",
-        f'The classes of `{interface.__name__}`. `UPDATE` is `"{interface.UPDATE}"`, the usual name of the channel '
-        "with the change of the model. A `Channel` is a `Mean`, a `Sum` or an `Each`, and a `Result` is a `Table`, a "
-        "`Curve` or a `Text`. The traits decide [which features combine](combinations.md). `MeanStrategy` and the "
-        f"classes after it are in `{strategy.__name__}`.",
+        "This page lists the classes with which you write your own federated algorithm or strategy. An "
+        "[`Algorithm`](#algorithm) decides what the sites compute and send; start with [the guide to "
+        "algorithms](../contribute/algorithms.md). A [`MeanStrategy`](#meanstrategy) or a "
+        "[`RobustStrategy`](#robuststrategy) only changes how the usual model updates are combined; see [Writing a "
+        "strategy](../training/own-strategy.md). The [glossary](../concepts/glossary.md) explains the terms.",
+        "A *step* is the algorithm's work in one round. A `Channel` describes one value that every site sends in a "
+        "step, and how the sites' values are combined: it is a [`Mean`](#mean), a [`Sum`](#sum) or an "
+        f"[`Each`](#each). The channel for the change of the model is usually named `{interface.UPDATE}`, which is the "
+        "constant `UPDATE`. A `Result` is a [`Table`](#table), a [`Curve`](#curve) or a [`Text`](#text) for the job's "
+        "report. An algorithm's [`Traits`](#traits) decide [which features it can be combined with](combinations.md).",
+        f"Import the classes from `{interface.__name__}`, except for `MeanStrategy` and the classes after it, which "
+        f"are in `{strategy.__name__}`.",
         *blocks,
         "## fedjob_client.testing.simulate",
         fence("python", re.sub(r"  # noqa.*", "", f'{signature}"""{docstring}"""')),

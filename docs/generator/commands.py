@@ -10,10 +10,27 @@ from rich.console import Console
 from fedjob._cli.commands.root import cli
 from fedjob_aggregator.command import main as aggregator
 from fedjob_client.command import main as client
-from generator.markdown import fence, page
+from generator.markdown import fence, page, table
 
 WIDTH = 100
 """Width of the help texts."""
+PROGRAMS = (
+    (
+        "[`fedjob`](#fedjob)",
+        "Prepares, runs and inspects jobs, on your machine or on Kubernetes.",
+        "[Your first study](../start/first-study.md), [Running a job](../training/jobs.md)",
+    ),
+    (
+        "[`fedjob-client`](#fedjob-client)",
+        "Takes part in jobs with the data of a site, such as a hospital.",
+        "[Joining a federation](../consortium/joining.md), [Joining a single job](../consortium/join-job.md)",
+    ),
+    (
+        "[`fedjob-aggregator`](#fedjob-aggregator)",
+        "Combines the clients' updates and stores the models. `fedjob` or the operator usually starts it for you.",
+        "[How a round works](../concepts/rounds.md)",
+    ),
+)
 
 
 def command_line() -> str:
@@ -23,7 +40,16 @@ def command_line() -> str:
     for program, words in ((client, []), *of_client, (aggregator, []), (aggregator, ["hub"])):
         texts[" ".join([*program.name, *words])] = _help(program, words)
     blocks = [block for name, text in texts.items() for block in (f"## {name}", fence("text", text))]
-    return page("Command line", "The output of `--help` for each command.", *blocks)
+    return page(
+        "Command line",
+        "This page shows the output of `--help` for every command. The [glossary](../concepts/glossary.md) explains "
+        "the terms.",
+        table(("program", "purpose", "guides"), PROGRAMS),
+        "In the commands of `fedjob`, `FILE` is usually a [manifest](federatedjob.md), the YAML file that describes a "
+        "job. `TARGET` is the folder of a run on this machine, such as `runs/digits`. If there is no such folder, or "
+        "if you give `-n` or `--context`, `TARGET` is the name of a job on a Kubernetes cluster.",
+        *blocks,
+    )
 
 
 def _walk(command: click.Command, name: str, parent: click.Context | None) -> Iterator[click.Context]:

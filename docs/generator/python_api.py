@@ -16,7 +16,19 @@ WIDTH = 110
 def python_api() -> str:
     """Return the page."""
     names = dict.fromkeys([*FIRST, *sorted(fedjob.__all__, key=lambda name: name.endswith(("Error", "Warning")))])
-    blocks = ["Everything that `import fedjob` offers. The [guide](../training/python.md) has examples."]
+    blocks = [
+        (
+            "This page lists the classes and functions of `import fedjob`, with which you run jobs from a script or a "
+            "notebook. For examples, start with [the guide](../training/python.md). The classes for your own training "
+            "code are under [Trainers](trainers.md). The [glossary](../concepts/glossary.md) explains the terms."
+        ),
+        (
+            "A [`Job`](#job) describes what to train or estimate. `Job.run` and `Job.submit` start the job and return "
+            "a [`Run`](#run), from which you get the [`Model`](#model) and the [`Report`](#report). In the signatures, "
+            "`StrPath` is a string or a path object. A *record* is a dictionary for one row of a table of "
+            "[`Records`](#records)."
+        ),
+    ]
     for name in names:
         (node,) = ast.parse(inspect.getsource(getattr(fedjob, name))).body
         assert isinstance(node, ast.ClassDef | ast.FunctionDef)

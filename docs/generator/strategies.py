@@ -20,16 +20,24 @@ def strategies() -> str:
         }
     return page(
         "Strategies",
-        "`spec.strategy` selects how the updates of a round are combined into the next model, and "
-        "`spec.strategy.parameters` has its parameters. Built-in strategies refuse unknown ones. "
-        "[The guide](../training/strategies.md) explains the strategies and when to use them.",
+        "A strategy is the rule that computes the next model from the clients' updates in a round. This page lists "
+        "the built-in strategies and their parameters; [Choosing a strategy](../training/strategies.md) explains when "
+        "to use which. In a manifest, set `spec.strategy.name`, and put the parameters in `spec.strategy.parameters`. "
+        "A built-in strategy refuses parameters that it does not know.",
+        "## Built-in strategies",
+        "In the formulas, x_t is the model before round t, and Delta_t is the weighted mean of the round's updates. A "
+        "dash after a parameter means that the parameter is not set by default. `Newton`, `Study` and `Boosting` are "
+        "for [studies of tables](../studies/index.md).",
         table(("strategy", "description", "parameters and their defaults"), rows),
-        f"By default, `select` is the number of updates minus `byzantine`. Krum and MultiKrum need at least "
-        f"2 * `byzantine` + 3 updates in each round, so also as `minReports`, and at most {MAX_COMPARED:,}.",
+        "By default, `select` is the number of updates minus `byzantine`. Krum and MultiKrum need at least 2 * "
+        "`byzantine` + 3 updates in each round, so `roundPolicy.minReports` must be at least that number. They can "
+        f"compare at most {MAX_COMPARED:,} updates.",
+        "## Parameters",
         table(("parameter", "must be", "meaning"), [ranges[each] for each in sorted(ranges)]),
-        "Not all strategies [combine with all features](combinations.md). Name [your own class](algorithms.md) as "
-        f"`module:Class`, or by an entry point in the group `{ENTRY_POINTS}`: "
-        "[examples/12-own-strategy](../../examples/12-own-strategy/README.md).",
+        "## Other strategies",
+        "To use [your own strategy](../training/own-strategy.md), name its class as `module:Class`, or by an entry "
+        f"point in the group `{ENTRY_POINTS}`. [An example](../../examples/12-own-strategy/README.md) shows a complete "
+        "job. Not all strategies can be [combined with all features](combinations.md).",
     )
 
 

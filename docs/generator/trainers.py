@@ -34,8 +34,16 @@ def trainers() -> str:
             blocks += [f"## {name}", f"In `{module}`:", fence("python", shown)]
     return page(
         "Trainers",
-        "The interface between a client and your code. The [guide](../training/index.md) explains how to start. "
-        "`Params` is a dict from names to float32 or float64 arrays, `Metrics` a dict from names to numbers.",
+        "A trainer is the code that creates, trains and evaluates the model in a client. This page lists the classes "
+        "that you use to write your own trainer. Subclass [`TorchTrainer`](#torchtrainer) for "
+        "[PyTorch](../training/pytorch.md) or [`SklearnTrainer`](#sklearntrainer) for "
+        "[scikit-learn](../training/scikit-learn.md). For any other library, implement [`Trainer`](#trainer), as [the "
+        "guide to the trainer interface](../training/trainer.md) shows. The remaining classes are the arguments and "
+        "results of a trainer's methods.",
+        "In the signatures, `Params` is a dictionary from tensor names to NumPy arrays of float32 or float64, and "
+        "`Metrics` is a dictionary from names to numbers. A *host* is a process that [runs many clients in "
+        "turn](../training/hosts.md), and *held-out* examples are used only for evaluation. The "
+        "[glossary](../concepts/glossary.md) explains the other terms.",
         *blocks,
     )
 
@@ -52,5 +60,7 @@ def outline(definition: ast.ClassDef, lines: Sequence[str]) -> Iterator[str]:
             end = node.body[0].end_lineno
         elif isinstance(node, ast.AnnAssign):
             is_shown = isinstance(node.target, ast.Name) and not node.target.id.startswith("_")
+        elif isinstance(node, ast.Assign):
+            is_shown = not ast.unparse(node.targets[0]).startswith("_")
         if is_shown:  # a text below an attribute is shown with it
             yield from ["", *lines[begin - 1 : end]] if not isinstance(node, ast.Expr) else lines[begin - 1 : end]

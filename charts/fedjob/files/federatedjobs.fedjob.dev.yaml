@@ -226,7 +226,7 @@ spec:
                     maxLength: 63
                   path:
                     description: 'File or folder of the data in the client''s file system, or its URL: `s3://`, `gs://` or
-                      `az://`. Default: depends on the data set.'
+                      `az://`. Default: depends on the dataset.'
                     type: string
                     minLength: 1
                     maxLength: 4096
@@ -288,8 +288,8 @@ spec:
                       reason: FieldValueForbidden
                       fieldPath: .shardsPerClient
                   parameters:
-                    description: 'Parameters of the data set, such as the names of arrays or columns. Default: those of the
-                      data set.'
+                    description: 'Parameters of the dataset, such as the names of arrays or columns. Default: the dataset''s
+                      defaults.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                     default: {}
@@ -360,15 +360,16 @@ spec:
                     type: object
                     properties:
                       name:
-                        description: A built-in optimizer (SGD, Adam), or one of your trainer. Default SGD.
+                        description: A built-in optimizer (SGD, Adam), or a name that your own trainer understands. Default
+                          SGD.
                         type: string
                         pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                         minLength: 1
                         maxLength: 63
                         default: SGD
                       parameters:
-                        description: 'Of SGD: momentum, weightDecay. Of Adam: beta1, beta2, epsilon, weightDecay. Default
-                          momentum 0, beta1 0.9, beta2 0.999, epsilon 1e-8, weightDecay 0.'
+                        description: 'Parameters of the optimizer. For SGD: momentum, weightDecay. For Adam: beta1, beta2,
+                          epsilon, weightDecay. Default momentum 0, beta1 0.9, beta2 0.999, epsilon 1e-8, weightDecay 0.'
                         type: object
                         maxProperties: 64
                         additionalProperties:
@@ -393,7 +394,7 @@ spec:
                     default: {}
                   localSteps:
                     description: 'Steps of the optimizer in one round, in place of epochs; the data are shuffled anew whenever
-                      they run out. Default: as many as the epochs have.'
+                      they run out. Default: the number of steps follows from `epochs`.'
                     type: integer
                     minimum: 1
                     maximum: 1000000
@@ -405,7 +406,7 @@ spec:
                     - BFloat16
                     - Float16
                   gradientAccumulation:
-                    description: 'With PyTorch: batches whose gradients make one step. Default 1.'
+                    description: 'With PyTorch: number of batches whose gradients are accumulated for one step. Default 1.'
                     type: integer
                     minimum: 1
                     maximum: 100000
@@ -416,12 +417,12 @@ spec:
                     - Float16
                     - Int8
                   localBaseline:
-                    description: Each client also trains a model alone, which stays with it; the report compares the two.
-                      Default false.
+                    description: Each client also trains a model on its data alone. That model stays at the client, and the
+                      report compares it with the federated model. Default false.
                     type: boolean
                   vectorize:
-                    description: Train the clients of a host together, as one computation. The result differs within rounding.
-                      Default false.
+                    description: Train the clients that share a pod or process (`clientsPerPod`) together, as one computation.
+                      The result differs only by rounding. Default false.
                     type: boolean
                   learningRateSchedule:
                     description: 'Schedule of the learning rate over the rounds. Default: constant.'
@@ -552,19 +553,20 @@ spec:
                         minimum: 0
                         exclusiveMinimum: true
                       serverLearningRate:
-                        description: Step size of the aggregator (FedAvgM, FedAdam, FedYogi, FedAdagrad).
+                        description: Step size of the aggregator (FedAvgM, FedAdam, FedYogi, FedAdagrad, Scaffold).
                         type: number
                         maximum: 1000000.0
                         minimum: 0
                         exclusiveMinimum: true
                       beta1:
-                        description: Decay of the mean of the updates (FedAdam, FedYogi, FedAdagrad).
+                        description: Decay rate of the moving average of the updates (FedAdam, FedYogi, FedAdagrad).
                         type: number
                         minimum: 0
                         maximum: 1
                         exclusiveMaximum: true
                       tau:
-                        description: Added to the root of the squares (FedAdam, FedYogi, FedAdagrad).
+                        description: Added to the square root of v_t, the second moment of the updates, to limit the step
+                          size (FedAdam, FedYogi, FedAdagrad).
                         type: number
                         maximum: 1000000.0
                         minimum: 0
@@ -573,7 +575,7 @@ spec:
                         description: Compute as Flower's strategy does (FedAdam, FedYogi, FedAdagrad, TrimmedMean, MultiKrum).
                         type: boolean
                       beta2:
-                        description: Decay of the mean of their squares (FedAdam, FedYogi).
+                        description: Decay rate of the moving average of the squared updates (FedAdam, FedYogi).
                         type: number
                         minimum: 0
                         maximum: 1
@@ -600,8 +602,8 @@ spec:
                         minimum: 1
                         maximum: 1000
                       ridge:
-                        description: 'Penalty: this times half the sum of the squared coefficients of the standardised inputs
-                          (Newton).'
+                        description: Strength of the ridge penalty, which is this value times half the sum of the squared
+                          coefficients of the standardised inputs (Newton).
                         type: number
                         minimum: 0
                         maximum: 1000000000000.0
@@ -621,13 +623,13 @@ spec:
                     type: object
                     properties:
                       trains:
-                        description: It calls the clients' trainers. Otherwise it computes sums of their tables, on the CPU.
-                          Default true.
+                        description: The algorithm calls the clients' trainers. If false, it computes sums of their tables,
+                          on the CPU. Default true.
                         type: boolean
                         default: true
                       hasSiteCode:
-                        description: Clients run a part of it. Otherwise they send a plain update, and need not know it. Default
-                          true.
+                        description: Clients run a part of the algorithm. If false, they send a plain update and do not need
+                          the algorithm's code. Default true.
                         type: boolean
                         default: true
                       needsAllSites:
@@ -635,30 +637,30 @@ spec:
                         type: boolean
                         default: false
                       stopsItself:
-                        description: It decides when it is done, and the job fails if `spec.rounds` ends before that. Default
-                          false.
+                        description: The algorithm decides when it is done, and the job fails if `spec.rounds` ends before
+                          that. Default false.
                         type: boolean
                         default: false
                       readsEachSite:
-                        description: It reads the answers of single sites, not only their totals. Default false.
+                        description: The algorithm reads the answers of individual sites, not only their totals. Default false.
                         type: boolean
                         default: false
                       keepsMemory:
-                        description: Clients keep arrays of it between rounds. Default false.
+                        description: Clients keep arrays for the algorithm between rounds. Default false.
                         type: boolean
                         default: false
                       needsSgd:
-                        description: It corrects or counts the steps of the local training, which must be those of SGD. Default
-                          false.
+                        description: The algorithm corrects or counts the steps of the local training, so the optimizer must
+                          be SGD. Default false.
                         type: boolean
                         default: false
                       fitsRegression:
-                        description: It estimates the coefficients of the regression in `spec.model`. Default false.
+                        description: The algorithm estimates the coefficients of the regression in `spec.model`. Default false.
                         type: boolean
                         default: false
                       hasQueries:
-                        description: Within a round, it puts queries to all sites, each of which may depend on the totals
-                          before. It implies `needsAllSites`. Default false.
+                        description: Within a round, the algorithm sends queries to all sites; each query may depend on the
+                          totals of earlier ones. Implies `needsAllSites`. Default false.
                         type: boolean
                       growsModel:
                         description: The shapes of the model's tensors may change from round to round. Default false.
@@ -1005,14 +1007,14 @@ spec:
                       type: object
                       properties:
                         name:
-                          description: 'Another data set. Default: that of `spec.data`.'
+                          description: 'Name of another dataset. Default: the dataset of `spec.data`.'
                           type: string
                           pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                           minLength: 1
                           maxLength: 63
                         path:
                           description: 'File or folder of the data in the client''s file system, or its URL: `s3://`, `gs://`
-                            or `az://`. Default: depends on the data set.'
+                            or `az://`. Default: depends on the dataset.'
                           type: string
                           minLength: 1
                           maxLength: 4096
@@ -1074,8 +1076,8 @@ spec:
                             reason: FieldValueForbidden
                             fieldPath: .shardsPerClient
                         parameters:
-                          description: 'All parameters of the data set. For `table`, those that differ. Default: those of
-                            `spec.data`.'
+                          description: 'Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset
+                            `table`, give only the parameters that differ. Default: `spec.data.parameters`.'
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         maxTrainSamples:
@@ -1746,14 +1748,14 @@ spec:
                     type: object
                     properties:
                       name:
-                        description: 'Another data set. Default: that of `spec.data`.'
+                        description: 'Name of another dataset. Default: the dataset of `spec.data`.'
                         type: string
                         pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                         minLength: 1
                         maxLength: 63
                       path:
                         description: 'File or folder of the data in the client''s file system, or its URL: `s3://`, `gs://`
-                          or `az://`. Default: depends on the data set.'
+                          or `az://`. Default: depends on the dataset.'
                         type: string
                         minLength: 1
                         maxLength: 4096
@@ -1815,7 +1817,8 @@ spec:
                           reason: FieldValueForbidden
                           fieldPath: .shardsPerClient
                       parameters:
-                        description: 'All parameters of the data set. For `table`, those that differ. Default: those of `spec.data`.'
+                        description: 'Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset
+                          `table`, give only the parameters that differ. Default: `spec.data.parameters`.'
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       maxTrainSamples:

@@ -114,7 +114,10 @@ class ProgramError(FedjobError):
 
 
 class ClusterError(FedjobError):
-    """The cluster cannot be reached, or refused a request. Then `reason` is the API server's, such as `NotFound`."""
+    """The cluster cannot be reached, or refused a request.
+
+    For a refusal, `reason` is the reason that the API server gave, such as `NotFound`.
+    """
 
     reason, remedy = "ClusterError", "Check the cluster and your permissions with `doctor`."
 
@@ -134,7 +137,7 @@ class JobStoppedError(FedjobError):
 
 
 class WaitTimeoutError(FedjobError):
-    """The job did not finish in time. It goes on."""
+    """The job did not finish in time. It keeps running."""
 
     reason, remedy = "Timeout", "Wait again, or find the cause with `describe`."
 

@@ -26,7 +26,9 @@ from fedjob_protocol.declaration import (
 from fedjob_protocol.tables.summary import Outcome
 from fedjob_protocol.wire import Message, Number, Sha256Digest, Whole
 
-MeanDecay = Annotated[Decay, Field(description="Decay of the mean of the updates (FedAdam, FedYogi, FedAdagrad).")]
+MeanDecay = Annotated[
+    Decay, Field(description="Decay rate of the moving average of the updates (FedAdam, FedYogi, FedAdagrad).")
+]
 
 
 class FedAdagradParameters(MeanParameters):
@@ -35,7 +37,8 @@ class FedAdagradParameters(MeanParameters):
     server_learning_rate: ServerLearningRate = 0.1
     beta1: MeanDecay = 0.0
     tau: Annotated[Number, Field(gt=0, le=1e6)] = 1e-3
-    """Added to the root of the squares (FedAdam, FedYogi, FedAdagrad)."""
+    """Added to the square root of v_t, the second moment of the updates, to limit the step size (FedAdam, FedYogi,
+    FedAdagrad)."""
     flower_arithmetic: FlowerArithmetic = False
 
 
@@ -45,7 +48,7 @@ class AdaptiveParameters(FedAdagradParameters):
     server_learning_rate: ServerLearningRate = 0.01
     beta1: MeanDecay = 0.9
     beta2: Decay = 0.99
-    """Decay of the mean of their squares (FedAdam, FedYogi)."""
+    """Decay rate of the moving average of the squared updates (FedAdam, FedYogi)."""
 
 
 class FedAvgMParameters(MeanParameters):
@@ -75,7 +78,8 @@ class NewtonParameters(Message):
     """``strategy.parameters`` of Newton."""
 
     ridge: Annotated[Number, Field(ge=0, le=1e12)] = 0.0
-    """Penalty: this times half the sum of the squared coefficients of the standardised inputs (Newton)."""
+    """Strength of the ridge penalty, which is this value times half the sum of the squared coefficients of the
+    standardised inputs (Newton)."""
     omit_inestimable: Annotated[bool, Strict()] = False
     """Give collinear and separating columns no estimate, instead of failing (Newton)."""
 

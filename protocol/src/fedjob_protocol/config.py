@@ -102,7 +102,7 @@ class Partition(Message):
 
 
 class PartitionConfig(Partition):
-    """One client's part of a shared data set."""
+    """One client's part of a shared dataset."""
 
     index: int = Field(ge=0)
     """Number of this client's part."""
@@ -119,15 +119,16 @@ class DataOverride(Message):
     """
 
     name: Identifier | None = None
-    """Another data set. Default: that of `spec.data`."""
+    """Name of another dataset. Default: the dataset of `spec.data`."""
     path: Path | None = None
-    """File or folder of the data in the client's file system, or its URL: `s3://`, `gs://` or `az://`. Default:
-    depends on the data set."""
+    """File or folder of the data in the client's file system, or its URL: `s3://`, `gs://` or `az://`. Default: depends
+    on the dataset."""
     partition: Partition | None = None
     """Partition of the data among the clients. Default: each client trains on all the data it
     finds."""
     parameters: FreeForm | None = None
-    """All parameters of the data set. For `table`, those that differ. Default: those of `spec.data`."""
+    """Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset `table`, give only the
+    parameters that differ. Default: `spec.data.parameters`."""
     max_train_samples: Amount | None = None
     """Maximum number of training examples, before partitioning. Default: all."""
     max_test_samples: Amount | None = None
@@ -141,14 +142,14 @@ class DataSpec(DataOverride):
         description=f"A built-in data set ({', '.join(DATA_SETS)}), or any name if all groups have a custom trainer."
     )
     parameters: FreeForm = Field(default={})
-    """Parameters of the data set, such as the names of arrays or columns. Default: those of the data set."""
+    """Parameters of the dataset, such as the names of arrays or columns. Default: the dataset's defaults."""
 
 
 class DataConfig(DataSpec):
     """Data that a client trains or evaluates on."""
 
     partition: PartitionConfig | None = None
-    """Absent: the client trains on the whole data set."""
+    """This client's part of the dataset. If absent, the client trains on the whole dataset."""
 
 
 class ModelConfig(Message):

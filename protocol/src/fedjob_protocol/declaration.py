@@ -113,7 +113,8 @@ MAX_COMPARED: Final = 1000
 Decay = Annotated[Number, Field(ge=0, lt=1)]
 """Share of a running mean that stays in each round."""
 ServerLearningRate = Annotated[
-    Number, Field(gt=0, le=1e6, description="Step size of the aggregator (FedAvgM, FedAdam, FedYogi, FedAdagrad).")
+    Number,
+    Field(gt=0, le=1e6, description="Step size of the aggregator (FedAvgM, FedAdam, FedYogi, FedAdagrad, Scaffold)."),
 ]
 FlowerArithmetic = Annotated[
     bool,

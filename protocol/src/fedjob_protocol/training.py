@@ -14,10 +14,10 @@ class Optimizer(Message):
     """The optimizer of the local training. Its state is reset in every round."""
 
     name: Identifier = "SGD"
-    """A built-in optimizer (SGD, Adam), or one of your trainer. Default SGD."""
+    """A built-in optimizer (SGD, Adam), or a name that your own trainer understands. Default SGD."""
     parameters: Mapping[str, Number] = Field(default={}, max_length=64)
-    """Of SGD: momentum, weightDecay. Of Adam: beta1, beta2, epsilon, weightDecay. Default momentum 0, beta1 0.9, beta2
-    0.999, epsilon 1e-8, weightDecay 0."""
+    """Parameters of the optimizer. For SGD: momentum, weightDecay. For Adam: beta1, beta2, epsilon, weightDecay.
+    Default momentum 0, beta1 0.9, beta2 0.999, epsilon 1e-8, weightDecay 0."""
 
 
 class Precision(StrEnum):
@@ -50,21 +50,23 @@ class TrainingSettings(Message):
     # An older client refuses a task with one of the following, instead of training without it.
     local_steps: Annotated[int, Whole(1, 1_000_000)] | None = Field(default=None, exclude_if=is_absent)
     """Steps of the optimizer in one round, in place of epochs; the data are shuffled anew whenever they run out.
-    Default: as many as the epochs have."""
+    Default: the number of steps follows from `epochs`."""
     mixed_precision: Precision | None = Field(default=None, exclude_if=is_absent)
     """With PyTorch: compute the forward passes of a training in BFloat16 or Float16. Default: in the model's type."""
     gradient_accumulation: Annotated[int, Whole(1, 100_000)] | None = Field(default=None, exclude_if=is_absent)
-    """With PyTorch: batches whose gradients make one step. Default 1."""
+    """With PyTorch: number of batches whose gradients are accumulated for one step. Default 1."""
     update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
     """Send updates with 16 bits (Float16) or 8 bits (Int8) for each weight. Default: 32 bits."""
     local_baseline: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
-    """Each client also trains a model alone, which stays with it; the report compares the two. Default false."""
+    """Each client also trains a model on its data alone. That model stays at the client, and the report compares it
+    with the federated model. Default false."""
     vectorize: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
-    """Train the clients of a host together, as one computation. The result differs within rounding. Default false."""
+    """Train the clients that share a pod or process (`clientsPerPod`) together, as one computation. The result differs
+    only by rounding. Default false."""
 
 
 class TrainingConfig(TrainingSettings):
-    """Hyperparameters of one local training; part of the identity of the work. The schedule is applied."""
+    """Hyperparameters of one local training. The learning rate schedule has already been applied."""
 
     proximal_mu: float = Field(default=0.0, ge=0, le=1e6)
     """Mu of the strategy FedProx, or 0: a trainer adds ``mu · (w - w_start)`` to the gradient."""

@@ -41,11 +41,11 @@ class ClusterArguments(TypedDict, total=False):
     """Keyword arguments that select a cluster. In a pod without a kubeconfig, its ServiceAccount is used."""
 
     namespace: str | None
-    """Default: that of the context, or of this pod."""
+    """The namespace. Default: the namespace of the context, or of this pod."""
     context: str | None
-    """Default: the current one."""
+    """The context in the kubeconfig. Default: the current context."""
     kubeconfig: StrPath | None
-    """Default: `KUBECONFIG`, or `~/.kube/config`."""
+    """The kubeconfig file. Default: `KUBECONFIG`, or `~/.kube/config`."""
 
 
 def plan_of(home: Path, code: Code, folder: StrPath | None, given: RunArguments, *, resume: bool) -> Plan:

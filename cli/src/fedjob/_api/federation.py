@@ -27,10 +27,11 @@ from fedjob_protocol._federation.catalogue import Catalogue
 
 
 class Federation:
-    """Sites that have joined a hub. Each call asks the hub anew.
+    """A group of sites that have joined a hub, the federation's server. Calls read the hub's current state.
 
     Args:
-        name: Its name, as in `fedjob federation serve`, whose folder is looked for in the current one and above.
+        name: Name of the federation, as in `fedjob federation serve`. Its folder is searched for in the current folder
+            and its parents.
         **where: Any of the `ClusterArguments` selects the resource `Federation` on a cluster instead.
     """
 
@@ -47,7 +48,7 @@ class Federation:
         return Records(site_rows(view, self._hub.catalogue()), view, job_lines(view))
 
     def catalogue(self) -> Records[Catalogue]:
-        """Return a record for each offered column, or several if sites differ. The notes have their policies."""
+        """Return a record for each offered column, or several if sites differ. `notes` has the sites' policies."""
         catalogue = self._hub.catalogue()
         return Records(column_rows(catalogue), catalogue, term_lines(catalogue))
 
@@ -59,11 +60,14 @@ class Federation:
         return [each.file for each in written]
 
     def remove(self, *sites: str) -> None:
-        """Lock sites out at once. Jobs that need them fail, and the others confirm the shorter list of keys."""
+        """Remove sites with immediate effect.
+
+        Jobs that need these sites fail. The remaining sites have to confirm the new list of keys.
+        """
         self._hub.remove(*sites)
 
     def rotate(self) -> None:
-        """Replace the hub's key and certificate authority. The sites follow by themselves."""
+        """Replace the hub's key and certificate authority. The sites accept the new key automatically."""
         self._hub.rotate()
 
     def job(  # noqa: PLR0913 - the options of the command
@@ -80,18 +84,20 @@ class Federation:
         local_baseline: bool = False,
         **parameters: Any,
     ) -> Job:
-        """Draft a job from the catalogue, as `fedjob init --federation` does. Its `notes` explain the choices.
+        """Create a job from the catalogue, as `fedjob init --federation` does. Its `notes` explain the choices.
 
         Args:
-            data: Name of the data set. Default: the only one.
+            data: Name of the dataset. Default: the dataset that the sites offer, if there is only one.
             formula: The model to estimate, as in R: `"outcome ~ arm + age + .site"`.
             name: Name of the job, which the sites see.
             model: A built-in model. Default: chosen by the outcome.
-            base: For pictures or texts: the model to [fine-tune](../training/fine-tuning.md), which the sites list.
+            base: For images or texts: the pretrained model to [fine-tune](../training/fine-tuning.md). The sites'
+                policies must list it.
             lora: With `base`: train small adapters instead of all weights.
-            secure_aggregation: Use secure aggregation. Default: from three sites on.
-            privacy: Further settings of that field of the spec.
-            local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
+            secure_aggregation: Use secure aggregation. Default: true with three or more sites.
+            privacy: Further settings for `spec.privacy`.
+            local_baseline: Let each site also [train alone](../studies/local-baseline.md), so that the report can
+                compare the models.
             **parameters: As for `Job.from_tables`, such as `by` and `subset`, or `label` instead of a formula.
         """
         given, study = split_parameters({"formula": formula, **parameters})
@@ -112,7 +118,10 @@ class Federation:
         return job
 
     def submit(self, job: Job) -> Run:
-        """Hand a job to `fedjob federation serve`, or to the federation's cluster. It goes on without this process."""
+        """Hand a job to `fedjob federation serve`, or to the federation's cluster.
+
+        The job keeps running after this process ends.
+        """
         check_federation(job._job, self.name)
         if self._where:
             return job.submit(**self._where)

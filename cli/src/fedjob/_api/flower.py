@@ -22,8 +22,8 @@ class FlowerApp:
     Args:
         folder: The folder with its `pyproject.toml`.
         *overrides: Changes as for `--set`.
-        run_config: Its own settings, as for `flwr run --run-config`.
-        replace_aggregation: Use the nearest strategy of fedjob instead of the app's own.
+        run_config: The app's settings, as for `flwr run --run-config`.
+        replace_aggregation: Replace the app's strategy by the most similar strategy of fedjob.
     """
 
     def __init__(
@@ -51,7 +51,7 @@ class FlowerApp:
         on_round: OnRound | None = None,
         **options: Unpack[RunArguments],
     ) -> Run:
-        """Run the app with its `ServerApp` on this machine; the arguments are those of `Job.run`."""
+        """Run the app with its `ServerApp` on this machine; the arguments are the same as for `Job.run`."""
         home = self._options.folder
         plan = plan_of(home, Code(home), dir, options, resume=resume)
         return launch(partial(start_app, self._options), plan, options, wait=wait, on_round=on_round)

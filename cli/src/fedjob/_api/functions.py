@@ -46,7 +46,10 @@ def doctor(**where: Unpack[ClusterArguments]) -> Records[None]:
 
 
 def fetch_data(name: str, dir: StrPath | None = None, *, mirror: str | None = None) -> Path:
-    """Download and verify `mnist` or `cifar10`, and return the folder. By default, jobs without a path find it."""
+    """Download and verify `mnist` or `cifar10`, and return the folder.
+
+    Jobs without `data.path` look in the default folder.
+    """
     if name not in downloads.PUBLISHED:
         raise UsageError(f"{name!r} cannot be downloaded; use {' or '.join(downloads.PUBLISHED)}")
     return downloads.fetch_data(name, absolute(dir), base=mirror)

@@ -104,24 +104,26 @@ def _examples_request(data: str, paths: Any, base: StrPath, parameters: Mapping[
 
 
 class Job:
-    """A valid manifest, with the folder at which its relative paths start. It never changes.
+    """A validated manifest, with the folder that its paths are relative to.
+
+    A job is immutable: `replace` returns a changed copy.
 
     Args:
         name: Name of the job.
-        folder: Start of relative data paths, and of imports.
+        folder: Folder that data paths are relative to, and from which your code is imported.
         trainer: Your trainer for all client groups: a class, or `module:Class`.
         clients: Number of clients, if there is one group.
         clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`. Default: all.
         clients_per_pod: Clients that share a pod or process, in all groups that are not external. Default: 1 on a
-            cluster; `run` chooses more if a process for each would not fit.
+            cluster; `run` chooses more if the machine is too small for one process per client.
         vectorize: Let the clients of a process [train together](../training/vectorize.md).
         **spec: [Fields of the spec](federatedjob.md), as for `replace`.
     """
 
     folder: Path
-    """Start of relative data paths."""
+    """Folder that data paths are relative to."""
     notes: tuple[str, ...]
-    """The guesses and choices that `from_tables` or another draft made, and its warnings."""
+    """Guesses, choices and warnings from the method that wrote the manifest, such as `from_tables`."""
 
     def __init__(
         self,
@@ -146,7 +148,7 @@ class Job:
 
     @classmethod
     def from_dict(cls, document: Mapping[str, Any], *overrides: str, folder: StrPath = ".") -> Self:
-        """Return the job of a whole manifest. `overrides` are those of `--set`, such as `"spec.rounds=3"`."""
+        """Create a job from a whole manifest. `overrides` are changes as for `--set`, such as `"spec.rounds=3"`."""
         job = cls.__new__(cls)
         job.folder, job.notes = local_path(folder).resolve(), ()
         job._code = Code(job.folder)
@@ -155,7 +157,7 @@ class Job:
 
     @classmethod
     def from_yaml(cls, file: StrPath, *overrides: str) -> Self:
-        """Read a manifest. Its relative paths and imports start at its folder."""
+        """Read a manifest from a file. Data paths and imports are relative to the folder of that file."""
         path = local_path(file)
         return cls.from_dict(job_document(read_document(path), str(path)), *overrides, folder=home_of(path))
 
@@ -175,18 +177,20 @@ class Job:
     ) -> Self:
         """Read a table for each site, and choose a model for them, as `fedjob init --table` does.
 
-        If the tables do not fit together, you get a warning and the job; `survey` shows the differences.
+        If the tables do not fit together, you still get the job, with a warning; `survey` shows the differences.
 
         Args:
-            tables: Files, parquet folders or URLs of objects. Each site is named after its file.
+            tables: Files, Parquet folders or URLs in an object store. Each site is named after its file.
             formula: The model to estimate, as in R: `"outcome ~ arm + age + .site"`.
             name: Name of the job.
             model: A built-in model. Default: chosen by the outcome.
             clients: Divide one table among this many clients.
-            privacy: The field of the spec, such as `{"secure_aggregation": {}}`. With secure aggregation alone, its
-                `columns` default to those of the files.
-            sites: Parameters of single tables, such as `{"south": {"recode": {"crp": {"factor": 10}}}}`.
-            local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
+            privacy: The value of `spec.privacy`, such as `{"secure_aggregation": {}}`. With secure aggregation but no
+                differential privacy, its `columns` are read from the files by default.
+            sites: Parameters for the tables of individual sites, such as `{"south": {"recode": {"crp": {"factor":
+                10}}}}`.
+            local_baseline: Let each site also [train alone](../studies/local-baseline.md), so that the report can
+                compare the models.
             **parameters: With a formula: `by`, `subset`, `describe`, `robust`, `time_grid`, `site_estimates`. To
                 predict instead: `label`, or `time` and `event`. For both: `positive`, `ignore`, `categorical` and the
                 other [parameters of tables](../studies/tables.md), also in snake_case.
@@ -226,16 +230,17 @@ class Job:
         local_baseline: bool = False,
         **parameters: Any,
     ) -> Self:
-        """Draft a job that [fine-tunes](../training/fine-tuning.md) a classifier of pictures, like `init --images`.
+        """Create a job that [fine-tunes](../training/fine-tuning.md) an image classifier, like `init --images`.
 
         Args:
             images: For each site, a folder with a folder for each class, or a table of files and labels.
-            base: The pretrained model: its folder, or its name on the hub, which may end in `@REVISION`.
-            lora: Train small adapters instead of all weights.
+            base: The pretrained model: its folder, or its name on the model hub, which may end in `@REVISION`.
+            lora: Train small LoRA adapters instead of all weights.
             name: Name of the job.
             clients: Divide the examples of one path among this many clients.
-            privacy: The field of the spec, such as `{"secure_aggregation": {}}`.
-            local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
+            privacy: The value of `spec.privacy`, such as `{"secure_aggregation": {}}`.
+            local_baseline: Let each site also [train alone](../studies/local-baseline.md), so that the report can
+                compare the models.
             **parameters: `label`, `group` and the other [parameters](../training/images-and-texts.md), also in
                 snake_case.
         """
@@ -259,16 +264,17 @@ class Job:
         local_baseline: bool = False,
         **parameters: Any,
     ) -> Self:
-        """Draft a job that fine-tunes a classifier of texts or a language model, as `fedjob init --texts` does.
+        """Create a job that fine-tunes a text classifier or a language model, as `fedjob init --texts` does.
 
         Args:
             texts: For each site, a file of JSONL or a table.
-            base: As for `from_images`.
-            lora: Train small adapters instead of all weights.
+            base: The pretrained model, as for `from_images`.
+            lora: Train small LoRA adapters instead of all weights.
             name: Name of the job.
             clients: Divide the examples of one file among this many clients.
-            privacy: The field of the spec, such as `{"secure_aggregation": {}}`.
-            local_baseline: Let each site also [train alone](../studies/local-baseline.md), for the report to compare.
+            privacy: The value of `spec.privacy`, such as `{"secure_aggregation": {}}`.
+            local_baseline: Let each site also [train alone](../studies/local-baseline.md), so that the report can
+                compare the models.
             **parameters: `text`, `label`, `group` and the other [parameters](../training/images-and-texts.md),
                 also in snake_case. Without `label`, the job tunes a language model.
         """
@@ -321,8 +327,9 @@ class Job:
             vectorize: Let the clients of a process
                 [train together](../training/vectorize.md).
             **spec: Fields of the spec, in camelCase or snake_case. A mapping is merged, a list is replaced, and `None`
-                restores the default. `strategy="FedAdam"` sets the name of a section; a new name drops its parameters.
-                The name of a strategy may be your class: `strategy={"name": Mine, "parameters": {"rate": 2}}`.
+                restores the default. A string, as in `strategy="FedAdam"`, sets the `name` of that section; changing
+                the name drops the section's parameters. The name of a strategy may be your class: `strategy={"name":
+                Mine, "parameters": {"rate": 2}}`.
         """
         job = copy.copy(self)
         job._change(overrides, _Shortcuts(name, trainer, clients, clients_per_round, clients_per_pod, vectorize), spec)
@@ -367,9 +374,10 @@ class Job:
         return copy.deepcopy(self._document)
 
     def to_yaml(self, file: StrPath | None = None) -> str:
-        """Return the manifest, and write it to `file`, with a class from a notebook cell as a module beside it.
+        """Return the manifest as YAML, and write it to `file` if one is given.
 
-        Relative paths stay as they are, so save it in `folder`.
+        A class that was defined in a notebook cell is saved as a module beside the file. Relative paths are not
+        adjusted, so save the file in the job's `folder`.
         """
         text = manifest_text(self._document, [], [])
         if file is not None:
@@ -379,10 +387,13 @@ class Job:
         return text
 
     def validate(self, **where: Unpack[ClusterArguments]) -> list[Problem]:
-        """Import trainers and algorithm, and return the problems that keep the job from running on this machine only.
+        """Check the job, and import its trainers and its algorithm.
 
-        With differential privacy, it logs `budget()`, and warns if that ends the job early. It warns of known leaks.
-        A job of a federation is compared with its catalogue; `ClusterArguments` select one on a cluster.
+        The result lists the problems that prevent a run on this machine, but not on a cluster.
+
+        With differential privacy, the method logs `budget()`, and warns if the budget would end the job early. It also
+        warns of known privacy leaks. A job for a federation is checked against the federation's catalogue; pass
+        `ClusterArguments` if the federation is on a cluster.
         """
         job, problems = probed(self._job, self._code, self.folder)
         with self._code.import_path() as path:
@@ -410,17 +421,23 @@ class Job:
         return Fit(job, offers).job
 
     def budget(self) -> Forecast | None:
-        """Return the epsilon of all rounds, and the noise that `maxEpsilon` needs; `None` without a budget."""
+        """Return the epsilon that all rounds would spend, and the noise needed to stay within `maxEpsilon`.
+
+        The result is `None` for a job without differential privacy.
+        """
         return forecast(self._job, self.folder)
 
     def try_client(self, client: int = 0) -> dict[str, Any]:
-        """Train one client for one epoch on a few examples, as `fedjob try` does, and return its figures."""
+        """Train one client for one epoch on a few examples, as `fedjob try` does, and return the results."""
         job = self._checked_here()
         with self._code.import_path() as path:
             return run_trial(job, client, self.folder, path, hosting_here(job, path, self.folder))
 
     def survey(self) -> Records[TableSurvey]:
-        """Compare the tables of the sites: a record for each column. `details.errors` would make the job fail."""
+        """Compare the tables of the sites, and return a record for each column.
+
+        The result's `details.errors` lists the differences that would make the job fail.
+        """
         job = self._checked_here()
         with self._code.import_path() as path:
             survey = rehearse(job, self.folder, import_path=path).survey
@@ -460,7 +477,7 @@ class Job:
         Args:
             dir: Folder of the run. Default: `runs/NAME`, `runs/NAME-2` and so on.
             resume: Continue the run in `dir`, or the newest one of this job.
-            wait: Call `Run.wait`; otherwise return once the job has started.
+            wait: If true, call `Run.wait`; otherwise return once the job has started.
             on_round: As for `Run.wait`.
             **options: See `RunArguments`.
         """
@@ -479,9 +496,10 @@ class Job:
         """Create the job on a cluster, [with its code](../training/submitting.md), and return at once.
 
         Args:
-            code: Send the files of trainer and algorithm. Default: for a trainer alone, unless it has an image.
-            include: Glob patterns of more files to send, from the folder at which imports start.
-            image: Run the clients in this image, with the trainer's files.
+            code: Send the files of your trainer and your algorithm. By default they are sent. The exception is a
+                trainer from a file, in a group that names a container image, if the job has no algorithm of yours.
+            include: Glob patterns of more files to send, relative to the folder from which your code is imported.
+            image: Run the clients in this container image, with the trainer's files.
             replace: Delete a job of the same name first.
             **where: See `ClusterArguments`.
         """

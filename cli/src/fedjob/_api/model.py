@@ -35,9 +35,9 @@ class Model(Mapping[str, NDArray[Any]]):
     """A mapping from the names of tensors to NumPy arrays, from `Run.model`."""
 
     round: int
-    """The round that committed it."""
+    """The round that committed the model."""
     digest: str
-    """SHA-256 of its checkpoint; for a client's own model, of the file that `save` writes as safetensors."""
+    """SHA-256 of its checkpoint; for a personal model, of the file that `save` writes as safetensors."""
 
     def __init__(self, source: Source, which: str | None) -> None:
         self._job = source.load()
@@ -88,7 +88,7 @@ class Model(Mapping[str, NDArray[Any]]):
         return self._card(self._arrays)
 
     def state_dict(self) -> dict[str, Any]:
-        """Return tensors for PyTorch's `load_state_dict`. Only the model of a client has its personal layers."""
+        """Return tensors for PyTorch's `load_state_dict`. Personal layers are only in a client's personal model."""
         return as_tensors(self._as("pt"))
 
     def save(self, file: StrPath | None = None, *, format: str | None = None, force: bool = False) -> str:
@@ -97,7 +97,7 @@ class Model(Mapping[str, NDArray[Any]]):
         Args:
             file: A path, or the URL of an [object](../operate/object-stores.md). Default: `JOB-round-N.FORMAT`.
             format: `safetensors` (the checkpoint itself), `npz`, `pt`, `xgboost` for trees, or `pretrained` as for
-                `save_pretrained`. Default: by the ending, or safetensors.
+                `save_pretrained`. Default: chosen by the file's extension, or else safetensors.
             force: Replace an existing file.
         """
         kind = format or FORMATS.get(Path(file or "").suffix.lower(), "safetensors")
@@ -134,7 +134,8 @@ class Model(Mapping[str, NDArray[Any]]):
     def save_pretrained(self, folder: StrPath | None = None, *, force: bool = False) -> str:
         """Write a [fine-tuned model](../training/fine-tuning.md) as a folder for transformers; return the folder.
 
-        It has weights, configuration, class names and processor, and the card as `fedjob.json`.
+        The folder has the weights, the configuration, the class names and the processor, and the model card as
+        `fedjob.json`.
 
         Args:
             folder: A new or empty folder on this machine. Default: `JOB-round-N`.

@@ -35,7 +35,7 @@ class Report:
 
     @property
     def crude(self) -> Records[None]:
-        """Of a formula: the same for each main effect, fitted alone to the same rows."""
+        """With a formula: the unadjusted estimates, from fitting each main effect alone to the same rows."""
         return Records(map(self._estimate, self._content.crude or ()), None)
 
     @property
@@ -45,22 +45,22 @@ class Report:
 
     @property
     def model(self) -> dict[str, Any]:
-        """Of a formula: its text, subset and event, the deviance, and the deviation of random intercepts."""
+        """With a formula: its text, subset and event, the deviance, and the standard deviation of random intercepts."""
         return _record(self._content.model) if self._content.model else {}
 
     @property
     def flow(self) -> dict[str, Any]:
-        """Of a formula: the rows that were offered, left out and analysed. Hidden counts are `None`."""
+        """With a formula: counts of the rows that were offered, left out and analysed. Hidden counts are `None`."""
         return _record(self._content.flow) if self._content.flow else {}
 
     @property
     def baseline(self) -> Records[None]:
-        """Of a formula: Table 1, with a record for each line and group. The group of all rows is `None`."""
+        """With a formula: Table 1, with a record for each line and group. The group of all rows is `None`."""
         return Records(_baseline(self._content.baseline) if self._content.baseline else (), None)
 
     @property
     def tests(self) -> Records[None]:
-        """A record for each joint test, and for those of the curves, of proportional hazards and of the sites."""
+        """A record for each test: joint tests, and tests of survival curves, proportional hazards and site effects."""
         parts = self._content.all_tests.items()
         return Records(({"section": section, **_record(test)} for section, tests in parts for test in tests), None)
 
@@ -79,12 +79,12 @@ class Report:
 
     @property
     def methods(self) -> str:
-        """The text of the methods."""
+        """The text of the report's section on methods."""
         return self._content.methods
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """The doubts about the files and the results."""
+        """Warnings about the data files and the results."""
         return self._content.warnings
 
     @property
@@ -94,14 +94,14 @@ class Report:
 
     @property
     def metrics(self) -> Records[None]:
-        """A record for all sites, and one for each."""
+        """The model's metrics: one record for all sites together, and one for each site."""
         found = self._content.metrics
         rows = [{"site": name, **values} for name, values in {"all sites": found.overall, **found.sites}.items()]
         return Records(rows, None, self._content.warnings)
 
     @property
     def importance(self) -> Records[dict[str, Any]]:
-        """Of trees: a record for each column, from the highest gain down. `details` also has settings and curve."""
+        """For boosted trees: a record for each column, highest gain first. `details` also has settings and curve."""
         found = self._content.trees
         return Records(map(_record, found.importance if found else ()), self.to_dict().get("trees", {}))
 
@@ -125,11 +125,11 @@ class Report:
         return [Records(_rows(result), result, [result.title]) for result in self._content.results or ()]
 
     def to_dict(self) -> dict[str, Any]:
-        """Return all of it, as `fedjob report -o json` does."""
+        """Return the whole report as a dictionary, as `fedjob report -o json` does."""
         return self._content.model_dump(mode="json", by_alias=True)
 
     def to_text(self, format: str = "html") -> str:
-        """Return all of it as `html`, `json` or `csv`."""
+        """Return the whole report as `html`, `json` or `csv`."""
         match format:
             case "html":
                 return as_html(self._content)
@@ -141,7 +141,10 @@ class Report:
                 raise UsageError(f"a report has no format {format!r}; use html, json or csv")
 
     def save(self, file: StrPath, *, format: str | None = None) -> str:
-        """Write or replace a file or an object, by default in the format of its ending; return the file."""
+        """Write the report to a file or an object URL, replacing any that exists; return the file.
+
+        By default, the file's extension selects the format.
+        """
         target = location(file)
         kind = format or Path(file).suffix.lower().removeprefix(".") or "html"
         # Without a byte-order mark, Excel does not take the file for UTF-8.

@@ -63,7 +63,7 @@ class Logs(str):
 
 
 class Run:
-    """A job on this machine or on a cluster, from `Job.run`, `Job.submit` or `open`. Each call reads its state anew."""
+    """A job on this machine or on a cluster, from `Job.run`, `Job.submit` or `open`. Calls read the current state."""
 
     def __init__(self, source: Source, *, code: Code | None = None) -> None:
         self._source, self._code = source, code
@@ -104,7 +104,7 @@ class Run:
 
     @property
     def state(self) -> str:
-        """The phase, such as `Running`, `Complete` or `Failed`; `Interrupted` for a local run that nothing runs."""
+        """The phase, such as `Running`, `Complete` or `Failed`; `Interrupted` if a local run's process is gone."""
         return self.describe().state
 
     @property
@@ -119,7 +119,7 @@ class Run:
 
     @property
     def files(self) -> list[str]:
-        """The files of your code that `Job.submit` took to the cluster."""
+        """The files of your code that `Job.submit` sent to the cluster."""
         return self._source.load().metadata.annotations.get(FILES_ANNOTATION, "").splitlines()
 
     def describe(self) -> Description:
@@ -127,7 +127,7 @@ class Run:
         return describe_source(self._source, self._source.load())
 
     def privacy(self) -> Privacy:
-        """Return the job's protection, and the epsilon that it has spent so far."""
+        """Return the job's privacy settings, and the epsilon that it has spent so far."""
         return privacy_of(self._source.load())
 
     def timeline(self) -> Records[None]:
@@ -151,10 +151,12 @@ class Run:
         """Read and verify a model: `"final"`, `"best"`, or the number of a round whose model is kept.
 
         Args:
-            checkpoint: The round. Default: the final one; of trees, the best one if the job has an objective.
+            checkpoint: The model to read. Default: the final one; for boosted trees, the best one if the job has an
+                objective.
             client: Name or index of a client, for its [personal model](../training/personal-models.md).
-            alone: With `client`: the model that it has trained alone instead.
-            state_dir: With `client`: its state directory, such as a copy of its claim. Default: that of a local run.
+            alone: With `client`: read the model that the client has trained alone, its local baseline.
+            state_dir: With `client`: the client's state directory, such as a copy of its volume. Default: the directory
+                in the local run.
         """
         if client is None and (alone or state_dir is not None):
             given = option("--alone" if alone else "--state-dir")
@@ -187,13 +189,14 @@ class Run:
 
         Args:
             inputs: A file as for `fedjob predict`, a DataFrame, a list of mappings, or an array.
-            images: Files of pictures instead, or folders with them.
-            texts: Texts to classify or to continue instead.
+            images: Image files, or folders of images, instead of `inputs`.
+            texts: Texts to classify or to continue, instead of `inputs`.
             image_size: Input size of the model, such as `28x28`.
-            invert: Invert the images.
+            invert: Swap black and white in the images.
             samples: Without other inputs: number of held-out examples of a local run.
-            checkpoint: As for `model`. If the job has model servers, theirs is the default.
-            model: Instead of a checkpoint: a result of `model`, such as a client's own, or its file of safetensors.
+            checkpoint: As for `Run.model`. If the job has model servers, the default is the model that they serve.
+            model: Instead of a checkpoint: a result of `Run.model`, such as a personal model, or the safetensors file
+                of such a model.
             trainer_path: Folder of your trainer, for a run from `open`. Its code is executed on this machine.
         """
         code = self._code if trainer_path is None else Code(local_path(trainer_path).resolve())
@@ -210,7 +213,7 @@ class Run:
         return Records(prediction_rows(found, names), found, found.get("notes") or (), index)
 
     def verify(self) -> Verification:
-        """Check that each round is there once, and that the models are intact; raise `ResultError` if not."""
+        """Check that each round was committed once, and that the models are intact; raise `ResultError` if not."""
         found = verification(self._source)
         found.check()
         return found
@@ -231,8 +234,8 @@ class Run:
     def logs(self, *, role: str | None = None, index: int | None = None, tail: int = 100) -> Logs:
         """Return the last `tail` lines of each program, or all with -1.
 
-        `role` is `client`, `aggregator`, `evaluator` or `server`. A client's log is that of its host, if it has one.
-        Of a deleted pod, the operator has saved at most 200 lines. If there is no log, a warning says why.
+        `role` is `client`, `aggregator`, `evaluator` or `server`. Clients that share a process (`clientsPerPod`) share
+        a log. For a deleted pod, the operator has saved at most 200 lines. If there is no log, a warning says why.
         """
         lines = self.iter_logs(role=role, index=index, tail=tail, follow=False)
         return Logs(printable_lines("\n".join(map(str, lines))))
@@ -252,16 +255,17 @@ class Run:
     def wait(self, timeout: float | None = None, *, on_round: OnRound | None = None) -> Self:
         """Wait until the job is complete. A notebook shows its curves meanwhile.
 
-        An interrupt stops a run that this object has started on this machine; any other job goes on.
+        A keyboard interrupt stops a run that this object has started on this machine. Any other job keeps running.
 
         Args:
             timeout: Longest wait in seconds.
-            on_round: Gets the record of each round, from round 1 on, in this thread. The job does not wait for it.
+            on_round: Function that is called in this thread with the record of each round, from round 1 on. The job
+                does not wait for the function.
 
         Raises:
-            JobFailedError: With reason, remedy and the trainer's traceback.
-            JobStoppedError: If it is stopped or suspended.
-            WaitTimeoutError: If the time is over.
+            JobFailedError: If the job fails. The error has the reason, the remedy and the trainer's traceback.
+            JobStoppedError: If the job is stopped or suspended.
+            WaitTimeoutError: If `timeout` has passed.
         """
         if self._runner and self._runner.has_ended() and self._source.is_running():
             self._runner = None  # something else has resumed it
@@ -289,11 +293,11 @@ class Run:
     def resume(self, *overrides: str, wait: bool | None = None, **options: Unpack[RunArguments]) -> Self:
         """Continue a stopped job. On this machine, that executes the run's trainer.
 
-        A failed job on a cluster continues from its last model in a new job, for which this object then stands.
+        A failed job on a cluster continues from its last model in a new job. This object then refers to the new job.
 
         Args:
-            *overrides: Changes as for `--set`; on a cluster only for a failed job.
-            wait: Call `wait`. Default: on this machine yes, as `Job.run`; on a cluster no, as `Job.submit`.
+            *overrides: Changes as for `--set`. On a cluster, they are allowed only for a failed job.
+            wait: Wait until the job is complete. Default: true on this machine, false on a cluster.
             **options: On this machine: see `RunArguments`.
         """
         source = self._source

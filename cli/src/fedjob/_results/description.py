@@ -71,7 +71,7 @@ class Description:
     warnings: tuple[str, ...] = ()
     """Differences between the tables of the sites, and warnings about the result and the pods."""
     log: tuple[str, ...] = ()
-    """Last lines of the container that has failed or is awaited."""
+    """Last log lines of the container that has failed, or that the job waits for."""
 
 
 def description(

@@ -21,7 +21,7 @@ class Verification:
     rounds: int
     """Last round in the log; -1 if it is empty or cannot be read."""
     digest: str | None
-    """Of that round."""
+    """Digest of the model of that round."""
     models: tuple[int, ...]
     """Rounds whose models were checked; none while the job runs."""
     problems: tuple[str, ...]

@@ -47,7 +47,8 @@ class Settings(ServerSettings):
     replica: str | None = None
     """Name of this aggregator, if the job has several. [default: none]"""
     staging_bytes: Annotated[int | None, between(0)] = None
-    """Memory for uploads in progress, in bytes; others use the disk. [default: one update, at least 64 MiB]"""
+    """Memory for uploads in progress, in bytes. Uploads that do not fit are buffered on disk. [default: one update, at
+    least 64 MiB]"""
     max_uploads: Annotated[int, between(1)] = 64
     """Maximum number of concurrent uploads; others wait."""
     idle_seconds: PositiveFloat = 60.0
@@ -55,23 +56,24 @@ class Settings(ServerSettings):
     max_clients: Annotated[int, between(1, 10_000)] = DEFAULT_MAX_CLIENTS
     """Maximum number of registered clients."""
     max_clients_per_host: Annotated[int, between(1, 10_000)] = DEFAULT_MAX_PER_HOST
-    """Maximum number of registered clients per host."""
+    """Maximum number of registered clients per machine."""
     tls_cert: ExistingFile | None = None
     """PEM file with the certificate; connections to --port then need TLS. Reloaded on change."""
     tls_key: ExistingFile | None = None
     """PEM file with the key of --tls-cert. [default: read from --tls-cert]"""
     algorithm: Annotated[str | None, Parameter(metavar="MODULE:CLASS")] = None
-    """Your own algorithm or strategy; rounds can name no other class. [default: none]"""
+    """Your own algorithm or strategy. The aggregator loads no other custom class. [default: none]"""
     algorithm_path: str | None = None
-    """Folders to import it from, as in PYTHONPATH. [default: the installed packages]"""
+    """Folders from which --algorithm is imported, as in PYTHONPATH. [default: the installed packages]"""
     sessions: bool = False
     """Accept training requests at /training."""
     members_folder: Annotated[Directory | None, Parameter(name="--members-dir")] = None
-    """Folder for the registered clients. [default: that of the checkpoints]"""
+    """Folder for the registered clients. [default: the folder of the checkpoints]"""
     session_clients: Annotated[int, between(0, 10_000)] = 1
     """Minimum number of connected clients to start a training session."""
     session_places: Annotated[int, between(0, 10_000)] = 0
-    """Minimum number of client slots per training session. A client keeps an index that is lower."""
+    """Minimum number of client slots per training session. A client whose index is below this number keeps its
+    index."""
     token: Annotated[str | None, NO_OPTION] = field(default=None, repr=False)
     """Credential of the operator in the header ``Fedjob-Token``; ``None``: no request needs a credential."""
     key: Annotated[str | None, NO_OPTION] = field(default=None, repr=False)

@@ -50,8 +50,8 @@ from fedjob_protocol.stored import FolderError
 from fedjob_protocol.system import allow_open_files
 
 PROGRAM = "fedjob-aggregator"
-EPILOGUE = f"""{TOKEN_VARIABLE} is the credential of the operator, {AGGREGATOR_KEY_VARIABLE} the key for all others.
-Without them, requests need no credential."""
+EPILOGUE = f"""{TOKEN_VARIABLE} is the credential of the operator, {AGGREGATOR_KEY_VARIABLE} the key with which
+the credentials of all other programs are verified. Without these variables, requests need no credential."""
 HUB_EPILOGUE = f"{TOKEN_VARIABLE} is the credential of the coordinator. Without it, the hub writes one to its folder."
 
 main = program(PROGRAM, epilogue=EPILOGUE)
@@ -59,7 +59,7 @@ main = program(PROGRAM, epilogue=EPILOGUE)
 
 @main.default
 def run(*, options: Settings = Settings()) -> None:
-    """Receive, verify and fold the updates of federated rounds; commit and serve the models.
+    """Receive, verify and combine the updates of federated rounds; commit and serve the models.
 
     Once it serves, it prints one line of JSON with its address; logs go to standard error. SIGTERM stops it cleanly. It
     serves one job, or none: then POST /aggregate and the page at / still work.
@@ -77,7 +77,7 @@ def run(*, options: Settings = Settings()) -> None:
 
 @main.command(help_epilogue=HUB_EPILOGUE)
 def hub(*, options: HubSettings) -> None:
-    """Serve a federation: know its sites, admit its jobs, and forward the requests of their members.
+    """Run a federation's hub, which registers sites, admits jobs and forwards the sites' requests to the jobs.
 
     Once it serves, it prints one line of JSON with the address for the coordinator. SIGTERM stops it cleanly.
     """

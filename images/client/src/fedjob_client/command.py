@@ -56,9 +56,9 @@ from fedjob_protocol.system import escape_unencodable_output
 _log = logging.getLogger(__name__)
 
 EPILOGUE = """Without a job (environment variable FEDJOB_CONFIG) the client serves POST /train and POST /predict on
-synthetic data; GET /docs shows the API. FEDJOB_TOKEN is the token that callers of /v1 have to send,
-FEDJOB_AGGREGATOR_TOKEN the one that is sent to the job's aggregator, FEDJOB_REGISTRATION_TOKEN the one that is sent to
-register. HTTPS_PROXY and NO_PROXY apply to --server-url."""
+synthetic data; GET /docs shows the API. Callers of /v1 have to send the token in FEDJOB_TOKEN. The client sends
+FEDJOB_AGGREGATOR_TOKEN to the job's aggregator, and FEDJOB_REGISTRATION_TOKEN when it registers with a server.
+HTTPS_PROXY and NO_PROXY apply to --server-url."""
 
 LOGGERS_OF_STATISTICS = ("fedjob_client.builtin", "fedjob_client.tables.trainer")
 """They tell scales, gaps and rare values. The job's owner reads the log of a pod, but not that of a member."""
@@ -74,7 +74,7 @@ class SiteOptions:
     file: Annotated[Path | None, Parameter(name="--site")] = None
     """File with the policy of this site. [default: jobs may use built-in models and data]"""
     data: Annotated[tuple[str, ...], Parameter(metavar="NAME=PATH", show_default=False, allow_config=False)] = ()
-    """Data set that jobs may use; repeatable."""
+    """Dataset that jobs may use; repeatable."""
     trainer: Annotated[tuple[str, ...], Parameter(metavar="MODULE:CLASS", show_default=False, allow_config=False)] = ()
     """Trainer that jobs may use; repeatable."""
     algorithm: Annotated[tuple[str, ...], Parameter(metavar="NAME", show_default=False, allow_config=False)] = ()
@@ -100,9 +100,10 @@ class LedgerOptions:
     """Options that find the ledgers of a member."""
 
     state_dir: Directory | None = None
-    """The member's state directory, which has its ledgers. [default: that of a member with this --port]"""
+    """The client's state directory, which holds its privacy ledgers. [default: the directory of a client with this
+    --port]"""
     port: Port = MEMBER_PORT
-    """The member's port."""
+    """The client's port, which selects the default state directory."""
 
     def folder(self) -> Path:
         """Return the state directory."""
@@ -156,7 +157,8 @@ def check(
 ) -> int:
     """Check whether this site would accept the job in a manifest, and show what it would send.
 
-    Exit code 1 means that it would not, or that a file is invalid. To find misspelt fields, use fedjob validate.
+    Exit code 1 means that the site would refuse the job, or that a file is invalid. To find misspelt fields, use fedjob
+    validate.
     """
     prepare_environment(os.environ)
     from fedjob_client._agent.approval.trial import policy_to_check  # noqa: PLC0415 - not needed to start
@@ -187,7 +189,11 @@ def check(
     return int(has_problem)
 
 
-ledger = App(name="ledger", help="Keep the budgets of require.recordPrivacy.", help_epilogue="")
+ledger = App(
+    name="ledger",
+    help="Manage the ledgers that record this site's spent privacy budget (require.recordPrivacy).",
+    help_epilogue="",
+)
 main.command(ledger)
 
 
@@ -200,7 +206,7 @@ def create_ledger(
     policy: SiteOptions = SiteOptions(),
     ledgers: LedgerOptions = LedgerOptions(),
 ) -> None:
-    """Create the empty ledger of a data set. Do it once: a new ledger forgets what earlier jobs have spent.
+    """Create the empty ledger of a dataset. Do this only once: a new ledger forgets what earlier jobs have spent.
 
     Args:
         name: The data set, as in require.recordPrivacy.
@@ -219,7 +225,7 @@ def create_ledger(
 
 @ledger.command(name="show")
 def show_ledgers(*, policy: SiteOptions = SiteOptions(), ledgers: LedgerOptions = LedgerOptions()) -> None:
-    """Show what each data set has spent, and on which jobs. Exit code 1 means that a ledger cannot be used."""
+    """Show each dataset's spent budget, by job. Exit code 1 means that a ledger cannot be used."""
     from fedjob_client.checks.ledgers import shown  # noqa: PLC0415 - not needed to start
 
     escape_unencodable_output()
@@ -234,7 +240,7 @@ def show_ledgers(*, policy: SiteOptions = SiteOptions(), ledgers: LedgerOptions 
 def key(*, state_dir: Directory | None = None, port: Port = MEMBER_PORT) -> None:
     """Print this site's public key for secure aggregation; create it if there is none.
 
-    Give it to the other sites by a way that does not pass the server.
+    Send the key to the other sites directly, not through the server.
 
     Args:
         state_dir: The client's state directory, which keeps the private key. [default: one per user and port]

@@ -54,8 +54,8 @@ class Settings(ServerSettings):
     insecure: bool = False
     """Listen beyond this machine without authentication, and connect to other machines without TLS."""
     index: Annotated[int | None, between(0, 10**6), Parameter(env_var=INDEX_VARIABLE)] = None
-    """Index of the client, which selects its data. A server grants it if it is free. [default: 0; with --server-url
-    the first free one]"""
+    """Index of the client, which selects its part of the data. A server grants the index if no other client has it.
+    [default: 0; with --server-url the first free one]"""
     device: Device = Device.AUTO
     """Where to train; auto uses a GPU if there is one, gpu requires it."""
     threads: Annotated[int, between(1, 256), Parameter(show_default=False)] = _ONE_BY_DEFAULT
@@ -64,14 +64,16 @@ class Settings(ServerSettings):
     """Aggregator to register with; several addresses of one server are separated by commas. [default: none; with
     --client-url http://127.0.0.1:5000]"""
     server_ca: str | None = None
-    """PEM file with the authority of the server's certificate. [default: those of the system]"""
+    """PEM file with the certificate authority that signed the server's certificate. [default: the system's certificate
+    authorities]"""
     client_url: Annotated[str | None, Parameter(env_var="CLIENT_URL")] = None
-    """URL of this client. The server only shows it."""
+    """URL of this client. The server displays the URL, but does not connect to it."""
     group: str | None = None
     """Client group to join. [default: any that accepts this client]"""
     state_dir: Directory | None = None
     """Directory for the trainer's state, for layers that stay at this client (model.exclude), and for the secret by
-    which a server recognises it after a restart. [default: in memory; with --server-url one per user and port]"""
+    which a server recognises this client after a restart. [default: in memory; with --server-url one per user and
+    port]"""
     stopped_exit_code: Annotated[int, between(0, 255)] = 0
     """Exit code after SIGTERM; use 143 to report a stopped client as failed."""
     registration_token: Annotated[str | None, NO_OPTION] = None

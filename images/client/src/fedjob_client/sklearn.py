@@ -58,7 +58,7 @@ class SklearnTrainer:
         raise TrainerError(f"{type(self).__name__} has no method make_estimator")
 
     def load_data(self) -> Dataset:
-        """Read the client's examples, by default from the manifest's data set."""
+        """Read the client's examples, by default from the manifest's dataset."""
         return self.context.load_data()
 
     def init(self, seed: int) -> Params:

@@ -46,13 +46,13 @@ def simulate(  # noqa: PLR0913 - the fields of a manifest
 ) -> Simulation:
     """Run an algorithm in this process, and return its last ``state``, its ``results`` and the survey's ``warnings``.
 
-    Unlike in a job, nothing is evaluated, the weight of a large site is not limited, and trainers are called as they
-    are, without a reset between calls.
+    Unlike in a job, nothing is evaluated, the weight of a large site is not limited, and trainers are not reset between
+    calls.
 
     Args:
-        algorithm: An instance.
+        algorithm: An instance of the algorithm or strategy, not the class.
         sites: A list, or a dict by name. Either all are tables (a file, a dict of columns, or a DataFrame of pandas),
-            or all are instances of trainers. In columns, ``None`` and NaN are gaps.
+            or all are instances of trainers. In columns, ``None`` and NaN are missing values.
         rounds: As ``spec.rounds``.
         model: For tables: the name of a built-in model.
         parameters: For tables: ``spec.data.parameters``.

@@ -38,7 +38,7 @@ def _ignore(*_: Any) -> None:
 
 
 class TrainConfig(TrainingConfig):
-    """Settings of one local training: those of the manifest's ``training``, with the round's learning rate."""
+    """Settings of one local training: the manifest's ``training``, with the round's learning rate."""
 
     round: int
     """The current round; the first one is 1."""
@@ -50,8 +50,8 @@ class TrainConfig(TrainingConfig):
     check_cancelled: Callable[[], None] = _ignore
     """Call it regularly in long epochs. It raises `Cancelled` like `on_epoch`."""
     correction: Mapping[str, Any] | None = None
-    """Set by algorithms that rely on the steps of SGD, such as Scaffold and FedNova: arrays by tensor name, perhaps
-    none, to add to the gradient before every step. The update then needs `Update.step_sizes`."""
+    """Set by algorithms that rely on the steps of SGD, such as Scaffold and FedNova: arrays by tensor name (the mapping
+    may be empty) to add to the gradient before every step. The update then needs `Update.step_sizes`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,8 +91,8 @@ class Trainer(Protocol):
     """Interface of a trainer. All methods are called in the same thread, one at a time.
 
     `init` and `train` are required; `evaluate` is needed in an evaluator, `predict` to answer ``/predict``. Optional
-    attributes: ``num_examples``, the number of training examples (the median of the participants' limits the weight of
-    an update), and ``num_test_examples``, the number of held-out ones.
+    attributes: ``num_examples``, the number of training examples (its median over the participants limits the weight of
+    an update), and ``num_test_examples``, the number of held-out examples.
     """
 
     def init(self, seed: int) -> Params:
@@ -136,7 +136,7 @@ class ClientContext:
     name: str
     group: str
     seed: int
-    """The job's seed. Trainings have their own, `TrainConfig.seed`."""
+    """The job's seed. Each local training has a separate seed, `TrainConfig.seed`."""
     model: ModelConfig
     """The manifest's ``model``."""
     data: DataConfig
@@ -146,26 +146,27 @@ class ClientContext:
     """Number of threads that the trainer may use, at least 1."""
     role: Role = Role.TRAINER
     is_member: bool = False
-    """True if the client was started by hand, so that its owner may watch the log."""
+    """True for a member: a client that its owner has started at a site, and whose log the owner can read."""
     max_model_bytes: int = DEFAULT_MAX_MODEL_BYTES
     """Largest initial model in bytes."""
     disclosure: Disclosure | None = OWN_CLIENT
     """Limits on the statistics that leave this client; ``None`` if none may."""
     preparation: Preparation | None = None
-    """For the data set ``table``: its inputs and classes, as the survey found them."""
+    """For the dataset ``table``: its inputs and classes, as the survey found them."""
     dataset: Dataset | None = None
-    """For the data set ``table``: the prepared rows, which `load_data` returns."""
+    """For the dataset ``table``: the prepared rows, which `load_data` returns."""
     column_order: ColumnOrder | None = None
-    """For the data set ``csv``: the order of the features that `load_data` returns."""
+    """For the dataset ``csv``: the order of the features that `load_data` returns."""
     state_folder: Path | None = None
-    """Folder for files of this client in this job that outlast its process. It may not exist yet."""
+    """Folder for this client's files in this job, which survive a restart of the process. The folder may not exist
+    yet."""
     shared_data: SharedData | None = field(default=None, repr=False, compare=False)
-    """On a host: the cache from which `load_data` takes this client's part."""
+    """On a host (a process that runs many clients): the cache from which `load_data` takes this client's part."""
     process_checks: Results | None = field(default=None, repr=False, compare=False)
-    """For a single client with ``training.vectorize``: the results of `once`, which it keeps as a host does."""
+    """For a single client with ``training.vectorize``: the cached results of `once`."""
 
     def once(self, name: Hashable, compute: Callable[[], Value]) -> Value:
-        """Return the result of a check that is the same for all clients of a host, which runs it only once."""
+        """Return the result of ``compute``, which runs only once for all clients that share a process."""
         checks = self.process_checks if self.shared_data is None else self.shared_data.checks
         return compute() if checks is None else checks.once(name, compute)
 
@@ -176,7 +177,7 @@ class ClientContext:
         return Path(local_copy(self.data.path))
 
     def load_data(self) -> Dataset:
-        """Read this client's part of the manifest's data set; raise `DataError` if it cannot be used."""
+        """Read this client's part of the manifest's dataset; raise `DataError` if it cannot be used."""
         data, order = self.data, self.column_order
         if order and order.counts_classes and data.parameters.get("classes") is None:
             data = data.model_copy(update={"parameters": {**data.parameters, "classes": "Auto"}})

@@ -16,18 +16,18 @@ CERTIFICATE_ANNOTATION: Final = "fedjob.dev/served-with-tls"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Privacy:
-    """The protection of a job, from `Run.privacy`. The figures of a feature that it lacks are `None`."""
+    """The privacy settings of a job, from `Run.privacy`. The attributes of a feature that is off are `None`."""
 
     tls: bool = False
-    """True if its pods use TLS. False on one machine, whose programs talk over loopback."""
+    """True if the job's pods use TLS. False on one machine, whose programs talk over loopback."""
     min_parties: int | None = None
-    """With secure aggregation: the fewest parties in a sum."""
+    """With secure aggregation: the minimum number of parties (pods, processes or external clients) in a sum."""
     unit: str | None = None
     """With differential privacy: `Record` or `Client`."""
     epsilon: float | None = None
-    """The most that any client has spent in the committed rounds. Evaluation and `initFrom` are not covered."""
+    """The largest privacy loss of any client in the committed rounds. Evaluation and `initFrom` are not covered."""
     max_epsilon: float | None = None
-    """The budget."""
+    """The privacy budget: the largest epsilon that the job may reach."""
     delta: float | None = None
     """Probability with which epsilon may be exceeded."""
     noise_multiplier: float | None = None

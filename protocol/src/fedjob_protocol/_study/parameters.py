@@ -52,9 +52,9 @@ class StudyParameters(Message):
     subset: Annotated[_Expression, AfterValidator(_checked_subset)] | None = None
     """The rows that are analysed, such as `age >= 18` (Study)."""
     by: _Name | None = None
-    """The column whose groups Table 1 and the survival curves compare (Study)."""
+    """The column that defines the groups to compare in Table 1 and in the survival curves (Study)."""
     describe: Annotated[tuple[_Name, ...], Field(max_length=MAX_DESCRIBED)] = ()
-    """Further columns for Table 1. Their gaps leave out no row (Study)."""
+    """Further columns for Table 1. A missing value in these columns does not exclude a row (Study)."""
     positive: Annotated[tuple[bool | int | float | _Name, ...], Field(max_length=1000)] = ()
     """The values of the outcome that count as the event (Study)."""
     robust: StrictBool = False

@@ -18,12 +18,12 @@ class TreeParameters(Message):
     """``model.parameters`` of ``trees``."""
 
     depth: Annotated[int, Whole(1, 10)] = 6
-    """The most splits from the root to a leaf."""
+    """Maximum number of splits from the root of a tree to a leaf (Boosting)."""
     learning_rate: Annotated[Number, Field(gt=0, le=1)] = 0.1
-    """The factor of each tree's values."""
+    """Factor by which the values of each new tree are multiplied (Boosting)."""
     min_leaf_rows: Annotated[int, Whole(1, 1_000_000_000)] = 10
-    """The fewest training rows of a leaf, over all sites."""
+    """Minimum number of training rows in a leaf, over all sites (Boosting)."""
     l2: Annotated[Number, Field(ge=0, le=1e9)] = 1.0
-    """The penalty on the squares of the leaves' values, which XGBoost calls lambda."""
+    """L2 penalty on the values of the leaves, which XGBoost calls lambda (Boosting)."""
     bins: Annotated[int, Whole(2, 255)] = 255
-    """The most intervals into which a column of numbers is divided."""
+    """Maximum number of intervals into which a numeric column is divided (Boosting)."""

@@ -11,7 +11,7 @@ UPDATE: Final = "update"
 
 @dataclass(frozen=True)
 class Mean:
-    """Asks for a mean with the job's weights. Values travel as float32, and are added as multiples of 2^-30.
+    """A channel for a mean with the job's weights. Values are sent as float32, and are added as multiples of 2^-30.
 
     Without a shape, each site sends one array for each tensor of the model, by name.
     """
@@ -19,22 +19,24 @@ class Mean:
     shape: Shape | None = None
     _: KW_ONLY
     about: str = ""
-    """Says to the site's owner what the values are."""
+    """Description of the values, which is shown to the site's owner."""
 
 
 @dataclass(frozen=True)
 class Sum:
-    """Asks for a sum without weights. Values travel as float64, and are added exactly. By default it is one number."""
+    """A channel for an unweighted sum, by default of one number. Values are sent as float64, and added exactly."""
 
     shape: Shape = ()
     _: KW_ONLY
     about: str = ""
-    """Says to the site's owner what the values are."""
+    """Description of the values, which is shown to the site's owner."""
 
 
 @dataclass(frozen=True)
 class Each:
-    """Asks for each site's own array, in float64. It needs the trait ``reads_each_site``, and cannot be masked.
+    """A channel for each site's individual array, in float64.
+
+    It needs the trait ``reads_each_site``, and cannot be used with secure aggregation.
 
     With the shape ``None``, each site sends one array for each tensor of the model, as for a robust strategy.
     """
@@ -42,7 +44,7 @@ class Each:
     shape: Shape | None = ()
     _: KW_ONLY
     about: str = ""
-    """Says to the site's owner what the values are."""
+    """Description of the values, which is shown to the site's owner."""
 
 
 Channel: TypeAlias = Mean | Sum | Each
@@ -56,18 +58,18 @@ class Query:
     """
 
     shape: Shape
-    """Of the answer."""
+    """Shape of each site's answer."""
     arrays: Mapping[str, Any] = field(default_factory=dict)
     """Finite numbers, which every site receives as float64. With the round's state, they are all that an answer may
     depend on: a site that has restarted has not seen the earlier queries."""
     _: KW_ONLY
     about: str = ""
-    """Says to the site's owner what the values are."""
+    """Description of the values, which is shown to the site's owner."""
 
 
 @dataclass(frozen=True)
 class Totals:
-    """The combined answers of one step."""
+    """The combined answers of one step. ``totals[name]`` is the total of the channel with that name."""
 
     values: Mapping[str, Any]
     weights: Mapping[int, int]

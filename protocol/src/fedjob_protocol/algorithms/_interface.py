@@ -35,9 +35,10 @@ class State:
     model: Mapping[str, Any] = field(default_factory=dict)
     """The model's tensors by name, in float64. Names never change; shapes only with ``grows_model``."""
     arrays: Mapping[str, Any] = field(default_factory=dict)
-    """The algorithm's own finite numbers, as arrays by name. It is empty at first, and may grow or shrink."""
+    """Arrays of finite numbers, by name, for the algorithm's use. The mapping is empty at first, and may grow or
+    shrink."""
     notes: Mapping[str, str] = field(default_factory=dict)
-    """The algorithm's own short texts by name, such as JSON. It is empty at first."""
+    """Short texts, such as JSON, by name, for the algorithm's use. The mapping is empty at first."""
     preparation: Preparation | None = None
     """For tables: the columns and their categories, as the survey found them."""
     statistics: frozenset[str] = frozenset()
@@ -50,8 +51,9 @@ class State:
     def levels(self, column: str) -> tuple[str, ...]:
         """Return the categories of a column over all sites, in lower case; ``"0"`` and ``"1"`` for no and yes.
 
-        Values that are rare at every site form the last level, ``(Other)``. Letter case and blanks in the column's
-        name make no difference. Raises `AlgorithmError` if the job has no such column, or it has other numbers.
+        Values that are rare at every site form the last level, ``(Other)``. Letter case and spaces in the column's name
+        make no difference. Raises `AlgorithmError` if the job has no such column, or if the column has numbers other
+        than 0 and 1.
         """
         if self.preparation is None:
             raise AlgorithmError("the algorithm reads a column, but the job has no table; set spec.data.name to table")
@@ -78,20 +80,23 @@ SiteT = TypeVar("SiteT", default=Site)
 
 
 class Algorithm(ABC, Generic[StateT, SiteT]):
-    """The steps of a federated computation. The engine selects, retries, masks, audits and commits.
+    """The steps of a federated computation.
 
-    An instance keeps nothing but its parameters: the engine creates one wherever it needs one, and repeats a step after
-    a crash. So the methods must depend only on their arguments, not on time, randomness or earlier calls.
+    fedjob does the rest: it selects the clients, retries failed steps, applies secure aggregation, writes the audit
+    logs and commits each round.
+
+    An instance keeps nothing but its parameters: fedjob creates an instance wherever it needs one, and repeats a step
+    after a crash. So the methods must depend only on their arguments, not on time, randomness or earlier calls.
     """
 
     traits: ClassVar[Traits] = Traits()
 
     @abstractmethod
     def ask(self, state: StateT) -> Mapping[str, Channel]:
-        """Return what each site sends in this step, by name. Sites call it too, and send nothing else."""
+        """Return the channels, by name, that each site sends in this step. Sites call it too, and send nothing else."""
 
     def check_disclosure(self, state: StateT, site: SiteT) -> None:
-        """At a site: raise `DisclosureError` if its answer would break its limits. By default nothing does."""
+        """At a site: raise `DisclosureError` if the answer would break the site's limits. By default, accept all."""
 
     def contribute(self, state: StateT, site: SiteT) -> Mapping[str, Any]:  # noqa: ARG002 - for subclasses
         """At a site: return its values for the channels of `ask`; by default, the ``update`` of one training."""
@@ -100,7 +105,8 @@ class Algorithm(ABC, Generic[StateT, SiteT]):
     def queries(self, state: StateT) -> Generator[Query, Any, StateT]:
         """With the trait ``has_queries``: yield queries, receive their totals, and return the state for `update`.
 
-        They precede `contribute`. Sites see only the round's state and the queries, and nothing is committed between.
+        The queries precede `contribute`. Sites see only the round's state and the queries, and nothing is committed
+        between two queries.
         """
         yield from ()
         return state

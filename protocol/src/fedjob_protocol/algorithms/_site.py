@@ -25,17 +25,17 @@ class Regression(Protocol):
 
     @property
     def traits(self) -> ModelTraits:
-        """Its declared traits."""
+        """The traits that the model declares."""
 
     def derivatives(self, x: Any, y: Any, at: Any, class_weights: Sequence[float] | None = None) -> Mapping[str, Any]:
         """Return ``loss``, ``score`` and ``information`` of `Rows.examples` at some coefficients."""
 
 
 class Rows(Protocol):
-    """A site's rows. Each array is NumPy's, with one entry per row, in the order of the file.
+    """A site's rows. Each array is a NumPy array with one entry per row, in the order of the file.
 
     With the model ``none`` these are all rows, unless ``data.parameters`` ask for ``heldOut`` or ``missing: Drop``.
-    With another model they are its training rows. Letter case and blanks in a column's name make no difference. A
+    With another model they are its training rows. Letter case and spaces in a column's name make no difference. A
     column that the job lacks, or one of the wrong kind, raises `AlgorithmError`.
     """
 
@@ -47,31 +47,34 @@ class Rows(Protocol):
         """The names of the job's columns in lower case, in the same order at every site."""
 
     def numbers(self, column: str) -> Any:
-        """Return a column as float64 in the file's units, with NaN for gaps. Yes and no are 1 and 0."""
+        """Return a column as float64 in the file's units, with NaN for missing values. Yes and no are 1 and 0."""
 
     def codes(self, column: str) -> Any:
-        """Return each row's position in ``state.levels(column)``, or -1 for a gap, as pandas does."""
+        """Return each row's position in ``state.levels(column)``, or -1 for a missing value, as pandas does."""
 
     def indicators(self, column: str) -> Any:
-        """Return a matrix of 0.0 and 1.0 with a column for each of ``state.levels(column)``; a gap has only zeros.
+        """Return a matrix of 0.0 and 1.0 with a column for each of ``state.levels(column)``.
+
+        A row with a missing value has only zeros.
 
         ``indicators(a).T @ indicators(b)`` is a cross-table.
         """
 
     @property
     def outcome(self) -> Any:
-        """The column ``data.parameters.label`` as float64, with NaN for gaps.
+        """The column ``data.parameters.label`` as float64, with NaN for missing values.
 
-        It has the file's numbers; with ``positive``, 1 and 0; otherwise positions among the levels or classes.
+        With ``positive``, the values are 1 and 0. If the outcome has levels or classes, the values are positions among
+        them. Otherwise they are the numbers in the file.
         """
 
     @property
     def time(self) -> Any:
-        """The column ``data.parameters.time`` as float64, with NaN for gaps. No time is negative."""
+        """The column ``data.parameters.time`` as float64, with NaN for missing values. No time is negative."""
 
     @property
     def event(self) -> Any:
-        """The column ``data.parameters.event``: 1.0 for an event, 0.0 for a censored row, NaN for a gap."""
+        """The column ``data.parameters.event``: 1.0 for an event, 0.0 for a censored row, NaN if missing."""
 
     def design_matrix(self, *, fill: bool = False) -> Any:
         """Return the inputs of a model as float64, with a column for each of ``state.preparation.terms``.
@@ -80,7 +83,7 @@ class Rows(Protocol):
         for each level but the first. Outcome, time and event are left out, and there is no intercept.
 
         Args:
-            fill: Replace gaps by the pooled mean or the most frequent level. Otherwise they are NaN.
+            fill: Replace missing values by the pooled mean or the most frequent level. Otherwise they are NaN.
         """
 
     @property
@@ -95,13 +98,14 @@ class Rows(Protocol):
 class Site(Protocol):
     """One client during one step.
 
-    For an algorithm that does not train, a member also calls `Algorithm.check_disclosure` when it joins, so that the
-    job waits for a change of its policy. That state has only the levels of the member's own table.
+    For an algorithm that does not train, a member (an external client) also calls `Algorithm.check_disclosure` when it
+    joins. If the check fails, the job waits for the site to change its policy. In that call, the state has only the
+    levels of the member's table.
     """
 
     @property
     def table(self) -> Rows:
-        """Its rows, if the job's data set is ``table``."""
+        """The site's rows, if the job's dataset is ``table``."""
 
     @property
     def min_cell(self) -> int:
@@ -120,7 +124,7 @@ class Site(Protocol):
 
     @property
     def cache(self) -> MutableMapping[str, Any]:
-        """Any objects by name that save work in later queries and rounds. It may be empty at any call.
+        """A cache of any objects, by name, to save work in later queries and rounds. It may be empty at any call.
 
         It never leaves the process, and is emptied when the site's rows change. No answer may depend on it.
         """

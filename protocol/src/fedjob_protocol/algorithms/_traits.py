@@ -8,27 +8,29 @@ from fedjob_protocol.wire import Message
 
 
 class Traits(Message):
-    """What an algorithm needs and does. The engine decides by these, never by its name."""
+    """The properties of an algorithm. They decide how fedjob runs it, and which features it can be combined with."""
 
     trains: StrictBool = True
-    """It calls the clients' trainers. Otherwise it computes sums of their tables, on the CPU. Default true."""
+    """The algorithm calls the clients' trainers. If false, it computes sums of their tables, on the CPU. Default
+    true."""
     has_site_code: StrictBool = True
-    """Clients run a part of it. Otherwise they send a plain update, and need not know it. Default true."""
+    """Clients run a part of the algorithm. If false, they send a plain update and do not need the algorithm's code.
+    Default true."""
     needs_all_sites: StrictBool = False
     """Every client takes part in every step. Default false."""
     stops_itself: StrictBool = False
-    """It decides when it is done, and the job fails if `spec.rounds` ends before that. Default false."""
+    """The algorithm decides when it is done, and the job fails if `spec.rounds` ends before that. Default false."""
     reads_each_site: StrictBool = False
-    """It reads the answers of single sites, not only their totals. Default false."""
+    """The algorithm reads the answers of individual sites, not only their totals. Default false."""
     keeps_memory: StrictBool = False
-    """Clients keep arrays of it between rounds. Default false."""
+    """Clients keep arrays for the algorithm between rounds. Default false."""
     needs_sgd: StrictBool = False
-    """It corrects or counts the steps of the local training, which must be those of SGD. Default false."""
+    """The algorithm corrects or counts the steps of the local training, so the optimizer must be SGD. Default false."""
     fits_regression: StrictBool = False
-    """It estimates the coefficients of the regression in `spec.model`. Default false."""
+    """The algorithm estimates the coefficients of the regression in `spec.model`. Default false."""
     has_queries: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
-    """Within a round, it puts queries to all sites, each of which may depend on the totals before. It implies
-    `needsAllSites`. Default false."""
+    """Within a round, the algorithm sends queries to all sites; each query may depend on the totals of earlier ones.
+    Implies `needsAllSites`. Default false."""
     grows_model: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
     """The shapes of the model's tensors may change from round to round. Default false."""
 

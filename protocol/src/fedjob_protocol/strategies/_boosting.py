@@ -35,7 +35,7 @@ _HAS_LOSS: Final = "hasLoss"
 
 @built_in(BOOSTING, TreeParameters)
 class Boosting(TreeParameters, Algorithm):
-    """Add a tree in each round, as if the rows of all tables were pooled."""
+    """Gradient boosting: add a decision tree in each round, as if the rows of all tables were pooled."""
 
     traits: ClassVar[Traits] = Traits(trains=False, needs_all_sites=True, has_queries=True, grows_model=True)
 

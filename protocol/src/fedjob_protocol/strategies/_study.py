@@ -35,7 +35,7 @@ def _refusing() -> Iterator[None]:
 
 @built_in(STUDY, StudyParameters)
 class Study(StudyParameters, Analysis):
-    """Fit a formula to all complete rows, and describe them for a paper."""
+    """Fit a formula to the rows without missing values, and compute the descriptive statistics for a paper."""
 
     @override
     @_refusing()

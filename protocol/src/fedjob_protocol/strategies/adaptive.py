@@ -29,7 +29,9 @@ MEAN: Final = "momentum"
 SQUARES: Final = "squares"
 """Key of the running mean of squares, v_t."""
 
-MeanDecay = Annotated[Decay, Field(description="Decay of the mean of the updates (FedAdam, FedYogi, FedAdagrad).")]
+MeanDecay = Annotated[
+    Decay, Field(description="Decay rate of the moving average of the updates (FedAdam, FedYogi, FedAdagrad).")
+]
 
 
 class FedAdagradParameters(MeanParameters):
@@ -38,7 +40,8 @@ class FedAdagradParameters(MeanParameters):
     server_learning_rate: ServerLearningRate = 0.1
     beta1: MeanDecay = 0.0
     tau: Annotated[Number, Field(gt=0, le=1e6)] = 1e-3
-    """Added to the root of the squares (FedAdam, FedYogi, FedAdagrad)."""
+    """Added to the square root of v_t, the second moment of the updates, to limit the step size (FedAdam, FedYogi,
+    FedAdagrad)."""
     flower_arithmetic: FlowerArithmetic = False
 
 
@@ -48,7 +51,7 @@ class AdaptiveParameters(FedAdagradParameters):
     server_learning_rate: ServerLearningRate = 0.01
     beta1: MeanDecay = 0.9
     beta2: Decay = 0.99
-    """Decay of the mean of their squares (FedAdam, FedYogi)."""
+    """Decay rate of the moving average of the squared updates (FedAdam, FedYogi)."""
 
 
 @built_in("FedAdagrad", FedAdagradParameters)

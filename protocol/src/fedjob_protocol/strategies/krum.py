@@ -22,7 +22,8 @@ from fedjob_protocol.wire import Whole
 class Krum(ComparingParameters, RobustStrategy):
     """Take the one update that is nearest to the others: Blanchard et al., NeurIPS 2017, the definition of Krum.
 
-    Its score is the sum of its squared distances to its n - f - 2 nearest others; n >= 2f + 3, with f = `byzantine`.
+    An update's score is the sum of its squared distances to the n - f - 2 nearest of the n updates; n >= 2f + 3, with f
+    = `byzantine`.
     """
 
     def averaged(self, count: int) -> int:  # noqa: ARG002 - for `MultiKrum`

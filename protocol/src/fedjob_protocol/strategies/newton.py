@@ -59,7 +59,8 @@ class NewtonParameters(Message):
     """``strategy.parameters`` of Newton."""
 
     ridge: Annotated[Number, Field(ge=0, le=1e12)] = 0.0
-    """Penalty: this times half the sum of the squared coefficients of the standardised inputs (Newton)."""
+    """Strength of the ridge penalty, which is this value times half the sum of the squared coefficients of the
+    standardised inputs (Newton)."""
     omit_inestimable: Annotated[bool, Strict()] = False
     """Give collinear and separating columns no estimate, instead of failing (Newton)."""
 

@@ -30,7 +30,7 @@ class MeanStrategy(ABC):
     """Compute the change of the model from the weighted mean of the updates, element by element.
 
     Its state consists of named arrays of the model's size. They are kept next to the checkpoint, whose digest covers
-    theirs. All methods get some consecutive elements at a time, and must not change their arguments.
+    theirs. The methods are called for one slice of consecutive elements at a time, and must not change their arguments.
     """
 
     clip_norm: float | None = None
@@ -107,7 +107,7 @@ class RobustStrategy(ABC):
         return 1
 
     def select(self, updates: Updates) -> Selection:
-        """Select the updates to combine, by default all; choose between equal ones by position."""
+        """Select the updates to combine, by default all. Break ties by position."""
         return Selection(kept=tuple(range(len(updates.clients))))
 
     @abstractmethod

@@ -26,20 +26,28 @@ def federation_group() -> None:
 @federation_group.command("serve")
 @NAME
 @click.option("--url", metavar="URL", help="Address at which the sites reach the hub. Required at the first start.")
-@click.option("--host", help="Address to listen on.  [default: all; loopback for a loopback URL or --plain]")
-@click.option("--port", type=PORT, help="Port to listen on.  [default: that of the URL]")
+@click.option(
+    "--host", help="Address to listen on.  [default: all addresses; only loopback with a loopback URL or --plain]"
+)
+@click.option("--port", type=PORT, help="Port to listen on.  [default: the port in the URL]")
 @click.option("--tls-cert", type=PEM, help="PEM file with a certificate for the URL.  [default: the hub issues one]")
 @click.option("--tls-key", type=PEM, help="PEM file with the key of --tls-cert.")
-@click.option("--behind-proxy", is_flag=True, default=None, help="Let a proxy show its own certificate to the sites.")
-@click.option("--plain", is_flag=True, default=None, help="Listen without TLS, behind a proxy that adds it.")
+@click.option(
+    "--behind-proxy",
+    is_flag=True,
+    default=None,
+    help="Run behind a proxy that presents the proxy's certificate to the sites.",
+)
+@click.option("--plain", is_flag=True, default=None, help="Listen without TLS, behind a proxy that terminates TLS.")
 @click.option("--insecure", is_flag=True, default=None, help="Allow connections without TLS from other machines.")
 @click.option("--forget-options", "forgets", is_flag=True, help="Drop the remembered options, apart from the URL.")
 @click.option("--open", "opens_page", is_flag=True, help="Open the page of the federation in your browser.")
 def serve_command(name: str, forgets: bool, opens_page: bool, **options: Any) -> None:
-    """Run the hub of a federation, and submitted jobs.
+    """Run a federation's hub and the jobs submitted to it.
 
-    Creates or resumes the folder federations/NAME, which remembers the options until the URL changes. The variable
-    FEDJOB_FEDERATIONS names another parent folder.
+    The hub is the server that all sites connect to. Its state is in the folder federations/NAME, which is created at
+    the first start and remembers the options until the URL changes. To use another parent folder, set the environment
+    variable FEDJOB_FEDERATIONS.
     """
     from fedjob._cli.signals import interrupt_on_signals
     from fedjob._federation.hub_process import HubOptions, served_hub
@@ -59,7 +67,9 @@ def serve_command(name: str, forgets: bool, opens_page: bool, **options: Any) ->
 @click.option("--out", type=FOLDER, default=".", help="Folder for the files.")
 @ON_CLUSTER
 def invite_command(name: str, sites: tuple[str, ...], out: Path, cluster: "Cluster | None") -> None:
-    """Write SITE.invitation, with which a site joins.
+    """Write an invitation file for each site.
+
+    Send the file SITE.invitation to the site, which passes it to `fedjob-client join`.
 
     Invite a site again if its invitation has expired, or if it has lost its key.
     """
@@ -94,7 +104,7 @@ def page_command(name: str, has_browser: bool, cluster: "Cluster | None") -> Non
 @SITES
 @ON_CLUSTER
 def remove_command(name: str, sites: tuple[str, ...], cluster: "Cluster | None") -> None:
-    """Lock sites out at once. Jobs that need them fail."""
+    """Remove sites from the federation, with immediate effect. Jobs that need these sites fail."""
     from fedjob._cli.federation import remove
 
     remove(name, sites, cluster)
@@ -106,7 +116,7 @@ def remove_command(name: str, sites: tuple[str, ...], cluster: "Cluster | None")
 def rotate_command(name: str, cluster: "Cluster | None") -> None:
     """Replace the hub's key and certificate authority.
 
-    The old key signs the new one, so the sites follow without a step of their own.
+    The old key signs the new one, so the sites accept the new key automatically.
     """
     from fedjob._cli.federation import rotate
 

@@ -19,9 +19,18 @@ if TYPE_CHECKING:
 @MANIFEST
 @OVERRIDES
 @click.option("--watch", "watch_it", is_flag=True, help="Show the progress until the job is finished.")
-@click.option("--code/--no-code", default=None, help="Send the trainer's files. Default: unless FILE names an image.")
-@click.option("--include", metavar="GLOB", multiple=True, help="Also send these files of FILE's folder; repeatable.")
-@click.option("--image", metavar="NAME", help="Run the clients in this image, with the trainer's files.")
+@click.option(
+    "--code/--no-code",
+    default=None,
+    help="Send the trainer's files. By default they are sent unless FILE names a container image.",
+)
+@click.option(
+    "--include",
+    metavar="GLOB",
+    multiple=True,
+    help="Also send the matching files from the folder of FILE. Can be repeated.",
+)
+@click.option("--image", metavar="NAME", help="Run the clients in this container image, with the trainer's files.")
 @click.option("--replace", is_flag=True, help="Delete a job of the same name first.")
 @click.option("--dry-run", is_flag=True, help="Check the job and list its files, but change nothing.")
 @click.option("--federation", metavar="NAME", help="Hand the job to `fedjob federation serve` on this machine instead.")
@@ -53,7 +62,7 @@ def submit_command(
 @click.option("-A", "--all-namespaces", "everywhere", is_flag=True, help="List the jobs of all namespaces.")
 @ON_CLUSTER
 def list_command(everywhere: bool, cluster: "Cluster | None") -> None:
-    """List local runs. With -n or -A, or if there are none: list the jobs on a cluster."""
+    """List local runs. With -n or -A, or if there are no local runs, list the jobs on a cluster instead."""
     from fedjob._cli.cluster import show_jobs
     from fedjob._cli.tables import show_runs
     from fedjob._cluster.client import Cluster
@@ -91,7 +100,7 @@ def open_command(targets: tuple[str, ...], has_browser: bool, cluster: "Cluster 
     """Show jobs on a page in your browser.
 
     The page shows state, curves, clients and rounds, and compares several jobs. It is served on this machine only.
-    Without TARGET it shows all runs in `runs`, with -n all jobs there.
+    Without TARGET, it shows all runs in the folder `runs`, or with -n all jobs in that namespace.
     """
     from fedjob._cli.page import open_page
 
@@ -126,10 +135,16 @@ def doctor_command(is_strict: bool, cluster: "Cluster") -> None:
 
 @cli.command("logs")
 @TARGET
-@click.option("--role", type=click.Choice(["client", "aggregator", "evaluator", "server"]), help="Only this role.")
-@click.option("--index", type=click.IntRange(0), help="Only the client or aggregator with this index.")
+@click.option(
+    "--role",
+    type=click.Choice(["client", "aggregator", "evaluator", "server"]),
+    help="Show only the logs of programs with this role.",
+)
+@click.option("--index", type=click.IntRange(0), help="Show only the client or aggregator with this index.")
 @click.option("-f", "--follow", is_flag=True, help="Stream new lines until the job is finished.")
-@click.option("--tail", default=100, type=click.IntRange(-1), help="Lines of each log; -1 for all lines.")
+@click.option(
+    "--tail", default=100, type=click.IntRange(-1), help="Number of lines from the end of each log; -1 shows all."
+)
 @ON_CLUSTER
 def logs_command(target: str, cluster: "Cluster | None", follow: bool, tail: int, **programs: Any) -> None:
     """Print the logs of a job's programs.
@@ -151,7 +166,7 @@ def logs_command(target: str, cluster: "Cluster | None", follow: bool, tail: int
 def stop_command(target: str, cluster: "Cluster | None") -> None:
     """Stop a job and free its resources; its rounds are kept.
 
-    `fedjob run --resume` or, on a cluster, `fedjob resume` continue it.
+    To continue the job, use `fedjob run --resume`, or `fedjob resume` on a cluster.
     """
     from fedjob._cli.cluster import set_suspended
     from fedjob._cli.page import stop_run
@@ -165,12 +180,12 @@ def stop_command(target: str, cluster: "Cluster | None") -> None:
 
 @cli.command("delete")
 @TARGET
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @ON_CLUSTER
 def delete_command(target: str, yes: bool, cluster: "Cluster | None") -> None:
     """Delete a run with its models, or a job on a cluster.
 
-    On a cluster, the volume with the models is kept unless the job says otherwise.
+    On a cluster, the volume with the models is kept, unless spec.aggregator.storage.retentionPolicy says otherwise.
     """
     from fedjob._cli.cluster import delete
     from fedjob._federation.runs import delete_run

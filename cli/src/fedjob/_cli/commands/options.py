@@ -63,14 +63,16 @@ SUBSTITUTE = click.option(
     "--replace-aggregation",
     "substitute",
     is_flag=True,
-    help="Use the nearest strategy of fedjob instead of a Flower app's own. The model may differ from Flower's.",
+    help=(
+        "Replace the Flower app's strategy by the most similar strategy of fedjob. The model may differ from Flower's."
+    ),
 )
 TARGET = click.argument("target", metavar="TARGET")
 CHECKPOINT = click.option(
     "--checkpoint",
     "which",
     metavar="best|final|N",
-    help="Model to use: the best, the newest, or that of round N.  [default: final; of trees, the best]",
+    help="Model to use: the best, the newest, or the model of round N.  [default: final; best for boosted trees]",
 )
 
 Function = TypeVar("Function", bound=Callable[..., None])

@@ -32,7 +32,8 @@ _OF_FINE_TUNING = ("images", "texts", "base", "lora", "text", "group")
 def validate_command(file: Path, overrides: tuple[str, ...], cluster: "Cluster | None") -> None:
     """Check the manifest in FILE and import its trainers.
 
-    A job of a federation is also compared with its catalogue; -n selects one on a cluster.
+    A job for a federation is also checked against the catalogue of the data that the sites offer. Use -n if the
+    federation is on a cluster.
 
     Exit codes: 0 valid, 2 invalid, with one line for each problem.
     """
@@ -48,9 +49,9 @@ def validate_command(file: Path, overrides: tuple[str, ...], cluster: "Cluster |
 def try_command(file: Path, overrides: tuple[str, ...], index: int) -> None:
     """Run the trainer of one client for one epoch, in this terminal.
 
-    Creates the initial model, trains it on a few examples (with your own `fit`, on all) and evaluates it. Tracebacks
-    are complete, and breakpoint() works. Then trains two clients in both orders, to find state that they would share in
-    one process.
+    Creates the initial model, trains it on a few examples (on all examples if you have written your own `fit`) and
+    evaluates it. Tracebacks are complete, and breakpoint() works. Finally, two clients are trained in both orders, to
+    detect state that would leak between clients that share a process.
     """
     from fedjob._cli.checks import try_client
 
@@ -74,7 +75,7 @@ def partition_command(file: Path, overrides: tuple[str, ...], plot: Path | None)
 def survey_command(file: Path, overrides: tuple[str, ...]) -> None:
     """Compare the sites' data of the job in FILE, without training.
 
-    Exit codes: 0 they can be used, 1 the job would fail, 2 wrong manifest.
+    Exit codes: 0 the data can be used, 1 the job would fail, 2 wrong manifest.
     """
     from fedjob._cli.study import show_survey
 
@@ -83,15 +84,15 @@ def survey_command(file: Path, overrides: tuple[str, ...]) -> None:
 
 @cli.group("data")
 def data_group() -> None:
-    """Download data sets."""
+    """Download datasets."""
 
 
 @data_group.command("fetch")
 @click.argument("name", type=click.Choice(["cifar10", "mnist"]))
-@folder_option("Folder for the files.  [default: the one that jobs without data.path use]")
+@folder_option("Folder for the files.  [default: the folder in which jobs look if data.path is not set]")
 @click.option("--from", "base", metavar="URL", help="URL of a mirror. The digests are verified as well.")
 def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None:
-    """Download a data set and verify its digests."""
+    """Download a dataset and verify its digests."""
     from fedjob._local.downloads import fetch_data
 
     answer({"name": name, "folder": str(fetch_data(name, folder, base=base))})
@@ -117,7 +118,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     "--images",
     multiple=True,
     type=PathType(exists=True, objects=True, prefixes=True),
-    help="Pictures of one site: a folder with a folder for each class, or a table of files. Can be repeated.",
+    help="Images of one site: a folder with a folder for each class, or a table of files. Can be repeated.",
 )
 @click.option(
     "--texts",
@@ -125,30 +126,60 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     type=PathType(exists=True, objects=True),
     help="Texts of one site: JSONL or a table. Can be repeated.",
 )
-@click.option("--base", metavar="NAME[@REVISION]|DIR", help="Pretrained model to fine-tune on pictures or texts.")
-@click.option("--lora", is_flag=True, default=None, help="Train small adapters instead of all weights of the base.")
+@click.option("--base", metavar="NAME[@REVISION]|DIR", help="Pretrained model to fine-tune on images or texts.")
+@click.option(
+    "--lora",
+    is_flag=True,
+    default=None,
+    help="Train small LoRA adapters instead of all weights of the pretrained model.",
+)
 @click.option("--text", metavar="COLUMN", help="With --texts: column of the texts.  [default: found by its name]")
-@click.option("--group", metavar="COLUMN", help="Column of the patient, whose pictures or texts are held out together.")
+@click.option(
+    "--group",
+    metavar="COLUMN",
+    help=(
+        "Column that identifies a group of examples, such as a patient. A group is never split between training "
+        "and held-out data."
+    ),
+)
 @click.option("--federation", metavar="NAME", help="Instead of --table: use the catalogue of this federation.")
-@click.option("--data", metavar="NAME", help="With --federation: the data set of the sites.  [default: the only one]")
+@click.option(
+    "--data",
+    metavar="NAME",
+    help=(
+        "With --federation: the dataset of the sites.  [default: the dataset that the sites offer, if there is "
+        "only one]"
+    ),
+)
 @click.option("--formula", metavar="FORMULA", help="Model to estimate, as in R: 'outcome ~ arm + age + .site'.")
-@click.option("--by", metavar="COLUMN", help="Column whose groups Table 1 and the survival curves compare.")
+@click.option(
+    "--by", metavar="COLUMN", help="Column that defines the groups to compare in Table 1 and in the survival curves."
+)
 @click.option("--subset", metavar="CONDITION", help="Rows to analyse, such as 'age >= 18'.")
-@click.option("--describe", multiple=True, metavar="A,B", help="Further columns for Table 1.")
+@click.option(
+    "--describe", multiple=True, metavar="A,B", help="Further columns for Table 1, which describes the analysed rows."
+)
 @click.option("--robust", is_flag=True, default=None, help="Use robust standard errors (HC0).")
 @click.option("--time-grid", type=float, metavar="STEP", help="Round survival times up to multiples of STEP.")
 @click.option(
     "--site-estimates/--no-site-estimates",
     default=None,
-    help="Also estimate the effect of --by at each site.  [default: for a main effect, without secure aggregation]",
+    help=(
+        "Also estimate the effect of --by at each site.  [default: on if --by is a main effect and secure "
+        "aggregation is off]"
+    ),
 )
 @click.option("--label", metavar="COLUMN", help="Column to predict; in files without a header, its number from 0.")
-@click.option("--time", metavar="COLUMN", help="Instead of --label: time until the event, or the end of follow-up.")
-@click.option("--event", metavar="COLUMN", help="With --time: whether the event happened.")
+@click.option(
+    "--time",
+    metavar="COLUMN",
+    help="Instead of --label: column with the time until the event, or the end of follow-up.",
+)
+@click.option("--event", metavar="COLUMN", help="With --time: column that says whether the event happened.")
 @click.option("--positive", multiple=True, metavar="A,B", help="Values of the outcome that count as the event.")
 @click.option("--columns", multiple=True, metavar="A,B", help="Names of all columns, for files without a header.")
 @click.option("--ignore", multiple=True, metavar="A,B", help="Columns to leave out.")
-@click.option("--categorical", multiple=True, metavar="A,B", help="Columns whose numbers are codes.")
+@click.option("--categorical", multiple=True, metavar="A,B", help="Numeric columns to treat as categories.")
 @click.option(
     "--recode",
     multiple=True,
@@ -159,7 +190,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
 @click.option(
     "--secure-aggregation/--no-secure-aggregation",
     default=None,
-    help="Use secure aggregation, which reveals only totals.  [default: in a federation of three or more sites]",
+    help="Use secure aggregation, which reveals only totals.  [default: on in a federation of three or more sites]",
 )
 @click.option(
     "--local-baseline",
@@ -175,11 +206,13 @@ def init_command(
 ) -> None:
     """Write a commented manifest to FILE (default: job.yaml).
 
-    With --table, read the tables, choose a model for them, and write what was found as comments. --formula
-    estimates effects from all complete rows; --label builds a model to predict. With --federation, no file is read.
+    With --table, read the tables, choose a model for them, and write what was found as comments. Add --formula to
+    estimate effects from the rows without missing values, or --label to build a prediction model. With --federation, no
+    data file is read: the manifest is based on the catalogue of the data that the sites offer.
 
-    With --images or --texts, compare the classes of the sites, pin --base, and write settings that fine-tune it.
-    Texts are classified with --label; without it, they tune a language model.
+    With --images or --texts, compare the classes of the sites, and write a manifest that fine-tunes a pinned version of
+    the pretrained model in --base. For texts, the job trains a classifier if you give --label, and otherwise a language
+    model.
     """
     if extra := click.get_current_context().args:
         paths = next((f"--{name} before each path" for name in ("images", "texts") if study[name]), None)

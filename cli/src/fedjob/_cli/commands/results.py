@@ -100,20 +100,31 @@ def model_show_command(target: str, cluster: "Cluster | None") -> None:
     help="File or object URL to write; for pretrained, a folder.  [default: JOB-round-N.FORMAT]",
 )
 @click.option("--force", is_flag=True, help="Replace an existing file, or a folder that was pulled before.")
-@click.option("--client", metavar="NAME", help="Write this client's personal model: the job's, with its own layers.")
-@click.option("--alone", is_flag=True, help="With --client: write the model that it has trained alone instead.")
+@click.option(
+    "--client",
+    metavar="NAME",
+    help="Write this client's personal model: the job's model plus the layers that stayed at the client.",
+)
+@click.option(
+    "--alone",
+    is_flag=True,
+    help="With --client: write the model that the client has trained alone, its local baseline.",
+)
 @click.option(
     "--state-dir",
     type=EXISTING_FOLDER,
     metavar="DIR",
-    help="With --client: its state directory, such as a copy of its claim.  [default: that of a local run]",
+    help=(
+        "With --client: the client's state directory, such as a copy of its volume.  [default: the directory in "
+        "the local run]"
+    ),
 )
 @ON_CLUSTER
 def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -> None:
     """Download a model of a run or job, and write a model card to FILE.json.
 
-    The card has the job, seed, rounds, metrics, tensors, and the chain of digests that leads to the model. A folder
-    has it as fedjob.json.
+    The model card records the job, seed, rounds, metrics, tensors, and the chain of digests that leads to the model.
+    With --format pretrained, the card is the file fedjob.json in the model's folder.
     """
     from fedjob._cli.models import pull
     from fedjob._results.source import results_of
@@ -135,16 +146,19 @@ def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -
     multiple=True,
     type=PathType(objects=True),
     metavar="PATH",
-    help="Picture, or folder of pictures; resized for the model. Can be repeated.",
+    help="Image, or folder of images; resized for the model. Can be repeated.",
 )
 @click.option("--text", "texts", multiple=True, metavar="TEXT", help="Text to classify or continue. Can be repeated.")
 @click.option(
     "--image-size",
     metavar="HxW[xC]",
-    help="Input size of the model, such as 28x28 or 32x32x3.  [default: that of the job's data set]",
+    help="Input size of the model, such as 28x28 or 32x32x3.  [default: the image size of the job's dataset]",
 )
 @click.option(
-    "--invert", "is_inverted", is_flag=True, help="Invert the images. This is detected for handwritten digits."
+    "--invert",
+    "is_inverted",
+    is_flag=True,
+    help="Swap black and white. For handwritten digits, mostly light images are inverted automatically.",
 )
 @click.option(
     "--samples",
@@ -157,7 +171,10 @@ def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -
 )
 @CHECKPOINT
 @click.option(
-    "--model", type=FILE, metavar="FILE", help="Pulled or exported file of this job to use, such as a client's model."
+    "--model",
+    type=FILE,
+    metavar="FILE",
+    help="Use this file from `fedjob model pull` or `fedjob-client export`, such as a personal model.",
 )
 @ON_CLUSTER
 def predict_command(
@@ -168,7 +185,7 @@ def predict_command(
     model: Path | None,
     **options: Any,
 ) -> None:
-    """Predict with a model of a run or job. A job with model servers uses these."""
+    """Predict with a model of a run or job. If the job has model servers, they compute the predictions."""
     from fedjob._cli.predict import predict, predict_on_cluster
     from fedjob._results.inputs import Inputs
 
@@ -185,7 +202,7 @@ def predict_command(
 def verify_command(target: str, cluster: "Cluster | None") -> None:
     """Check that a job has every round exactly once.
 
-    Once it is finished, also check that its models are intact.
+    For a finished job, also check that the stored models are intact.
 
     Exit codes: 0 correct, 1 problems were found.
     """

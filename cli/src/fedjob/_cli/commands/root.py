@@ -126,14 +126,15 @@ def cli() -> None:
     """Run federated learning jobs on this machine or on Kubernetes.
 
     To begin, write a manifest with `fedjob init`, and run it with `fedjob run job.yaml`. `fedjob COMMAND --help` shows
-    the options of a command.
+    the options of a command. Where a command takes a TARGET, give the folder of a local run or the name of a job on a
+    cluster.
     """
 
 
 @cli.command("completion", cls=click.Command)
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 def completion_command(shell: str) -> None:
-    """Print a script that completes commands. For bash: source <(fedjob completion bash)."""
+    """Print a script for tab completion in your shell. For bash: source <(fedjob completion bash)."""
     from click.shell_completion import get_completion_class
 
     kind = get_completion_class(shell)

@@ -73,17 +73,17 @@ def run_command(**options: Any) -> None:
 
 @cli.command("lab")
 @click.option("--clients", default=3, type=click.IntRange(1, 50), help="Number of clients.")
-@click.option("--client-port", default=8001, type=PORT, help="Port of the first client; the others follow.")
+@click.option("--client-port", default=8001, type=PORT, help="Port of the first client; the others use the next ports.")
 @click.option("--aggregator-port", default=9000, type=PORT, help="Port of the aggregator.")
 @click.option(
     "--metrics-port",
     default=9190,
     type=PORT,
-    help="Port of the aggregator's metrics for Prometheus; those of the clients follow.",
+    help="Port of the aggregator's metrics for Prometheus; the clients use the next ports.",
 )
 @folder_option("Folder of the aggregator.  [default: a temporary one]")
 def lab_command(**options: Any) -> None:
-    """Start clients and an aggregator to try with curl. Stop them with Ctrl-C."""
+    """Start clients and an aggregator to explore with curl. Stop them with Ctrl-C."""
     from fedjob._cli.lab import run_lab
 
     run_lab(**options)
@@ -117,13 +117,16 @@ def lab_command(**options: Any) -> None:
     "--start-when-ready",
     "starts_when_ready",
     is_flag=True,
-    help="Start the first session without a request, once the clients are registered and the wait is over.",
+    help=(
+        "Start the first session without a request, once enough clients are registered and --join-wait-seconds "
+        "have passed."
+    ),
 )
 @click.option(
     "--places",
     default=0,
     type=click.IntRange(0, 10_000),
-    help="Minimum number of client slots per session. A client keeps an index that is lower.",
+    help="Minimum number of client slots per session. A client whose index is below this number keeps its index.",
 )
 @click.option(
     "--min-clients",

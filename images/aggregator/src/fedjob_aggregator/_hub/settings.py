@@ -36,21 +36,21 @@ class HubSettings(CommandSettings):
     url: str
     """Address at which the sites reach the hub, such as https://heart.example.org."""
     host: str | None = None
-    """Address to listen on for sites. [default: all; loopback for a loopback URL or --plain]"""
+    """Address to listen on for sites. [default: all addresses; only loopback with a loopback URL or --plain]"""
     port: Port | None = None
-    """TCP port for sites. [default: that of --url]"""
+    """TCP port for sites. [default: the port in --url]"""
     admin_host: str = "127.0.0.1"
     """Address to listen on for the coordinator. Never publish it."""
     admin_port: Port = 0
     """TCP port for the coordinator; 0 picks a free one."""
     tls_cert: ExistingFile | None = None
-    """PEM file with the certificate for sites; reloaded on change. [default: one of the hub's own authority]"""
+    """PEM file with the certificate for sites; reloaded on change. [default: the hub issues a certificate itself]"""
     tls_key: ExistingFile | None = None
     """PEM file with the key of --tls-cert. [default: read from --tls-cert]"""
     behind_proxy: bool = False
-    """Leave the hub's authority out of invitations, because a proxy ends the sites' TLS."""
+    """Leave the hub's certificate authority out of invitations, because a proxy terminates the sites' TLS."""
     plain: bool = False
-    """Serve the proxy without TLS; implies --behind-proxy."""
+    """Listen without TLS for a proxy that terminates TLS; implies --behind-proxy."""
     insecure: bool = False
     """Allow connections from other machines without TLS."""
     lease_seconds: Annotated[PositiveFloat | None, Parameter(show=False)] = None

@@ -41,11 +41,13 @@ def join(
 ) -> None:
     """Join a federation and run the site's agent; if the site has joined, only start the agent.
 
-    It shows what the site would offer, and asks before anything leaves. HTTPS_PROXY and NO_PROXY apply. Exit code 4
+    The agent is the program that receives the federation's jobs and runs the approved ones. The command shows what the
+    site would offer, and asks for your consent before it sends anything. HTTPS_PROXY and NO_PROXY apply. Exit code 4
     means that the site has left or was removed, or that another agent has its key.
 
     Args:
-        invitation: File from the coordinator. A new one for the same site replaces a lost or stolen key.
+        invitation: Invitation file from the coordinator. A new invitation for the same site replaces a lost or stolen
+            key.
         draft: The new policy.
         yes: Give consent without being asked.
         no_start: Join and exit, for example to run the agent as a service.
@@ -77,7 +79,7 @@ def keys(
     output: Annotated[Literal["text", "json"], Parameter(alias="-o"), _TYPED] = "text",
     where: FolderOptions = FolderOptions(),
 ) -> None:
-    """Show the sites of the federation, and the code by which they compare their keys.
+    """Show the sites of the federation, and a code to compare with them to verify the public keys.
 
     Args:
         output: Output format.
@@ -100,10 +102,12 @@ def confirm(
     without_secure_aggregation: Annotated[bool, _TYPED] = False,
     where: FolderOptions = FolderOptions(),
 ) -> None:
-    """Trust the keys of the federation's sites, after each of them has told you the same code.
+    """Trust the public keys of the federation's sites.
+
+    First check that `fedjob-client keys` shows the same code at every site.
 
     Args:
-        code: The code that the other sites have told you, with dashes or spaces.
+        code: The code that you have compared with the other sites, with dashes or spaces.
         without_secure_aggregation: With fewer than three sites: agree to jobs without secure aggregation.
         where: The site's folder.
     """
@@ -119,8 +123,9 @@ def predict(
     """Apply the model of a complete job to new data, and print CSV. Nothing is sent.
 
     Args:
-        job: Its name, or the start of its id.
-        file: Rows with this site's own names, units and codes, which the policy converts. They need no outcome.
+        job: Name of the job, or the first characters of its id.
+        file: Data with this site's column names, units and codes, which are converted as the policy says. The outcome
+            column is not needed.
         alone: Use the model that this site has trained alone.
         where: The site's folder.
     """
@@ -144,10 +149,12 @@ def export(
     force: Annotated[bool, _TYPED] = False,
     where: FolderOptions = FolderOptions(),
 ) -> None:
-    """Write this site's personal model of a job that has ended: the final model with its own layers. Nothing is sent.
+    """Write this site's personal model of a job that has ended.
+
+    The personal model is the job's final model plus the layers that stayed at this site. Nothing leaves the site.
 
     Args:
-        job: Its name, or the start of its id.
+        job: Name of the job, or the first characters of its id.
         file: File to write; for pretrained, a new folder.
         kind: File format. pretrained writes a fine-tuned model as a folder for transformers. xgboost writes the
             trees of a job as JSON for XGBoost, for the columns of this site's file.
@@ -173,10 +180,12 @@ def compare(
     output: Annotated[Literal["text", "json", "html"], Parameter(alias="-o"), _TYPED] = "text",
     where: FolderOptions = FolderOptions(),
 ) -> None:
-    """Show whether federating has helped this site, in a masked job with localBaseline. Nothing is sent.
+    """Show whether federating has helped this site, in a job with secure aggregation and localBaseline.
+
+    Nothing leaves the site.
 
     Args:
-        job: Its name, or the start of its id.
+        job: Name of the job, or the first characters of its id.
         output: Output format; html draws the curves.
         where: The site's folder.
     """
@@ -197,7 +206,7 @@ def rotate(*, force: Annotated[bool, _TYPED] = False, where: FolderOptions = Fol
     """Replace this site's key between jobs. For a lost or stolen key, join with a new invitation instead.
 
     Args:
-        force: Replace it although a paused job or the policy needs it.
+        force: Replace the key even if a paused job or the policy still needs the old one.
         where: The site's folder.
     """
     from fedjob_client._agent.changes import rotate_key
@@ -211,7 +220,7 @@ def leave(*, yes: Annotated[bool, _TYPED] = False, where: FolderOptions = Folder
     """Leave the federation, and stop the site's agent and its jobs.
 
     Args:
-        yes: Do not ask at a terminal.
+        yes: Do not ask for confirmation.
         where: The site's folder.
     """
     from fedjob_client._agent.changes import leave_federation

@@ -51,17 +51,18 @@ class DraftOptions:
     """Options of ``join`` for a new policy."""
 
     data: Annotated[tuple[str, ...], Parameter(metavar="NAME=PATH", show_default=False)] = ()
-    """Data set to offer; repeatable."""
+    """Dataset to offer; repeatable."""
     base: Annotated[tuple[str, ...], Parameter(metavar="NAME[@REVISION][=FOLDER]", show_default=False)] = ()
-    """Pretrained model that jobs may fine-tune; with a folder, it is never downloaded; repeatable."""
+    """Pretrained model that jobs may fine-tune. If you give a folder, the model is read from there and never
+    downloaded. Can be repeated."""
     approval: Literal["Ask", "Policy"] | None = None
-    """Who approves a job that the policy allows: a person, or the agent. [default: Ask]"""
+    """Who approves a job that the policy allows: a person (Ask), or the agent automatically (Policy). [default: Ask]"""
     code: Literal["Never", "Ask"] | None = None
     """Whether jobs may bring code, which a person has to approve. [default: Never]"""
     settings: Annotated[tuple[str, ...], Parameter(name="--set", metavar="KEY=VALUE", show_default=False)] = ()
     """Field of the policy, such as statistics.minCell=10; repeatable."""
     without_secure_aggregation: bool = False
-    """Do not demand secure aggregation, so the coordinator may see this site's own sums."""
+    """Do not require secure aggregation. The coordinator may then see this site's individual statistics and updates."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -69,9 +70,10 @@ class AgentOptions(CommandSettings):
     """Options of ``join`` that later starts keep, apart from the level of the log."""
 
     policy_file: Annotated[Path | None, Parameter(name="--site")] = None
-    """File with the policy; it is drafted if it does not exist. [default: site.yaml in the state directory]"""
+    """File with the site's policy. If it does not exist, a draft is written. [default: site.yaml in the state
+    directory]"""
     server_ca: Path | None = None
-    """PEM file with a further authority of the hub's certificate, such as that of your proxy."""
+    """PEM file with an additional certificate authority to trust for the hub, such as your proxy's."""
     insecure: bool = False
     """Connect to a hub on another machine without TLS."""
     device: Device | None = None

@@ -51,7 +51,7 @@ class Split:
     """Names of the columns of `x`, if they have any."""
     heading: Heading | None = None
     users: Array | None = None
-    """A hash of each example's user, until the data set is divided."""
+    """A hash of each example's user, until the dataset is divided."""
 
     def __post_init__(self) -> None:
         if self.x.shape[:1] != self.y.shape:
@@ -72,8 +72,8 @@ class Dataset:
 
     Args:
         train: Reads this client's part of the training examples.
-        test: Reads the held-out examples: this client's part of a divided data set, otherwise all.
-        count_classes: Returns the number of classes of the whole data set, or ``None`` for regression.
+        test: Reads the held-out examples: this client's part of a divided dataset, otherwise all.
+        count_classes: Returns the number of classes of the whole dataset, or ``None`` for regression.
     """
 
     def __init__(
@@ -95,7 +95,7 @@ class Dataset:
 
     @cached_property
     def num_classes(self) -> int | None:
-        """Number of classes in the whole data set; ``None`` for regression; raises `DataError`."""
+        """Number of classes in the whole dataset; ``None`` for regression; raises `DataError`."""
         return self._count_classes()
 
     @property
@@ -116,7 +116,7 @@ class Dataset:
         return split
 
     def changed(self, change: Callable[[Split], Split]) -> "Dataset":
-        """Return a data set whose examples have passed through a function."""
+        """Return a dataset whose examples have passed through a function."""
         train, test = self._read_train, self._read_test
         other = Dataset(train=lambda: change(train()), test=lambda: change(test()), count_classes=self._count_classes)
         other.__dict__.update(
@@ -126,7 +126,7 @@ class Dataset:
 
     @classmethod
     def of(cls, train: Split, test: Split, *, num_classes: int | None) -> "Dataset":
-        """Create a data set from arrays in memory."""
+        """Create a dataset from arrays in memory."""
         return cls(train=lambda: train, test=lambda: test, count_classes=lambda: num_classes)
 
 

@@ -76,17 +76,17 @@ class TorchTrainer:
     also_shared: ClassVar[Sequence[str]] = ()
     """Patterns of further tensors to share, such as ``["*.steps"]``. The mean of integers is rounded."""
     adds_proximal_term: ClassVar[bool] = False
-    """Set it if your loop adds FedProx's term itself, from ``config.proximal_mu``."""
+    """Set it to true if your loop adds FedProx's term itself, from ``config.proximal_mu``."""
     splits_batches: ClassVar[bool] = False
-    """Set it to train on all of a client's ``gpus``: the default `fit` then splits each batch among them.
+    """Set it to true to train on all of a client's ``gpus``: the default `fit` then splits each batch among them.
 
     `loss` has to be a mean over the examples. Copies of the trainer in other processes call `forward`, `loss`,
-    `metrics` and `count`, without its data.
+    `metrics` and `count`; these copies do not have the client's data.
     """
     num_test_examples: int | None = None
     """Number of held-out examples in the last evaluation. It is the weight of this client's metrics."""
     device_problem: str | None = None
-    """The reason why it trains on the CPU although ``device`` allows a GPU."""
+    """The reason why the trainer uses the CPU although ``device`` allows a GPU."""
     _stepped_on_cpu = False
     _gpus_seen: int | None = None
     """GPUs that the last training has used, if it stepped in this process alone."""
@@ -99,7 +99,8 @@ class TorchTrainer:
         | {"_initial", "_buffers", "_fates", "_scratch_buffers", "_stepped_on_cpu", "_first_modes", "_write_marks"}
         | {"_gpus_seen"}
     )
-    """Attributes that no training depends on beyond the constructor's work, so that a host does not store them."""
+    """Attributes that fedjob manages itself. A host, which runs many clients in turn, does not store them as a client's
+    state."""
 
     def __init__(self, context: ClientContext) -> None:
         self.context = context
@@ -141,7 +142,7 @@ class TorchTrainer:
         raise TrainerError(f"{type(self).__name__} has no method make_model")
 
     def make_loader(self, split: Literal["train", "test"], batch_size: int, generator: Any = None) -> Iterable[Any]:
-        """Return the batches of one epoch, by default from the manifest's data set.
+        """Return the batches of one epoch, by default from the manifest's dataset.
 
         Args:
             split: Training examples of this client, or held-out ones.
@@ -198,9 +199,9 @@ class TorchTrainer:
         return found.softmax(-1) if self.task == "classification" else found
 
     def make_up_examples(self) -> Sequence[Any]:
-        """Return at least three invented items like those of the loader's data set, for differential privacy.
+        """Return at least three invented items like those of the loader's dataset, for differential privacy.
 
-        The client checks the gradients on them. By default it makes them up itself, from small numbers.
+        The client checks the gradients on them. By default, the client generates such items from small numbers.
         """
         return ()
 
@@ -277,11 +278,11 @@ class TorchTrainer:
             return _arrays(self._tensors())
 
     def train(self, params: Params, config: TrainConfig) -> Update:
-        """Call `fit` and return the difference that it made, computed in the module's types."""
+        """Call `fit`, and return the change of the model, computed in the module's dtypes."""
         return self.train_with(self.fit, params, config)
 
     def train_with(self, fit: Fit, params: Params, config: TrainConfig) -> Update:
-        """Do the same as `train` with another loop, such as that of differential privacy."""
+        """Do the same as `train` with another training loop, such as the loop for differential privacy."""
         with named("training on the GPU"), reproducible():
             self._ensure_constructed()
             drop_gradients(self)
@@ -334,7 +335,7 @@ class TorchTrainer:
 
     @contextmanager
     def module_in_evaluation(self) -> Iterator[None]:
-        """Put `model` in evaluation mode for a while. The client does so around `evaluate`, also around your own."""
+        """Keep `model` in evaluation mode within the block. The client wraps `evaluate` in it, even an override."""
         self._reset_module()
         with in_mode(self.model, training=False), self._counting_test_loaders():
             yield
@@ -344,17 +345,17 @@ class TorchTrainer:
         return {entry.name: entry.fate.value for entry in self._fates}
 
     def describe_tensors(self) -> ModelDescription:
-        """Describe the job's model. A member's constants stay at its site, since they may hold its data."""
+        """Describe the job's model. An external client omits its constant tensors, since they may hold its data."""
         is_partial, is_member = self.shared == "trainable", self.context.is_member
         return state_dict.describe(self.model, self._fates, is_partial=is_partial, with_constants=not is_member)
 
     def convert_state_dict(self, saved: Params) -> Params:
-        """Return the job's tensors among those of the file that ``model.initFrom`` names."""
+        """Return the tensors of the job's model, selected from the file that ``model.initFrom`` names."""
         return state_dict.converted(self.model, self._fates, saved)
 
     @cached_property
     def data(self) -> Dataset:
-        """The client's part of the manifest's data set."""
+        """The client's part of the manifest's dataset."""
         return self.context.load_data()
 
     @contextmanager

@@ -30,7 +30,7 @@ def jobs(
     output: Annotated[Literal["text", "json"], Parameter(alias="-o", allow_config=False)] = "text",
     folder: FolderOptions = FolderOptions(),
 ) -> None:
-    """List the federation's jobs at this site, with their verdicts and results.
+    """List the federation's jobs at this site, with this site's decision on each job and the results.
 
     Args:
         output: Format of the list.
@@ -50,7 +50,7 @@ def show(job: str, /, *, folder: FolderOptions = FolderOptions()) -> None:
     """Show what a job would compute and send. Nothing is sent, and none of its code runs.
 
     Args:
-        job: Its name, or the start of its id.
+        job: Name of the job, or the first characters of its id.
         folder: The site.
     """
     with _reviewing(folder) as review:
@@ -67,8 +67,8 @@ def approve(
     """Let a job run on this site's data, within the site's policy.
 
     Args:
-        job: Its name, or the start of its id.
-        digest: Approve only the analysis with this digest. [default: the one that was last shown, if any]
+        job: Name of the job, or the first characters of its id.
+        digest: Approve only the analysis with this digest. [default: the digest that was last shown to you, if any]
         folder: The site.
     """
     with _reviewing(folder) as review:
@@ -85,8 +85,8 @@ def reject(
     """Reject a job, or withdraw its approval and stop it at this site.
 
     Args:
-        job: Its name, or the start of its id.
-        reason: Text for the coordinator.
+        job: Name of the job, or the first characters of its id.
+        reason: Explanation for the coordinator.
         folder: The site.
     """
     with _reviewing(folder) as review:

@@ -30,12 +30,12 @@ def offer(
     output: Annotated[Literal["text", "json"], Parameter(name=["--output", "-o"], allow_config=False)] = "text",
     where: FolderOptions = FolderOptions(),
 ) -> None:
-    """Show what the federation's coordinator sees of this site, or offer a further data set.
+    """Show what the federation's coordinator sees of this site, or offer a further dataset.
 
     Args:
         data: Add this file to the policy, after your consent; repeatable.
         settings: With --data: change the policy before the file is read; repeatable.
-        yes: Consent without a question.
+        yes: Give consent without being asked.
         output: With json, print the message that the hub gets.
         where: The site's folder.
     """
@@ -69,7 +69,8 @@ def set_policy(
     """Change this site's policy. A running agent needs no restart.
 
     Args:
-        settings: Such as statistics.minCell=10. The value is YAML. Put a name with a dot in double quotes.
+        settings: Field to set, such as statistics.minCell=10. The value is YAML. If a name contains a dot, put the name
+            in double quotes.
         unset: Remove a key, such as data.patients.offer.weight; repeatable.
         where: The site's folder.
     """
