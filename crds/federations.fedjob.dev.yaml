@@ -44,7 +44,7 @@ spec:
                 maxLength: 1024
               members:
                 description: 'Names of the sites. A site that is not listed is locked out, and needs a new invitation to return.
-                  `fedjob federation invite` and `remove` edit the list. Default: the hub keeps the sites that it has.'
+                  `fedjob federation invite` and `remove` edit the list. Default: the hub keeps its current sites.'
                 type: array
                 maxItems: 1000
                 items:
@@ -54,8 +54,8 @@ spec:
                   maxLength: 40
                 x-kubernetes-list-type: set
               tlsSecretRef:
-                description: 'Secret of type kubernetes.io/tls with the certificate that the hub serves. Default: one from
-                  the hub''s own authority, which invitations carry.'
+                description: 'Secret of type kubernetes.io/tls with the certificate that the hub serves. Default: the hub
+                  issues a certificate itself, and invitations carry its certificate authority.'
                 type: object
                 properties:
                   name:
@@ -67,11 +67,12 @@ spec:
                 required:
                 - name
               behindProxy:
-                description: A proxy ends the sites' TLS with its own certificate, and calls the hub with TLS. Default false.
+                description: A proxy terminates the sites' TLS with its own certificate, and calls the hub with TLS. Default
+                  false.
                 type: boolean
                 default: false
               plain:
-                description: A Gateway or Ingress ends the sites' TLS, and calls the hub without TLS. Default false.
+                description: A Gateway or Ingress terminates the sites' TLS, and calls the hub without TLS. Default false.
                 type: boolean
                 default: false
               insecure:
@@ -130,7 +131,7 @@ spec:
                     maxLength: 32
                     default: 1Gi
                   storageClassName:
-                    description: 'StorageClass of the new claim. Default: the cluster''s.'
+                    description: 'StorageClass of the new claim. Default: the cluster''s default StorageClass.'
                     type: string
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                     minLength: 1
@@ -144,7 +145,8 @@ spec:
                 default:
                   size: 1Gi
               resources:
-                description: '`requests` and `limits` of the hub''s container. Default: those of the chart for aggregators.'
+                description: '`requests` and `limits` of the hub''s container. Default: the resources that the Helm chart
+                  sets for aggregators.'
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               template:
@@ -185,7 +187,7 @@ spec:
                 type: string
                 maxLength: 1024
               conditions:
-                description: Accepted and Ready.
+                description: The conditions Accepted and Ready.
                 type: array
                 maxItems: 8
                 items:
@@ -237,7 +239,7 @@ spec:
                 type: object
                 properties:
                   pod:
-                    description: Name of its pod and its Service.
+                    description: Name of the hub's pod and Service.
                     type: string
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                     minLength: 1
@@ -249,7 +251,7 @@ spec:
                     minLength: 1
                     maxLength: 253
                   claim:
-                    description: Name of its PersistentVolumeClaim.
+                    description: Name of the hub's PersistentVolumeClaim.
                     type: string
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                     minLength: 1
@@ -259,11 +261,11 @@ spec:
                     type: string
                     maxLength: 1024
                   version:
-                    description: Its release of fedjob.
+                    description: The hub's release of fedjob.
                     type: string
                     maxLength: 1024
                   authority:
-                    description: Certificate of its own authority as PEM, for a proxy that verifies the hub.
+                    description: The hub's certificate authority as PEM, for a proxy that verifies the hub.
                     type: string
                     maxLength: 16384
                 required:
@@ -292,16 +294,16 @@ spec:
                       minLength: 1
                       maxLength: 63
                     version:
-                      description: The release of its agent.
+                      description: The release of fedjob that the site's agent runs.
                       type: string
                       maxLength: 1024
                     lastContact:
-                      description: Time of its last request; up to ten minutes behind while it is connected.
+                      description: Time of the site's last request; up to ten minutes behind while the site is connected.
                       type: string
                       format: date-time
                       maxLength: 64
                     keysConfirmed:
-                      description: True if it has confirmed the newest list of keys.
+                      description: True if the site has confirmed the newest list of the sites' public keys.
                       type: boolean
                   required:
                   - name
@@ -334,7 +336,7 @@ spec:
                 type: object
                 properties:
                   sites:
-                    description: Connected and all sites.
+                    description: Number of connected sites, and of all sites.
                     type: string
                     maxLength: 1024
                   running:

@@ -144,7 +144,8 @@ spec:
               activeDeadlineSeconds:
                 description: 'Time limit of the job, in seconds after the first round
                   was opened and without the time that it is suspended; then it fails.
-                  May be changed. Default: that of the chart, which is none.'
+                  May be changed. Default: `jobs.activeDeadlineSeconds` of the Helm
+                  chart, which sets no limit unless an administrator changes it.'
                 maximum: 31536000
                 minimum: 1
                 type: integer
@@ -171,7 +172,7 @@ spec:
                     default:
                       ack: Majority
                     description: 'Replication of checkpoints to the standbys. Default:
-                      a majority must hold them.'
+                      a majority of the aggregators must hold each checkpoint.'
                     properties:
                       ack:
                         default: Majority
@@ -205,7 +206,8 @@ spec:
                       continueFrom:
                         description: 'The kept PersistentVolumeClaim of a deleted
                           job with the same spec; this job continues after its last
-                          round. With standbys, any of its claims. Default: none.'
+                          round. If that job had standbys, name any one of its claims.
+                          Default: none.'
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -243,7 +245,8 @@ spec:
                         pattern: ^([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[kMGTPE]|[eE][-+]?[0-9]{1,2})?$
                         type: string
                       storageClassName:
-                        description: 'StorageClass of the volume. Default: the cluster''s.'
+                        description: 'StorageClass of the volume. Default: the cluster''s
+                          default StorageClass.'
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -318,20 +321,21 @@ spec:
                   properties:
                     backoffLimit:
                       default: 3
-                      description: Replacements of a client's failed pod before the
-                        client counts as lost; with clientPods PerRound, each time
-                        that it is selected. Pods that their node or the cluster ends
-                        do not count, and the count begins anew once a pod has run
-                        for 10 minutes and takes part in a round. Immutable. Default
-                        3.
+                      description: How often a client's failed pod is replaced before
+                        the client counts as lost. With clientPods PerRound, the limit
+                        applies each time that the client is selected. Pods that are
+                        ended by their node or by the cluster do not count, and the
+                        count begins anew once a pod has run for 10 minutes and takes
+                        part in a round. Immutable. Default 3.
                       maximum: 1000
                       minimum: 0
                       type: integer
                     clientsPerPod:
                       description: Clients that share a pod, or a process of `fedjob
-                        run`, and train there one after the other. The model does
-                        not depend on it. Immutable on a cluster. Default 1; `fedjob
-                        run` chooses more if a process for each would not fit.
+                        run`, and train there one after the other. Such a pod or process
+                        is called a host. The trained model does not depend on this
+                        number. Immutable on a cluster. Default 1; `fedjob run` chooses
+                        more if the machine is too small for one process per client.
                       maximum: 10000
                       minimum: 1
                       type: integer
@@ -368,9 +372,9 @@ spec:
                             each client trains on all the data it finds.'
                           properties:
                             alpha:
-                              description: 'Concentration, more than 0: smaller values
-                                make clients differ more. Required for Dirichlet and
-                                QuantitySkew.'
+                              description: 'Concentration of the Dirichlet distribution,
+                                more than 0: smaller values make clients differ more.
+                                Required for Dirichlet and QuantitySkew.'
                               exclusiveMinimum: true
                               maximum: 1000000
                               minimum: 0
@@ -389,8 +393,8 @@ spec:
                               - ByUser
                               type: string
                             shardsPerClient:
-                              description: Shards of each client, for Shards. Default
-                                2.
+                              description: Number of shards for each client, with
+                                the scheme Shards. Default 2.
                               maximum: 10000
                               minimum: 1
                               type: integer
@@ -477,8 +481,9 @@ spec:
                       - GPU
                       type: string
                     external:
-                      description: 'Clients that register themselves, instead of replicas.
-                        Immutable. Default: none.'
+                      description: 'Instead of replicas: clients that the job does
+                        not start, but that run elsewhere and register themselves.
+                        They are called members. Immutable. Default: none.'
                       properties:
                         federation:
                           description: 'Name of a federation, whose sites approve
@@ -490,11 +495,12 @@ spec:
                           type: string
                         members:
                           default: []
-                          description: 'Names of the clients, each with a token of
+                          description: Names of the clients, each with a token of
                             its own. More can be added at the end, up to minClients.
-                            Default: none; all clients use one token. With `federation`:
-                            some of its sites, which cannot be changed. Default: all
-                            that it has when the job is accepted.'
+                            Without names, all clients use one token. With `federation`,
+                            the list selects sites of the federation and cannot be
+                            changed; by default it is all sites that the federation
+                            has when the job is accepted.
                           items:
                             maxLength: 40
                             minLength: 1
@@ -574,12 +580,13 @@ spec:
                       type: integer
                     image:
                       description: 'Container image of the clients. May be changed
-                        while the job is suspended. Default: the chart''s.'
+                        while the job is suspended. Default: the client image that
+                        is set in the Helm chart.'
                       maxLength: 1024
                       minLength: 1
                       type: string
                     maxReplicas:
-                      description: 'Maximum of replicas; the data are partitioned
+                      description: 'Upper limit for replicas; the data are partitioned
                         for this many clients. Immutable. Default: the initial replicas.'
                       maximum: 10000
                       minimum: 1
@@ -707,35 +714,37 @@ spec:
                 x-kubernetes-list-type: map
               clientPods:
                 default: PerJob
-                description: 'Lifetime of client pods: PerJob, or PerRound, only while
-                  a client trains, evaluates or answers the survey, so that other
-                  clients can use its GPUs. Immutable. Default PerJob.'
+                description: Lifetime of client pods. With PerJob, they run for the
+                  whole job. With PerRound, a pod exists only while its client trains,
+                  evaluates or answers the survey, so that other clients can use its
+                  GPUs. Immutable. Default PerJob.
                 enum:
                 - PerJob
                 - PerRound
                 type: string
               clientState:
                 description: 'Volumes for the state of clients, such as an optimizer.
-                  May be changed; pods and claims that exist stay as they are. Default:
-                  only with secure aggregation, `model.exclude`, or a strategy with
-                  memory such as Scaffold.'
+                  May be changed; existing pods and PersistentVolumeClaims stay as
+                  they are. Default: clients get volumes only with secure aggregation,
+                  `model.exclude`, or a strategy with memory such as Scaffold.'
                 properties:
                   persistent:
                     default: true
-                    description: Give each client, or each host, a PersistentVolumeClaim,
-                      which is deleted with the job. With false, state is lost with
-                      its pod. Default true.
+                    description: Give each client pod a PersistentVolumeClaim, which
+                      is deleted with the job. With false, state is lost with its
+                      pod. Default true.
                     type: boolean
                   size:
                     default: 1Gi
-                    description: Size of each volume; three times the state of its
-                      clients. Default 1Gi.
+                    description: Size of each volume. Allow three times the size of
+                      the state of all clients in the pod. Default 1Gi.
                     maxLength: 32
                     minLength: 1
                     pattern: ^([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[kMGTPE]|[eE][-+]?[0-9]{1,2})?$
                     type: string
                   storageClassName:
-                    description: 'StorageClass of the volumes. Default: that of `spec.aggregator.storage`.'
+                    description: 'StorageClass of the volumes. Default: the StorageClass
+                      in `spec.aggregator.storage`.'
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -754,7 +763,7 @@ spec:
                     type: string
                   digest:
                     description: SHA-256 of the archive, as `sha256:HEX`. Pods refuse
-                      any other.
+                      an archive with another digest.
                     maxLength: 71
                     pattern: ^sha256:[0-9a-f]{64}$
                     type: string
@@ -765,11 +774,12 @@ spec:
                     type: boolean
                   groups:
                     default: []
-                    description: 'Groups whose pods get the code. Evaluator and servers
-                      follow the first group of the job; members get code only in
-                      a federation, if their group is listed. Default: all groups
-                      of pods that run a trainer or an algorithm of yours. Aggregators
-                      get it for a `module:Class`.'
+                    description: 'Groups whose pods get the code. The evaluator and
+                      the model servers get the code if the job''s first group does;
+                      external clients get it only in a federation, if their group
+                      is listed. Default: all groups of pods that run a trainer or
+                      an algorithm of yours. Aggregators get the code if the strategy
+                      is a `module:Class`.'
                     items:
                       maxLength: 40
                       minLength: 1
@@ -780,8 +790,8 @@ spec:
                     x-kubernetes-list-type: atomic
                   torch:
                     default: false
-                    description: Use the chart's image with PyTorch for pods that
-                      get the code and name no image. Default false.
+                    description: Use the Helm chart's container image with PyTorch
+                      for pods that get the code and name no image. Default false.
                     type: boolean
                 required:
                 - configMap
@@ -842,8 +852,9 @@ spec:
                       each client trains on all the data it finds.'
                     properties:
                       alpha:
-                        description: 'Concentration, more than 0: smaller values make
-                          clients differ more. Required for Dirichlet and QuantitySkew.'
+                        description: 'Concentration of the Dirichlet distribution,
+                          more than 0: smaller values make clients differ more. Required
+                          for Dirichlet and QuantitySkew.'
                         exclusiveMinimum: true
                         maximum: 1000000
                         minimum: 0
@@ -862,7 +873,8 @@ spec:
                         - ByUser
                         type: string
                       shardsPerClient:
-                        description: Shards of each client, for Shards. Default 2.
+                        description: Number of shards for each client, with the scheme
+                          Shards. Default 2.
                         maximum: 10000
                         minimum: 1
                         type: integer
@@ -980,9 +992,9 @@ spec:
                           each client trains on all the data it finds.'
                         properties:
                           alpha:
-                            description: 'Concentration, more than 0: smaller values
-                              make clients differ more. Required for Dirichlet and
-                              QuantitySkew.'
+                            description: 'Concentration of the Dirichlet distribution,
+                              more than 0: smaller values make clients differ more.
+                              Required for Dirichlet and QuantitySkew.'
                             exclusiveMinimum: true
                             maximum: 1000000
                             minimum: 0
@@ -1001,8 +1013,8 @@ spec:
                             - ByUser
                             type: string
                           shardsPerClient:
-                            description: Shards of each client, for Shards. Default
-                              2.
+                            description: Number of shards for each client, with the
+                              scheme Shards. Default 2.
                             maximum: 10000
                             minimum: 1
                             type: integer
@@ -1082,8 +1094,8 @@ spec:
                     default: 600
                     description: Time limit of an evaluation in seconds. After that,
                       training continues unless `stop` needs the result. With clientPods
-                      PerRound, it starts again with each turn. May be changed. Default
-                      600.
+                      PerRound, clients evaluate in turns, and the time starts again
+                      with each turn. May be changed. Default 600.
                     maximum: 31536000
                     minimum: 1
                     type: integer
@@ -1101,8 +1113,8 @@ spec:
                       does not train), Clients (each on its own held-out data; the
                       result is the mean weighted by examples), or both: then the
                       clients'' metrics have names like `clients/accuracy`. An empty
-                      list disables evaluation. Default Evaluator; the clients take
-                      its place if only they have tables.'
+                      list disables evaluation. Default Evaluator; if only the clients
+                      have tables, they evaluate instead.'
                     items:
                       description: Programs that evaluate committed models.
                       enum:
@@ -1149,9 +1161,10 @@ spec:
                   rule: has(self.data) == has(oldSelf.data)
               joinWaitSeconds:
                 default: 60
-                description: Time that a start waits for further clients once minClients
-                  are ready, in seconds after the first ready client. Not used with
-                  clientPods PerRound. Immutable. Default 60.
+                description: How long the job waits for further clients before it
+                  starts with at least minClients, in seconds after the first client
+                  is ready. Not used with clientPods PerRound. Immutable. Default
+                  60.
                 maximum: 31536000
                 minimum: 0
                 type: integer
@@ -1274,7 +1287,7 @@ spec:
                             || self.round == oldSelf.round)
                       file:
                         description: A safetensors file in an object store (s3://,
-                          gs://, az://), or for `fedjob run` on this machine.
+                          gs://, az://), or, with `fedjob run`, a local file.
                         maxLength: 4096
                         minLength: 1
                         type: string
@@ -1320,7 +1333,7 @@ spec:
                   parameters:
                     default: {}
                     description: 'Parameters of the model, such as the sizes of its
-                      layers. Default: those of the model.'
+                      layers. Default: the model''s defaults.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 required:
@@ -1348,8 +1361,8 @@ spec:
                   reason: FieldValueForbidden
                   rule: self.maxBytes == oldSelf.maxBytes
               objectStore:
-                description: 'Credentials for object stores. Immutable. Default: those
-                  of the pod, such as its workload identity.'
+                description: 'Credentials for object stores. Immutable. Default: the
+                  pod''s credentials, such as its workload identity.'
                 properties:
                   secretRef:
                     description: Secret whose keys become environment variables of
@@ -1408,15 +1421,17 @@ spec:
                   privacy. Immutable. Default: none.'
                 properties:
                   columns:
-                    description: 'For the data set `table` with secureAggregation
-                      or differential: the model''s inputs, since no site tells its
-                      columns. Default: none.'
+                    description: 'For the dataset `table` with secureAggregation or
+                      differential: the model''s input columns. They must be listed
+                      here, because the sites do not disclose their columns. Default:
+                      none.'
                     items:
                       description: An input column of a table.
                       properties:
                         categories:
-                          description: 'Its values. For kubectl, put decimals, yes
-                            and no in quotes. Default: it has numbers.'
+                          description: 'The values of a categorical column. For kubectl,
+                            put decimals, yes and no in quotes. Default: the column
+                            is numeric.'
                           items:
                             anyOf:
                             - type: integer
@@ -1429,15 +1444,16 @@ spec:
                           type: array
                           x-kubernetes-list-type: atomic
                         mean:
-                          description: A typical number, from public knowledge; it
-                            is subtracted, and fills gaps. Required for numbers with
-                            differential privacy.
+                          description: A typical value of the column, from public
+                            knowledge. It is subtracted from each value, and replaces
+                            missing values. Required for numeric columns with differential
+                            privacy.
                           type: number
                         name:
                           anyOf:
                           - type: integer
                           - type: string
-                          description: Name in the files.
+                          description: Name of the column in the data files.
                           maxLength: 253
                           minLength: 1
                           x-kubernetes-int-or-string: true
@@ -1469,28 +1485,29 @@ spec:
                       delta:
                         default: 1.0e-05
                         description: Probability with which epsilon may be exceeded;
-                          choose it well below one over the number of units. Default
-                          0.00001.
+                          choose it well below 1/n, where n is the number of protected
+                          records or clients. Default 0.00001.
                         maximum: 0.1
                         minimum: 1.0e-30
                         type: number
                       maxEpsilon:
-                        description: 'The budget: the job completes before a round
-                          could exceed it.'
+                        description: The privacy budget. The job completes early if
+                          another round could take epsilon above this value.
                         exclusiveMinimum: true
                         maximum: 1000000
                         minimum: 0
                         type: number
                       noiseMultiplier:
                         description: Standard deviation of the noise, as a multiple
-                          of clipNorm. `fedjob validate` tells which one a budget
-                          needs.
+                          of clipNorm. `fedjob validate` prints the value that is
+                          needed to stay within maxEpsilon.
                         maximum: 1000
                         minimum: 0.1
                         type: number
                       unit:
-                        description: Record (each training example; its site adds
-                          the noise) or Client (each client; the aggregator adds it).
+                        description: 'The unit to protect: Record (each training example;
+                          its site adds the noise) or Client (all data of a client;
+                          the aggregator adds the noise).'
                         enum:
                         - Record
                         - Client
@@ -1528,9 +1545,9 @@ spec:
                     properties:
                       minParties:
                         default: 3
-                        description: Fewest parties with examples in a sum. A party
-                          is a pod or a member; a host of many clients counts once.
-                          Default 3.
+                        description: Minimum number of parties with examples in a
+                          sum. A party is a pod or an external client; a pod with
+                          many clients (`clientsPerPod`) counts once. Default 3.
                         maximum: 100
                         minimum: 3
                         type: integer
@@ -1581,15 +1598,17 @@ spec:
                   maxAttempts: 3
                   onQuorumLoss: Wait
                   overSelect: 0
-                description: 'Participants and reports of a round. Immutable except
-                  for the deadline. Default: all clients, and all must report.'
+                description: 'How many clients take part in a round, and how many
+                  of them must report (send an update). Immutable except for the deadline.
+                  Default: all clients, and all must report.'
                 properties:
                   clientsPerRound:
                     anyOf:
                     - type: integer
                     - type: string
-                    description: 'Reports that close a round: a count, or a percentage
-                      of all clients, rounded up. Immutable. Default: all.'
+                    description: 'Number of reports (updates from clients) after which
+                      a round closes: a count, or a percentage of all clients, rounded
+                      up. Immutable. Default: all.'
                     maxLength: 4
                     maximum: 10000
                     minimum: 1
@@ -1630,8 +1649,9 @@ spec:
                     - type: integer
                     - type: string
                     default: 0
-                    description: Participants beyond clientsPerRound, as a count or
-                      a percentage of it, rounded up. Immutable. Default 0.
+                    description: 'Participants beyond clientsPerRound, so that a round
+                      need not wait for the slowest: a count, or a percentage of clientsPerRound,
+                      rounded up. Immutable. Default 0.'
                     maxLength: 4
                     maximum: 10000
                     minimum: 0
@@ -1690,11 +1710,11 @@ spec:
                 type: object
               startupDeadlineSeconds:
                 default: 900
-                description: Time limit of a start in seconds. After that, all pods
-                  are deleted, and the next attempt follows after 1, 2, 4 … at most
-                  30 minutes. A running job that waits for clients deletes the pods
-                  of the others after this time, and creates them again after the
-                  same time. May be changed. Default 900.
+                description: Time limit for starting the job, in seconds. After that,
+                  all pods are deleted, and the next attempt follows after 1, 2, 4
+                  … at most 30 minutes. If a running job waits this long for missing
+                  clients, it deletes the pods of the other clients, and creates them
+                  again after the same time. May be changed. Default 900.
                 maximum: 31536000
                 minimum: 1
                 type: integer
@@ -1758,8 +1778,8 @@ spec:
                     type: string
                   parameters:
                     default: {}
-                    description: 'Parameters of the strategy. Default: those of the
-                      strategy.'
+                    description: 'Parameters of the strategy. Default: the strategy''s
+                      defaults.'
                     properties:
                       beta1:
                         description: Decay rate of the moving average of the updates
@@ -1845,9 +1865,10 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   traits:
-                    description: 'The traits of your own algorithm, which the operator
-                      never imports. `fedjob run` and `fedjob submit` fill them in.
-                      Default: those of a strategy that takes a mean.'
+                    description: 'The traits of your own algorithm. The operator needs
+                      them here, because it never imports your code. `fedjob run`
+                      and `fedjob submit` fill them in. Default: the traits of a strategy
+                      that takes a mean, such as FedAvg.'
                     properties:
                       fitsRegression:
                         default: false
@@ -2131,9 +2152,9 @@ spec:
                         type: string
                       parameters:
                         default: {}
-                        description: 'Of Step: everyRounds, gamma (default 0.1). Of
-                          Exponential: gamma. Of Cosine: minLearningRate (default
-                          0).'
+                        description: 'Parameters of the schedule. For Step: everyRounds,
+                          gamma (default 0.1). For Exponential: gamma. For Cosine:
+                          minLearningRate (default 0).'
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                     required:
@@ -2273,7 +2294,8 @@ spec:
                   rule: has(self.learningRateSchedule) == has(oldSelf.learningRateSchedule)
               ttlSecondsAfterFinished:
                 description: 'Delete the job this many seconds after it has finished.
-                  May be changed. Default: that of the chart, never.'
+                  May be changed. Default: `jobs.ttlSecondsAfterFinished` of the Helm
+                  chart, which keeps jobs unless an administrator changes it.'
                 maximum: 31536000
                 minimum: 0
                 type: integer
@@ -2659,7 +2681,7 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
               columns:
-                description: The columns of the data set `csv`; unset for other data.
+                description: The columns of the dataset `csv`; unset for other data.
                 properties:
                   model:
                     description: The columns of the model.
@@ -2685,7 +2707,8 @@ spec:
                         type: string
                       names:
                         description: Names of the features or their hashes; empty
-                          without a header. Of a very wide file, one hash of all.
+                          without a header. For a very wide file, one hash of all
+                          names.
                         items:
                           maxLength: 253
                           minLength: 1
@@ -2711,7 +2734,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   source:
-                    description: The client whose order the model has.
+                    description: The client whose order of columns the model uses.
                     maxLength: 1024
                     type: string
                   warnings:
@@ -2790,8 +2813,8 @@ spec:
                     minimum: 1
                     type: integer
                   bootId:
-                    description: Boot id of the aggregator; after a restart, a new
-                      attempt begins.
+                    description: Id of the aggregator's current process; after a restart,
+                      a new attempt begins.
                     maxLength: 1024
                     type: string
                   deadline:
@@ -2855,8 +2878,8 @@ spec:
                       or of the evaluation by clients.'
                     properties:
                       pending:
-                        description: Number of clients that have their turn, or wait
-                          for it.
+                        description: Number of clients that are taking their turn
+                          or waiting for it.
                         maximum: 10000
                         minimum: 0
                         type: integer
@@ -2982,7 +3005,7 @@ spec:
                       - evaluator
                       type: string
                     uid:
-                      description: Identity of its program.
+                      description: Unique id of the program that ran in the pod.
                       maxLength: 1024
                       type: string
                   required:
@@ -3004,7 +3027,8 @@ spec:
                 minimum: 0
                 type: integer
               federation:
-                description: 'With `external.federation`: the sites and their verdicts.'
+                description: 'With `external.federation`: the sites, and whether each
+                  has approved the job.'
                 properties:
                   admittedAt:
                     description: Time at which the hub admitted this analysis; unset
@@ -3036,7 +3060,7 @@ spec:
                     maxLength: 64
                     type: string
                   hasReport:
-                    description: 'Of a complete job: true once the hub has the report,
+                    description: 'For a complete job: true once the hub has the report,
                       false if it cannot be built.'
                     type: boolean
                   initFrom:
@@ -3054,7 +3078,7 @@ spec:
                     pattern: ^sha256:[0-9a-f]{64}$
                     type: string
                   message:
-                    description: 'Of a finished job: why the sites lack results.'
+                    description: 'For a finished job: why the sites lack results.'
                     maxLength: 1024
                     type: string
                   name:
@@ -3070,8 +3094,8 @@ spec:
                       description: A site of the job's federation.
                       properties:
                         message:
-                          description: Its reason for a rejection or a refusal; only
-                            for the first 10.
+                          description: The site's reason for a rejection or a refusal;
+                            only for the first 10 sites.
                           maxLength: 1024
                           type: string
                         name:
@@ -3140,7 +3164,7 @@ spec:
                     type: string
                 type: object
               keepsSealedUpdates:
-                description: 'With secure aggregation: true if clients get claims
+                description: 'With secure aggregation: true if clients get PersistentVolumeClaims
                   unless `spec.clientState` says otherwise. Fixed when the job is
                   accepted, so that a new operator adds no claims to a running job.'
                 type: boolean
@@ -3299,7 +3323,7 @@ spec:
                   the other job.'
                 properties:
                   columns:
-                    description: The columns of that model, for the data set `csv`.
+                    description: The columns of that model, for the dataset `csv`.
                     properties:
                       classes:
                         description: Number of classes of a built-in classifier.
@@ -3322,7 +3346,8 @@ spec:
                         type: string
                       names:
                         description: Names of the features or their hashes; empty
-                          without a header. Of a very wide file, one hash of all.
+                          without a header. For a very wide file, one hash of all
+                          names.
                         items:
                           maxLength: 253
                           minLength: 1
@@ -3451,7 +3476,7 @@ spec:
                 description: The budget of differential privacy; unset without it.
                 properties:
                   epsilon:
-                    description: The most that any client has spent in the committed
+                    description: The largest privacy loss of any client in the committed
                       rounds.
                     minimum: 0
                     type: number
@@ -3519,8 +3544,8 @@ spec:
                       minimum: 0
                       type: integer
                     judgements:
-                      description: The first 10 of them. The aggregator's round log
-                        has all.
+                      description: The first 10 rejected or adjusted updates. The
+                        aggregator's round log has all.
                       items:
                         description: A client whose update was rejected or adjusted.
                         properties:
@@ -3622,10 +3647,11 @@ spec:
                     type: integer
                 type: object
               secureSum:
-                description: The current masked sum; unset without `privacy.secureAggregation`.
+                description: The current sum of secure aggregation; unset without
+                  `privacy.secureAggregation`.
                 properties:
                   attempt:
-                    description: 'Of a survey or an evaluation: number of the attempt.'
+                    description: 'For a survey or an evaluation: number of the attempt.'
                     maximum: 9007199254740991
                     minimum: 1
                     type: integer
@@ -3648,7 +3674,8 @@ spec:
                     description: The other sealed statistics of this round. After
                       a crash, they are repeated under the same seals.
                     items:
-                      description: A masked sum that may have been read.
+                      description: A sealed sum of secure aggregation, whose total
+                        may have been read.
                       properties:
                         clients:
                           description: Indices of its clients, ascending.
@@ -3664,7 +3691,7 @@ spec:
                           maxLength: 1024
                           type: string
                         purpose:
-                          description: The statistic.
+                          description: The statistic that is summed.
                           enum:
                           - Survey
                           - Update
@@ -3693,7 +3720,7 @@ spec:
                     - Comparison
                     type: string
                   roster:
-                    description: 'Of a survey or an evaluation: digest of this attempt''s
+                    description: 'For a survey or an evaluation: digest of this attempt''s
                       roster.'
                     maxLength: 71
                     pattern: ^sha256:[0-9a-f]{64}$
@@ -3862,18 +3889,19 @@ spec:
                     type: string
                 type: object
               survey:
-                description: The survey of tables; unset for other data.
+                description: The survey, in which the sites summarise their tables,
+                  images or texts before round 1; unset for other data.
                 properties:
                   classNames:
                     additionalProperties:
                       maxLength: 1024
                       type: string
-                    description: 'For pictures and texts: the sites'' spelling of
-                      each class that differs from its key, for the model servers.'
+                    description: 'For images and texts: the sites'' spelling of each
+                      class that differs from its key, for the model servers.'
                     type: object
                   classes:
-                    description: 'For pictures and texts with a label: the number
-                      of classes.'
+                    description: 'For images and texts with a label: the number of
+                      classes.'
                     maximum: 9007199254740991
                     minimum: 0
                     type: integer
@@ -3919,8 +3947,8 @@ spec:
                 minimum: 0
                 type: integer
               term:
-                description: Term of the operator, which increases each time an operator
-                  takes over the job.
+                description: A counter that increases each time an operator takes
+                  over the job. Requests with an older term are refused.
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
@@ -3928,7 +3956,7 @@ spec:
                 description: The volume of an earlier job, if this one continues it.
                 properties:
                   claims:
-                    description: Claim of each aggregator.
+                    description: PersistentVolumeClaim of each aggregator.
                     items:
                       maxLength: 1024
                       type: string
@@ -3943,7 +3971,7 @@ spec:
                     pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   jobUid:
-                    description: Its unique id.
+                    description: Unique id of that job.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -4006,7 +4034,8 @@ spec:
                     suggests.
                   properties:
                     message:
-                      description: The difference, and its setting or remedy.
+                      description: Description of the problem, with the setting that
+                        causes it or the remedy.
                       maxLength: 1024
                       type: string
                     reason:
@@ -4022,7 +4051,7 @@ spec:
                       maxLength: 1024
                       type: string
                     round:
-                      description: The first round with it.
+                      description: The first round in which the warning applied.
                       maximum: 1000000
                       minimum: 0
                       type: integer
@@ -4151,7 +4180,7 @@ spec:
             properties:
               behindProxy:
                 default: false
-                description: A proxy ends the sites' TLS with its own certificate,
+                description: A proxy terminates the sites' TLS with its own certificate,
                   and calls the hub with TLS. Default false.
                 type: boolean
               insecure:
@@ -4161,8 +4190,7 @@ spec:
               members:
                 description: 'Names of the sites. A site that is not listed is locked
                   out, and needs a new invitation to return. `fedjob federation invite`
-                  and `remove` edit the list. Default: the hub keeps the sites that
-                  it has.'
+                  and `remove` edit the list. Default: the hub keeps its current sites.'
                 items:
                   maxLength: 40
                   minLength: 1
@@ -4173,12 +4201,12 @@ spec:
                 x-kubernetes-list-type: set
               plain:
                 default: false
-                description: A Gateway or Ingress ends the sites' TLS, and calls the
-                  hub without TLS. Default false.
+                description: A Gateway or Ingress terminates the sites' TLS, and calls
+                  the hub without TLS. Default false.
                 type: boolean
               resources:
                 description: '`requests` and `limits` of the hub''s container. Default:
-                  those of the chart for aggregators.'
+                  the resources that the Helm chart sets for aggregators.'
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               service:
@@ -4243,7 +4271,8 @@ spec:
                     pattern: ^([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[kMGTPE]|[eE][-+]?[0-9]{1,2})?$
                     type: string
                   storageClassName:
-                    description: 'StorageClass of the new claim. Default: the cluster''s.'
+                    description: 'StorageClass of the new claim. Default: the cluster''s
+                      default StorageClass.'
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -4256,8 +4285,8 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               tlsSecretRef:
                 description: 'Secret of type kubernetes.io/tls with the certificate
-                  that the hub serves. Default: one from the hub''s own authority,
-                  which invitations carry.'
+                  that the hub serves. Default: the hub issues a certificate itself,
+                  and invitations carry its certificate authority.'
                 properties:
                   name:
                     description: Name of the Secret.
@@ -4301,7 +4330,7 @@ spec:
             description: Observed state of the federation.
             properties:
               conditions:
-                description: Accepted and Ready.
+                description: The conditions Accepted and Ready.
                 items:
                   description: One aspect of the federation's state, as in metav1.Condition.
                   properties:
@@ -4353,12 +4382,12 @@ spec:
                 description: The hub.
                 properties:
                   authority:
-                    description: Certificate of its own authority as PEM, for a proxy
+                    description: The hub's certificate authority as PEM, for a proxy
                       that verifies the hub.
                     maxLength: 16384
                     type: string
                   claim:
-                    description: Name of its PersistentVolumeClaim.
+                    description: Name of the hub's PersistentVolumeClaim.
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -4368,7 +4397,7 @@ spec:
                     maxLength: 1024
                     type: string
                   pod:
-                    description: Name of its pod and its Service.
+                    description: Name of the hub's pod and Service.
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -4381,7 +4410,7 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                     type: string
                   version:
-                    description: Its release of fedjob.
+                    description: The hub's release of fedjob.
                     maxLength: 1024
                     type: string
                 required:
@@ -4429,11 +4458,12 @@ spec:
                   description: One site.
                   properties:
                     keysConfirmed:
-                      description: True if it has confirmed the newest list of keys.
+                      description: True if the site has confirmed the newest list
+                        of the sites' public keys.
                       type: boolean
                     lastContact:
-                      description: Time of its last request; up to ten minutes behind
-                        while it is connected.
+                      description: Time of the site's last request; up to ten minutes
+                        behind while the site is connected.
                       format: date-time
                       maxLength: 64
                       type: string
@@ -4451,7 +4481,7 @@ spec:
                       pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                       type: string
                     version:
-                      description: The release of its agent.
+                      description: The release of fedjob that the site's agent runs.
                       maxLength: 1024
                       type: string
                   required:
@@ -4471,7 +4501,7 @@ spec:
                     minimum: 0
                     type: integer
                   sites:
-                    description: Connected and all sites.
+                    description: Number of connected sites, and of all sites.
                     maxLength: 1024
                     type: string
                   waiting:

@@ -74,8 +74,13 @@ def federation() -> str:
     reference = Reference(Federation.model_json_schema(by_alias=True)["$defs"])
     return page(
         FEDERATION_KIND,
-        f"`apiVersion: {API_VERSION}`, `kind: {FEDERATION_KIND}`. All fields but `storage` may be changed. A change of "
-        "`members` or `service` leaves the hub running; any other replaces its pod.",
+        "A federation is a standing group of sites that join once and take part in many jobs. The Kubernetes resource "
+        "`Federation` runs its *hub*, the server that all sites connect to. This page lists the fields of that "
+        "resource; [A federation on Kubernetes](../consortium/federation-cluster.md) shows how to use it. The "
+        "[glossary](../concepts/glossary.md) explains the terms.",
+        f"The manifest begins with `apiVersion: {API_VERSION}` and `kind: {FEDERATION_KIND}`. You may change all "
+        "fields except `storage`. A change of `members` or `service` leaves the hub running; any other change "
+        "replaces the hub's pod. A dash in the column *default* means that the field is not set.",
         *reference.sections("spec", "FederationSpec"),
         "The operator writes all fields below `status`.",
         *reference.sections("status", "FederationStatus"),

@@ -10,13 +10,19 @@ from generator.members import member_docs
 
 def state_machine() -> str:
     """Return the page of both machines."""
+    phases = member_docs(Phase)
     return page(
         "State machines",
-        "Both tables are defined in the code: "
-        "[`fedjob_protocol/round.py`](../../protocol/src/fedjob_protocol/round.py) and "
-        "[`core/conditions.py`](../../operator/src/fedjob_operator/core/conditions.py). "
-        "A transition that is not listed is refused.",
+        "This page lists the states that a round goes through in the aggregator, and the phases of a job that you see "
+        "in `status.phase`. For an explanation in prose, read [How a round works](../concepts/rounds.md) first. The "
+        "[glossary](../concepts/glossary.md) explains the terms.",
+        "The transitions are defined in [`fedjob_protocol/round.py`](../../protocol/src/fedjob_protocol/round.py) and "
+        "[`core/conditions.py`](../../operator/src/fedjob_operator/core/conditions.py). A transition that is not "
+        "listed is refused.",
         "## A round",
+        "A *report* is a client's update. `Masking` and `Unmasking` occur only with [secure "
+        "aggregation](../consortium/secure-aggregation.md), in which the *roster* is the list of the parties whose "
+        "masked updates are added.",
         fence("mermaid", _round_diagram()),
         table(("state", "meaning"), _meanings(RoundState)),
         table(("event", "meaning"), _meanings(RoundEvent)),
@@ -26,11 +32,15 @@ def state_machine() -> str:
         ),
         f"The model survives any crash in the states {_listing(rounds.DURABLE)}.",
         "## A job",
-        f"The phase summarises the conditions. {_listing(conditions.TERMINAL)} are terminal.",
+        "The phase summarises the job's conditions in one word, and a [reason](reasons.md) says why the job is in "
+        f"that phase. A job never leaves the phases {_listing(conditions.TERMINAL)}.",
         fence("mermaid", _phase_diagram()),
         table(
-            ("phase", "may be followed by"),
-            [(code(phase), _listing(conditions.TRANSITIONS[phase]) or "nothing") for phase in Phase],
+            ("phase", "meaning", "may be followed by"),
+            [
+                (code(phase), phases[phase.name], _listing(conditions.TRANSITIONS[phase]) or "nothing")
+                for phase in Phase
+            ],
         ),
     )
 

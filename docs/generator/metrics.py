@@ -30,11 +30,14 @@ def metrics() -> str:
     blocks = [block for program, registry in registries.items() for block in (f"## {program}", _figures(registry))]
     return page(
         "Metrics",
-        "On a cluster, every pod serves Prometheus metrics at `:9090/metrics`. Elsewhere, set `--metrics-port`. No "
-        "token is required. The operator has metrics for each unfinished job. Those of aggregators and clients have"
-        " no label for the job: the chart's PodMonitor adds the labels `job_name`, `role` and "
-        "`index`. On Linux, there are also the standard metrics of a process, such"
-        " as `process_resident_memory_bytes`.",
+        "This page lists the Prometheus metrics of the operator, the aggregators and the clients. [Monitoring and "
+        "alerts](../operate/monitoring.md) shows how to collect them. For the metrics of a model, such as its "
+        "accuracy, see [Evaluation](../training/evaluation.md).",
+        "On a cluster, every pod serves its metrics at `:9090/metrics`. Elsewhere, set `--metrics-port`. No token is "
+        "required. On Linux, there are also the standard metrics of a process, such as "
+        "`process_resident_memory_bytes`.",
+        "The operator has metrics for each unfinished job. The metrics of aggregators and clients have no label for "
+        "the job, so the Helm chart's PodMonitor adds the labels `job_name`, `role` and `index`.",
         *blocks,
     )
 

@@ -64,7 +64,7 @@ spec:
                     minLength: 1
                     maxLength: 63
                   parameters:
-                    description: 'Parameters of the model, such as the sizes of its layers. Default: those of the model.'
+                    description: 'Parameters of the model, such as the sizes of its layers. Default: the model''s defaults.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                     default: {}
@@ -158,8 +158,8 @@ spec:
                           reason: FieldValueForbidden
                           fieldPath: .path
                       file:
-                        description: A safetensors file in an object store (s3://, gs://, az://), or for `fedjob run` on this
-                          machine.
+                        description: A safetensors file in an object store (s3://, gs://, az://), or, with `fedjob run`, a
+                          local file.
                         type: string
                         minLength: 1
                         maxLength: 4096
@@ -248,14 +248,14 @@ spec:
                         - QuantitySkew
                         - ByUser
                       alpha:
-                        description: 'Concentration, more than 0: smaller values make clients differ more. Required for Dirichlet
-                          and QuantitySkew.'
+                        description: 'Concentration of the Dirichlet distribution, more than 0: smaller values make clients
+                          differ more. Required for Dirichlet and QuantitySkew.'
                         type: number
                         maximum: 1000000
                         minimum: 0
                         exclusiveMinimum: true
                       shardsPerClient:
-                        description: Shards of each client, for Shards. Default 2.
+                        description: Number of shards for each client, with the scheme Shards. Default 2.
                         type: integer
                         minimum: 1
                         maximum: 10000
@@ -436,8 +436,8 @@ spec:
                         minLength: 1
                         maxLength: 63
                       parameters:
-                        description: 'Of Step: everyRounds, gamma (default 0.1). Of Exponential: gamma. Of Cosine: minLearningRate
-                          (default 0).'
+                        description: 'Parameters of the schedule. For Step: everyRounds, gamma (default 0.1). For Exponential:
+                          gamma. For Cosine: minLearningRate (default 0).'
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                         default: {}
@@ -543,7 +543,7 @@ spec:
                     minimum: 1
                     maximum: 9007199254740991
                   parameters:
-                    description: 'Parameters of the strategy. Default: those of the strategy.'
+                    description: 'Parameters of the strategy. Default: the strategy''s defaults.'
                     type: object
                     properties:
                       clipNorm:
@@ -618,8 +618,9 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                     default: {}
                   traits:
-                    description: 'The traits of your own algorithm, which the operator never imports. `fedjob run` and `fedjob
-                      submit` fill them in. Default: those of a strategy that takes a mean.'
+                    description: 'The traits of your own algorithm. The operator needs them here, because it never imports
+                      your code. `fedjob run` and `fedjob submit` fill them in. Default: the traits of a strategy that takes
+                      a mean, such as FedAvg.'
                     type: object
                     properties:
                       trains:
@@ -814,13 +815,13 @@ spec:
                   maxWeightRatio: 10.0
                   parameters: {}
               roundPolicy:
-                description: 'Participants and reports of a round. Immutable except for the deadline. Default: all clients,
-                  and all must report.'
+                description: 'How many clients take part in a round, and how many of them must report (send an update). Immutable
+                  except for the deadline. Default: all clients, and all must report.'
                 type: object
                 properties:
                   clientsPerRound:
-                    description: 'Reports that close a round: a count, or a percentage of all clients, rounded up. Immutable.
-                      Default: all.'
+                    description: 'Number of reports (updates from clients) after which a round closes: a count, or a percentage
+                      of all clients, rounded up. Immutable. Default: all.'
                     pattern: ^([1-9][0-9]?|100)%$
                     minimum: 1
                     maximum: 10000
@@ -830,8 +831,8 @@ spec:
                     - type: integer
                     - type: string
                   overSelect:
-                    description: Participants beyond clientsPerRound, as a count or a percentage of it, rounded up. Immutable.
-                      Default 0.
+                    description: 'Participants beyond clientsPerRound, so that a round need not wait for the slowest: a count,
+                      or a percentage of clientsPerRound, rounded up. Immutable. Default 0.'
                     pattern: ^([1-9][0-9]?|100)%$
                     minimum: 0
                     maximum: 10000
@@ -903,8 +904,8 @@ spec:
                 minimum: 1
                 maximum: 10000
               joinWaitSeconds:
-                description: Time that a start waits for further clients once minClients are ready, in seconds after the first
-                  ready client. Not used with clientPods PerRound. Immutable. Default 60.
+                description: How long the job waits for further clients before it starts with at least minClients, in seconds
+                  after the first client is ready. Not used with clientPods PerRound. Immutable. Default 60.
                 type: integer
                 minimum: 0
                 maximum: 31536000
@@ -918,16 +919,17 @@ spec:
                 - Refuse
                 default: Accept
               startupDeadlineSeconds:
-                description: Time limit of a start in seconds. After that, all pods are deleted, and the next attempt follows
-                  after 1, 2, 4 … at most 30 minutes. A running job that waits for clients deletes the pods of the others
-                  after this time, and creates them again after the same time. May be changed. Default 900.
+                description: Time limit for starting the job, in seconds. After that, all pods are deleted, and the next attempt
+                  follows after 1, 2, 4 … at most 30 minutes. If a running job waits this long for missing clients, it deletes
+                  the pods of the other clients, and creates them again after the same time. May be changed. Default 900.
                 type: integer
                 minimum: 1
                 maximum: 31536000
                 default: 900
               clientPods:
-                description: 'Lifetime of client pods: PerJob, or PerRound, only while a client trains, evaluates or answers
-                  the survey, so that other clients can use its GPUs. Immutable. Default PerJob.'
+                description: Lifetime of client pods. With PerJob, they run for the whole job. With PerRound, a pod exists
+                  only while its client trains, evaluates or answers the survey, so that other clients can use its GPUs. Immutable.
+                  Default PerJob.
                 type: string
                 enum:
                 - PerJob
@@ -954,21 +956,22 @@ spec:
                       minimum: 0
                       maximum: 10000
                     maxReplicas:
-                      description: 'Maximum of replicas; the data are partitioned for this many clients. Immutable. Default:
+                      description: 'Upper limit for replicas; the data are partitioned for this many clients. Immutable. Default:
                         the initial replicas.'
                       type: integer
                       minimum: 1
                       maximum: 10000
                     clientsPerPod:
                       description: Clients that share a pod, or a process of `fedjob run`, and train there one after the other.
-                        The model does not depend on it. Immutable on a cluster. Default 1; `fedjob run` chooses more if a
-                        process for each would not fit.
+                        Such a pod or process is called a host. The trained model does not depend on this number. Immutable
+                        on a cluster. Default 1; `fedjob run` chooses more if the machine is too small for one process per
+                        client.
                       type: integer
                       minimum: 1
                       maximum: 10000
                     image:
                       description: 'Container image of the clients. May be changed while the job is suspended. Default: the
-                        chart''s.'
+                        client image that is set in the Helm chart.'
                       type: string
                       minLength: 1
                       maxLength: 1024
@@ -994,10 +997,10 @@ spec:
                       maximum: 64
                       default: 0
                     backoffLimit:
-                      description: Replacements of a client's failed pod before the client counts as lost; with clientPods
-                        PerRound, each time that it is selected. Pods that their node or the cluster ends do not count, and
-                        the count begins anew once a pod has run for 10 minutes and takes part in a round. Immutable. Default
-                        3.
+                      description: How often a client's failed pod is replaced before the client counts as lost. With clientPods
+                        PerRound, the limit applies each time that the client is selected. Pods that are ended by their node
+                        or by the cluster do not count, and the count begins anew once a pod has run for 10 minutes and takes
+                        part in a round. Immutable. Default 3.
                       type: integer
                       minimum: 0
                       maximum: 1000
@@ -1036,14 +1039,14 @@ spec:
                               - QuantitySkew
                               - ByUser
                             alpha:
-                              description: 'Concentration, more than 0: smaller values make clients differ more. Required
-                                for Dirichlet and QuantitySkew.'
+                              description: 'Concentration of the Dirichlet distribution, more than 0: smaller values make
+                                clients differ more. Required for Dirichlet and QuantitySkew.'
                               type: number
                               maximum: 1000000
                               minimum: 0
                               exclusiveMinimum: true
                             shardsPerClient:
-                              description: Shards of each client, for Shards. Default 2.
+                              description: Number of shards for each client, with the scheme Shards. Default 2.
                               type: integer
                               minimum: 1
                               maximum: 10000
@@ -1134,7 +1137,8 @@ spec:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     external:
-                      description: 'Clients that register themselves, instead of replicas. Immutable. Default: none.'
+                      description: 'Instead of replicas: clients that the job does not start, but that run elsewhere and register
+                        themselves. They are called members. Immutable. Default: none.'
                       type: object
                       properties:
                         minClients:
@@ -1144,9 +1148,10 @@ spec:
                           maximum: 10000
                           default: 1
                         members:
-                          description: 'Names of the clients, each with a token of its own. More can be added at the end,
-                            up to minClients. Default: none; all clients use one token. With `federation`: some of its sites,
-                            which cannot be changed. Default: all that it has when the job is accepted.'
+                          description: Names of the clients, each with a token of its own. More can be added at the end, up
+                            to minClients. Without names, all clients use one token. With `federation`, the list selects sites
+                            of the federation and cannot be changed; by default it is all sites that the federation has when
+                            the job is accepted.
                           type: array
                           maxItems: 1000
                           items:
@@ -1293,25 +1298,26 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
               clientState:
-                description: 'Volumes for the state of clients, such as an optimizer. May be changed; pods and claims that
-                  exist stay as they are. Default: only with secure aggregation, `model.exclude`, or a strategy with memory
-                  such as Scaffold.'
+                description: 'Volumes for the state of clients, such as an optimizer. May be changed; existing pods and PersistentVolumeClaims
+                  stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`, or a strategy
+                  with memory such as Scaffold.'
                 type: object
                 properties:
                   persistent:
-                    description: Give each client, or each host, a PersistentVolumeClaim, which is deleted with the job. With
-                      false, state is lost with its pod. Default true.
+                    description: Give each client pod a PersistentVolumeClaim, which is deleted with the job. With false,
+                      state is lost with its pod. Default true.
                     type: boolean
                     default: true
                   size:
-                    description: Size of each volume; three times the state of its clients. Default 1Gi.
+                    description: Size of each volume. Allow three times the size of the state of all clients in the pod. Default
+                      1Gi.
                     type: string
                     pattern: ^([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[kMGTPE]|[eE][-+]?[0-9]{1,2})?$
                     minLength: 1
                     maxLength: 32
                     default: 1Gi
                   storageClassName:
-                    description: 'StorageClass of the volumes. Default: that of `spec.aggregator.storage`.'
+                    description: 'StorageClass of the volumes. Default: the StorageClass in `spec.aggregator.storage`.'
                     type: string
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                     minLength: 1
@@ -1327,14 +1333,15 @@ spec:
                     minLength: 1
                     maxLength: 253
                   digest:
-                    description: SHA-256 of the archive, as `sha256:HEX`. Pods refuse any other.
+                    description: SHA-256 of the archive, as `sha256:HEX`. Pods refuse an archive with another digest.
                     type: string
                     pattern: ^sha256:[0-9a-f]{64}$
                     maxLength: 71
                   groups:
-                    description: 'Groups whose pods get the code. Evaluator and servers follow the first group of the job;
-                      members get code only in a federation, if their group is listed. Default: all groups of pods that run
-                      a trainer or an algorithm of yours. Aggregators get it for a `module:Class`.'
+                    description: 'Groups whose pods get the code. The evaluator and the model servers get the code if the
+                      job''s first group does; external clients get it only in a federation, if their group is listed. Default:
+                      all groups of pods that run a trainer or an algorithm of yours. Aggregators get the code if the strategy
+                      is a `module:Class`.'
                     type: array
                     maxItems: 64
                     items:
@@ -1345,8 +1352,8 @@ spec:
                     x-kubernetes-list-type: atomic
                     default: []
                   torch:
-                    description: Use the chart's image with PyTorch for pods that get the code and name no image. Default
-                      false.
+                    description: Use the Helm chart's container image with PyTorch for pods that get the code and name no
+                      image. Default false.
                     type: boolean
                     default: false
                   fallback:
@@ -1379,7 +1386,8 @@ spec:
                   reason: FieldValueForbidden
                   fieldPath: .fallback
               objectStore:
-                description: 'Credentials for object stores. Immutable. Default: those of the pod, such as its workload identity.'
+                description: 'Credentials for object stores. Immutable. Default: the pod''s credentials, such as its workload
+                  identity.'
                 type: object
                 properties:
                   secretRef:
@@ -1417,8 +1425,8 @@ spec:
                     type: object
                     properties:
                       minParties:
-                        description: Fewest parties with examples in a sum. A party is a pod or a member; a host of many clients
-                          counts once. Default 3.
+                        description: Minimum number of parties with examples in a sum. A party is a pod or an external client;
+                          a pod with many clients (`clientsPerPod`) counts once. Default 3.
                         type: integer
                         minimum: 3
                         maximum: 100
@@ -1434,8 +1442,8 @@ spec:
                     type: object
                     properties:
                       unit:
-                        description: Record (each training example; its site adds the noise) or Client (each client; the aggregator
-                          adds it).
+                        description: 'The unit to protect: Record (each training example; its site adds the noise) or Client
+                          (all data of a client; the aggregator adds the noise).'
                         type: string
                         enum:
                         - Record
@@ -1447,20 +1455,21 @@ spec:
                         maximum: 10000.0
                         default: 1.0
                       noiseMultiplier:
-                        description: Standard deviation of the noise, as a multiple of clipNorm. `fedjob validate` tells which
-                          one a budget needs.
+                        description: Standard deviation of the noise, as a multiple of clipNorm. `fedjob validate` prints
+                          the value that is needed to stay within maxEpsilon.
                         type: number
                         minimum: 0.1
                         maximum: 1000.0
                       delta:
-                        description: Probability with which epsilon may be exceeded; choose it well below one over the number
-                          of units. Default 0.00001.
+                        description: Probability with which epsilon may be exceeded; choose it well below 1/n, where n is
+                          the number of protected records or clients. Default 0.00001.
                         type: number
                         minimum: 1.0e-30
                         maximum: 0.1
                         default: 1.0e-05
                       maxEpsilon:
-                        description: 'The budget: the job completes before a round could exceed it.'
+                        description: The privacy budget. The job completes early if another round could take epsilon above
+                          this value.
                         type: number
                         maximum: 1000000.0
                         minimum: 0
@@ -1492,8 +1501,8 @@ spec:
                       fieldPath: .maxEpsilon
                     nullable: true
                   columns:
-                    description: 'For the data set `table` with secureAggregation or differential: the model''s inputs, since
-                      no site tells its columns. Default: none.'
+                    description: 'For the dataset `table` with secureAggregation or differential: the model''s input columns.
+                      They must be listed here, because the sites do not disclose their columns. Default: none.'
                     type: array
                     minItems: 1
                     maxItems: 2000
@@ -1502,7 +1511,7 @@ spec:
                       type: object
                       properties:
                         name:
-                          description: Name in the files.
+                          description: Name of the column in the data files.
                           minLength: 1
                           maxLength: 253
                           x-kubernetes-int-or-string: true
@@ -1510,7 +1519,8 @@ spec:
                           - type: integer
                           - type: string
                         categories:
-                          description: 'Its values. For kubectl, put decimals, yes and no in quotes. Default: it has numbers.'
+                          description: 'The values of a categorical column. For kubectl, put decimals, yes and no in quotes.
+                            Default: the column is numeric.'
                           type: array
                           minItems: 1
                           maxItems: 1000
@@ -1523,8 +1533,8 @@ spec:
                             - type: string
                           x-kubernetes-list-type: atomic
                         mean:
-                          description: A typical number, from public knowledge; it is subtracted, and fills gaps. Required
-                            for numbers with differential privacy.
+                          description: A typical value of the column, from public knowledge. It is subtracted from each value,
+                            and replaces missing values. Required for numeric columns with differential privacy.
                           type: number
                         scale:
                           description: A typical deviation from the mean, by which the numbers are divided. Required together
@@ -1573,7 +1583,8 @@ spec:
                     maximum: 7
                     default: 1
                   replication:
-                    description: 'Replication of checkpoints to the standbys. Default: a majority must hold them.'
+                    description: 'Replication of checkpoints to the standbys. Default: a majority of the aggregators must
+                      hold each checkpoint.'
                     type: object
                     properties:
                       ack:
@@ -1603,7 +1614,7 @@ spec:
                         maxLength: 32
                         default: 1Gi
                       storageClassName:
-                        description: 'StorageClass of the volume. Default: the cluster''s.'
+                        description: 'StorageClass of the volume. Default: the cluster''s default StorageClass.'
                         type: string
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         minLength: 1
@@ -1616,7 +1627,7 @@ spec:
                         maxLength: 253
                       continueFrom:
                         description: 'The kept PersistentVolumeClaim of a deleted job with the same spec; this job continues
-                          after its last round. With standbys, any of its claims. Default: none.'
+                          after its last round. If that job had standbys, name any one of its claims. Default: none.'
                         type: string
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         minLength: 1
@@ -1723,8 +1734,8 @@ spec:
                   modes:
                     description: 'Evaluator (a client program with held-out data that does not train), Clients (each on its
                       own held-out data; the result is the mean weighted by examples), or both: then the clients'' metrics
-                      have names like `clients/accuracy`. An empty list disables evaluation. Default Evaluator; the clients
-                      take its place if only they have tables.'
+                      have names like `clients/accuracy`. An empty list disables evaluation. Default Evaluator; if only the
+                      clients have tables, they evaluate instead.'
                     type: array
                     maxItems: 2
                     items:
@@ -1738,7 +1749,8 @@ spec:
                     - Evaluator
                   deadlineSeconds:
                     description: Time limit of an evaluation in seconds. After that, training continues unless `stop` needs
-                      the result. With clientPods PerRound, it starts again with each turn. May be changed. Default 600.
+                      the result. With clientPods PerRound, clients evaluate in turns, and the time starts again with each
+                      turn. May be changed. Default 600.
                     type: integer
                     minimum: 1
                     maximum: 31536000
@@ -1777,14 +1789,14 @@ spec:
                             - QuantitySkew
                             - ByUser
                           alpha:
-                            description: 'Concentration, more than 0: smaller values make clients differ more. Required for
-                              Dirichlet and QuantitySkew.'
+                            description: 'Concentration of the Dirichlet distribution, more than 0: smaller values make clients
+                              differ more. Required for Dirichlet and QuantitySkew.'
                             type: number
                             maximum: 1000000
                             minimum: 0
                             exclusiveMinimum: true
                           shardsPerClient:
-                            description: Shards of each client, for Shards. Default 2.
+                            description: Number of shards for each client, with the scheme Shards. Default 2.
                             type: integer
                             minimum: 1
                             maximum: 10000
@@ -1949,13 +1961,14 @@ spec:
                 default: false
               activeDeadlineSeconds:
                 description: 'Time limit of the job, in seconds after the first round was opened and without the time that
-                  it is suspended; then it fails. May be changed. Default: that of the chart, which is none.'
+                  it is suspended; then it fails. May be changed. Default: `jobs.activeDeadlineSeconds` of the Helm chart,
+                  which sets no limit unless an administrator changes it.'
                 type: integer
                 minimum: 1
                 maximum: 31536000
               ttlSecondsAfterFinished:
-                description: 'Delete the job this many seconds after it has finished. May be changed. Default: that of the
-                  chart, never.'
+                description: 'Delete the job this many seconds after it has finished. May be changed. Default: `jobs.ttlSecondsAfterFinished`
+                  of the Helm chart, which keeps jobs unless an administrator changes it.'
                 type: integer
                 minimum: 0
                 maximum: 31536000
@@ -2203,7 +2216,8 @@ spec:
                 type: string
                 maxLength: 32768
               term:
-                description: Term of the operator, which increases each time an operator takes over the job.
+                description: A counter that increases each time an operator takes over the job. Requests with an older term
+                  are refused.
                 type: integer
                 minimum: 0
                 maximum: 9007199254740991
@@ -2263,7 +2277,7 @@ spec:
                       maximum: 9999
                     x-kubernetes-list-type: atomic
                   bootId:
-                    description: Boot id of the aggregator; after a restart, a new attempt begins.
+                    description: Id of the aggregator's current process; after a restart, a new attempt begins.
                     type: string
                     maxLength: 1024
                   startedAt:
@@ -2291,7 +2305,7 @@ spec:
                     type: object
                     properties:
                       pending:
-                        description: Number of clients that have their turn, or wait for it.
+                        description: Number of clients that are taking their turn or waiting for it.
                         type: integer
                         minimum: 0
                         maximum: 10000
@@ -2418,7 +2432,7 @@ spec:
                       minimum: 0
                       maximum: 1000000
                     uid:
-                      description: Identity of its program.
+                      description: Unique id of the program that ran in the pod.
                       type: string
                       maxLength: 1024
                     endedAt:
@@ -2589,7 +2603,7 @@ spec:
                   - count
                 x-kubernetes-list-type: atomic
               federation:
-                description: 'With `external.federation`: the sites and their verdicts.'
+                description: 'With `external.federation`: the sites, and whether each has approved the job.'
                 type: object
                 properties:
                   name:
@@ -2619,7 +2633,7 @@ spec:
                           type: string
                           maxLength: 1024
                         message:
-                          description: Its reason for a rejection or a refusal; only for the first 10.
+                          description: The site's reason for a rejection or a refusal; only for the first 10 sites.
                           type: string
                           maxLength: 1024
                       required:
@@ -2666,14 +2680,14 @@ spec:
                     format: date-time
                     maxLength: 64
                   hasReport:
-                    description: 'Of a complete job: true once the hub has the report, false if it cannot be built.'
+                    description: 'For a complete job: true once the hub has the report, false if it cannot be built.'
                     type: boolean
                   isPublished:
                     description: True once the hub knows the end of the job, and has the model of a complete one; false if
                       it never will.
                     type: boolean
                   message:
-                    description: 'Of a finished job: why the sites lack results.'
+                    description: 'For a finished job: why the sites lack results.'
                     type: string
                     maxLength: 1024
                 required:
@@ -2818,7 +2832,7 @@ spec:
                       minimum: 0
                       maximum: 10000
                     judgements:
-                      description: The first 10 of them. The aggregator's round log has all.
+                      description: The first 10 rejected or adjusted updates. The aggregator's round log has all.
                       type: array
                       maxItems: 10
                       items:
@@ -2907,12 +2921,12 @@ spec:
                       type: string
                       maxLength: 1024
                     round:
-                      description: The first round with it.
+                      description: The first round in which the warning applied.
                       type: integer
                       minimum: 0
                       maximum: 1000000
                     message:
-                      description: The difference, and its setting or remedy.
+                      description: Description of the problem, with the setting that causes it or the remedy.
                       type: string
                       maxLength: 1024
                   required:
@@ -3079,7 +3093,7 @@ spec:
                 type: object
                 properties:
                   claims:
-                    description: Claim of each aggregator.
+                    description: PersistentVolumeClaim of each aggregator.
                     type: array
                     minItems: 1
                     maxItems: 7
@@ -3094,7 +3108,7 @@ spec:
                     minLength: 1
                     maxLength: 40
                   jobUid:
-                    description: Its unique id.
+                    description: Unique id of that job.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                     minLength: 1
@@ -3176,7 +3190,7 @@ spec:
                     minLength: 1
                     maxLength: 4096
                   columns:
-                    description: The columns of that model, for the data set `csv`.
+                    description: The columns of that model, for the dataset `csv`.
                     type: object
                     properties:
                       count:
@@ -3185,8 +3199,8 @@ spec:
                         minimum: 0
                         maximum: 1073741824
                       names:
-                        description: Names of the features or their hashes; empty without a header. Of a very wide file, one
-                          hash of all.
+                        description: Names of the features or their hashes; empty without a header. For a very wide file,
+                          one hash of all names.
                         type: array
                         maxItems: 2000
                         items:
@@ -3221,7 +3235,8 @@ spec:
                 - round
                 - digest
               survey:
-                description: The survey of tables; unset for other data.
+                description: The survey, in which the sites summarise their tables, images or texts before round 1; unset
+                  for other data.
                 type: object
                 properties:
                   clients:
@@ -3259,23 +3274,23 @@ spec:
                     type: string
                     maxLength: 1024
                   classes:
-                    description: 'For pictures and texts with a label: the number of classes.'
+                    description: 'For images and texts with a label: the number of classes.'
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
                   classNames:
-                    description: 'For pictures and texts: the sites'' spelling of each class that differs from its key, for
+                    description: 'For images and texts: the sites'' spelling of each class that differs from its key, for
                       the model servers.'
                     type: object
                     additionalProperties:
                       type: string
                       maxLength: 1024
               columns:
-                description: The columns of the data set `csv`; unset for other data.
+                description: The columns of the dataset `csv`; unset for other data.
                 type: object
                 properties:
                   source:
-                    description: The client whose order the model has.
+                    description: The client whose order of columns the model uses.
                     type: string
                     maxLength: 1024
                   model:
@@ -3288,8 +3303,8 @@ spec:
                         minimum: 0
                         maximum: 1073741824
                       names:
-                        description: Names of the features or their hashes; empty without a header. Of a very wide file, one
-                          hash of all.
+                        description: Names of the features or their hashes; empty without a header. For a very wide file,
+                          one hash of all names.
                         type: array
                         maxItems: 2000
                         items:
@@ -3338,7 +3353,7 @@ spec:
                 - source
                 - model
               secureSum:
-                description: The current masked sum; unset without `privacy.secureAggregation`.
+                description: The current sum of secure aggregation; unset without `privacy.secureAggregation`.
                 type: object
                 properties:
                   purpose:
@@ -3355,7 +3370,7 @@ spec:
                     minimum: 0
                     maximum: 1000000
                   attempt:
-                    description: 'Of a survey or an evaluation: number of the attempt.'
+                    description: 'For a survey or an evaluation: number of the attempt.'
                     type: integer
                     minimum: 1
                     maximum: 9007199254740991
@@ -3369,7 +3384,7 @@ spec:
                       maximum: 9999
                     x-kubernetes-list-type: atomic
                   roster:
-                    description: 'Of a survey or an evaluation: digest of this attempt''s roster.'
+                    description: 'For a survey or an evaluation: digest of this attempt''s roster.'
                     type: string
                     pattern: ^sha256:[0-9a-f]{64}$
                     maxLength: 71
@@ -3394,11 +3409,11 @@ spec:
                     type: array
                     maxItems: 4
                     items:
-                      description: A masked sum that may have been read.
+                      description: A sealed sum of secure aggregation, whose total may have been read.
                       type: object
                       properties:
                         purpose:
-                          description: The statistic.
+                          description: The statistic that is summed.
                           type: string
                           enum:
                           - Survey
@@ -3432,15 +3447,15 @@ spec:
                 - purpose
                 - round
               keepsSealedUpdates:
-                description: 'With secure aggregation: true if clients get claims unless `spec.clientState` says otherwise.
-                  Fixed when the job is accepted, so that a new operator adds no claims to a running job.'
+                description: 'With secure aggregation: true if clients get PersistentVolumeClaims unless `spec.clientState`
+                  says otherwise. Fixed when the job is accepted, so that a new operator adds no claims to a running job.'
                 type: boolean
               privacy:
                 description: The budget of differential privacy; unset without it.
                 type: object
                 properties:
                   epsilon:
-                    description: The most that any client has spent in the committed rounds.
+                    description: The largest privacy loss of any client in the committed rounds.
                     type: number
                     minimum: 0
                   isExhausted:

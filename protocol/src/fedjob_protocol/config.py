@@ -90,15 +90,16 @@ class PartitionScheme(StrEnum):
 
 
 class Partition(Message):
-    """Partition of one data set among the clients: disjoint, and reproducible by `seed`."""
+    """Partition of one dataset among the clients: disjoint, and reproducible by `seed`."""
 
     scheme: PartitionScheme
     """IID, Dirichlet (label proportions differ), Shards (sorted by label, cut and dealt), ByLabel (each client has one
     label), QuantitySkew (sizes differ) or ByUser (each client has whole users, named by `parameters.user`)."""
     alpha: Annotated[Number, Field(gt=0, le=1_000_000)] | None = None
-    """Concentration, more than 0: smaller values make clients differ more. Required for Dirichlet and QuantitySkew."""
+    """Concentration of the Dirichlet distribution, more than 0: smaller values make clients differ more. Required for
+    Dirichlet and QuantitySkew."""
     shards_per_client: Annotated[int, Whole(1, 10_000)] | None = None
-    """Shards of each client, for Shards. Default 2."""
+    """Number of shards for each client, with the scheme Shards. Default 2."""
 
 
 class PartitionConfig(Partition):
@@ -159,7 +160,7 @@ class ModelConfig(Message):
         description=f"A built-in model ({', '.join(MODELS)}), or any name if all groups have a custom trainer."
     )
     parameters: FreeForm = Field(default={})
-    """Parameters of the model, such as the sizes of its layers. Default: those of the model."""
+    """Parameters of the model, such as the sizes of its layers. Default: the model's defaults."""
     exclude: tuple[TensorPattern, ...] = Field(default=(), max_length=64)
     """Patterns of tensors that stay at each client and are only trained there, such as `head.*`. Default: none."""
 

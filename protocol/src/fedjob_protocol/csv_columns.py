@@ -40,7 +40,7 @@ class CsvColumns(Answer):
     count: int = Field(default=0, ge=0, le=1 << 30)
     """Number of features; 0 if the trainer has not read its data yet."""
     names: Names = ()
-    """Names of the features or their hashes; empty without a header. Of a very wide file, one hash of all."""
+    """Names of the features or their hashes; empty without a header. For a very wide file, one hash of all names."""
     label: ColumnName | None = None
     """Name of the label's column, or its hash."""
     is_label_named: bool = False

@@ -55,13 +55,13 @@ class Reason(StrEnum):
         return member
 
     # Healthy
-    ACCEPTED = "Accepted", "The manifest is valid, and the layout of the job is fixed.", "", Trait.ROUTINE
+    ACCEPTED = "Accepted", "The manifest is valid, and the indices of the job's clients are fixed.", "", Trait.ROUTINE
     STARTING = "Starting", "The aggregator and the clients are starting.", "", Trait.ROUTINE
     ROUND_IN_PROGRESS = "RoundInProgress", "A round is open: clients train and upload.", "", Trait.ROUTINE
     EVALUATING = "Evaluating", "The round is committed and its model is being evaluated.", "", Trait.ROUTINE
     ROUNDS_COMPLETED = "RoundsCompleted", "All rounds are committed."
     TARGET_REACHED = "TargetReached", "The objective reached `stop.target`."
-    NO_IMPROVEMENT = "NoImprovement", "The objective did not improve for `stop.patienceRounds` evaluations."
+    NO_IMPROVEMENT = "NoImprovement", "The objective did not improve for `stop.patienceRounds` rounds."
     CONVERGED = "Converged", "The algorithm has its result, such as the estimates of Newton."
     PRIVACY_BUDGET_SPENT = "PrivacyBudgetSpent", "Another round could exceed the budget of differential privacy."
     CLIENTS_READY = "ClientsReady", "Enough clients are ready."
@@ -79,8 +79,8 @@ class Reason(StrEnum):
         "WaitingForClients",
         "Fewer clients are ready than the job needs; it continues when they are back.",
         (
-            "The message has the clients and what they wait for. See `fedjob logs NAME --role client`. Clients that "
-            "others start have their own log: check the address, the token and the certificate there."
+            "The message has the clients and what they wait for. See `fedjob logs NAME --role client`. An external "
+            "client logs at its site: check the address, the token and the certificate there."
         ),
         Trait.UNREADY | Trait.NO_QUORUM,
     )
@@ -88,12 +88,18 @@ class Reason(StrEnum):
     INITIAL_MODEL_PENDING = (
         "InitialModelPending",
         "The job in `model.initFrom` does not exist yet, has not finished, or does not serve its model now.",
-        "Create or resume the other job, wait until it has finished, or use a `Round` that it has committed.",
+        (
+            "Create or resume the other job, wait until it has finished, or use `checkpoint: Round` with a round that "
+            "it has committed."
+        ),
         Trait.BEFORE_PODS,
     )
     AWAITING_APPROVAL = (
         "AwaitingApproval",
-        "Too few sites of the federation have approved the job and are free for it. No deadline runs meanwhile.",
+        (
+            "Too few sites of the federation have approved the job and have capacity to run it. No deadline runs "
+            "meanwhile."
+        ),
         "The message says what each site lacks. A site sees the job with `fedjob-client jobs`.",
         Trait.BEFORE_PODS,
     )
@@ -112,7 +118,7 @@ class Reason(StrEnum):
     FEDERATION_EMPTY = (
         "FederationEmpty",
         "The federation has no sites.",
-        "Invite them with `fedjob federation invite`. On a cluster the job then continues.",
+        "Invite sites with `fedjob federation invite`. On a cluster the job then continues.",
         Trait.BEFORE_PODS,
     )
     UNKNOWN_SITE = (
@@ -144,7 +150,7 @@ class Reason(StrEnum):
     )
     WAITING_FOR_STANDBYS = (
         "WaitingForStandbys",
-        "Too few aggregators answer, or they lack committed rounds; none is promoted.",
+        "Too few aggregators answer, or they lack committed rounds; no standby can become the leader.",
         "Restore the pods and volumes of the aggregators: `kubectl get pods -l fedjob.dev/role=aggregator`.",
     )
     REPLICATION_PENDING = (
@@ -163,7 +169,7 @@ class Reason(StrEnum):
     )
     CHECKPOINT_FAILED = (
         "CheckpointFailed",
-        "The checkpoint cannot be written, for example because the disk is full; retried.",
+        "The checkpoint cannot be written, for example because the disk is full. The write is retried.",
         "Free space on the disk or enlarge the volume. The aggregator tries again; the previous checkpoint is intact.",
         Trait.REPORTED,
     )
@@ -214,8 +220,8 @@ class Reason(StrEnum):
         "ContainerCannotRun",
         "A container cannot be started, for example because its image lacks the program.",
         (
-            "Build the image `FROM` ours, or include the program. If the container would run as root, end its "
-            "Dockerfile with a numeric `USER`, or set `securityContext.runAsUser` in `template`."
+            "Build the image `FROM` fedjob's image, or include the program. If the container would run as root, end "
+            "its Dockerfile with a numeric `USER`, or set `securityContext.runAsUser` in `template`."
         ),
         _FIX,
     )
@@ -248,10 +254,10 @@ class Reason(StrEnum):
     )
     VOLUME_UNAVAILABLE = (
         "VolumeUnavailable",
-        "A claim that a pod needs does not exist or has no volume.",
+        "A PersistentVolumeClaim that a pod needs does not exist or has no volume.",
         (
             "Correct the name of the claim or the StorageClass. `fedjob doctor` shows whether the cluster has a "
-            "default one."
+            "default StorageClass."
         ),
         _FIX,
     )
@@ -346,8 +352,11 @@ class Reason(StrEnum):
     )
     FOLDER_IN_USE = (
         "FolderInUse",
-        "Another process uses the aggregator's folder; retried.",
-        "Perhaps the other one is still stopping. If this does not help, stop it, or use another folder or volume.",
+        "Another process uses the aggregator's folder. The start is retried.",
+        (
+            "The other process may still be stopping. If waiting does not help, stop that process, or use another "
+            "folder or volume."
+        ),
         _FIX | Trait.REPORTED,
     )
     UNSUPPORTED_FORMAT = (
@@ -376,7 +385,10 @@ class Reason(StrEnum):
     )
     TOKEN_SHARED = (
         "TokenShared",
-        "Two programs used the token of one member at the same time; only the newer one takes part.",
+        (
+            "Two programs used the token of one member (an external client) at the same time; only the newer one "
+            "takes part."
+        ),
         "If the owner did not start both programs, give the member a new token.",
         _FIX,
     )
@@ -438,7 +450,7 @@ class Reason(StrEnum):
     )
     REJECTED_BY_SITE = (
         "RejectedBySite",
-        "A person has rejected the job at a site that it needs.",
+        "A person has rejected the job at a site that the job needs.",
         "Agree on the analysis with that site, or start a new job whose `external.members` leaves it out.",
     )
     SITE_REMOVED = (
@@ -448,19 +460,28 @@ class Reason(StrEnum):
     )
     CHECKPOINT_LOST = (
         "CheckpointLost",
-        "The aggregator has fewer committed rounds than the status; none is repeated.",
+        (
+            "The aggregator has fewer committed rounds than the job's status records. Committed rounds are never "
+            "repeated."
+        ),
         "Restore the folder or volume, or start a new job, with `initFrom` if you have saved a model.",
         Trait.NO_MODEL | Trait.REPORTED,
     )
     CANNOT_CONTINUE = (
         "CannotContinue",
-        "The job has `storage.continueFrom` or was restored, but the claim is missing, uncertain or of another spec.",
+        (
+            "The job has `storage.continueFrom` or was restored, but its PersistentVolumeClaim is missing, cannot be "
+            "identified, or was written with another spec."
+        ),
         "Restore or name the claim as the message says, or create the job again with the spec of the earlier one.",
         Trait.BEFORE_PODS,
     )
     VOLUME_IN_USE = (
         "VolumeInUse",
-        "The claim that the job continues still belongs to another job, or to its aggregator.",
+        (
+            "The PersistentVolumeClaim in `storage.continueFrom`, or of a restored job, still belongs to another job, "
+            "or to its aggregator."
+        ),
         "Delete the other job if its claim is retained; this one starts when the other's aggregator has ended.",
         Trait.BEFORE_PODS,
     )
@@ -487,39 +508,48 @@ class Reason(StrEnum):
         "ClientsDisagree",
         "Clients or the evaluator number their classes differently, or have different base models.",
         (
-            "Number the classes from one list, or use the data set `images`; give all sites the same base model. "
-            "Then start a new job."
+            "Number the classes from one list, or use the dataset `images`; give all sites the same base model. Then "
+            "start a new job."
         ),
         _PERMANENT,
     )
     COLLINEAR_COLUMNS = (
         "CollinearColumns",
-        "Some columns follow from one another, so Newton cannot tell their effects apart.",
+        "Some columns are linear combinations of others, so the strategy Newton cannot estimate their effects.",
         "Start a new job with one of them in `data.parameters.ignore`, or with `strategy.parameters.omitInestimable`.",
     )
     SEPARATION = (
         "Separation",
-        "Some columns predict the outcome of some rows perfectly, so Newton's estimates have no limit.",
+        (
+            "Some columns predict the outcome of some rows perfectly, so the estimates of the strategy Newton grow "
+            "without bound."
+        ),
         "Start a new job with them in `data.parameters.ignore`, or with `strategy.parameters.omitInestimable`.",
     )
     PRIVACY_BUDGET_TOO_SMALL = (
         "PrivacyBudgetTooSmall",
         "The first round would exceed the budget of differential privacy.",
-        "Raise `noiseMultiplier`, as `fedjob validate` tells, or `maxEpsilon`. A site's own budget is up to that site.",
+        (
+            "Raise `noiseMultiplier` to the value that `fedjob validate` prints, or raise `maxEpsilon`. Only a site "
+            "can change the budget in its policy."
+        ),
         _PERMANENT,
     )
     SEAL_BROKEN = (
         "SealBroken",
-        "A masked sum may have been read, but cannot be completed with the same inputs. Another would reveal too much.",
+        (
+            "A sum of secure aggregation may have been read, but cannot be completed with the same inputs. A second "
+            "sum with other inputs would reveal too much."
+        ),
         (
             "Continue from the last model in a new job. Keep the clients' state folders (`spec.clientState`): a "
-            "training that is repeated, for example on another type of CPU, may give other bits."
+            "training that is repeated, for example on another type of CPU, may give a slightly different update."
         ),
         _PERMANENT,
     )
     NOT_CONVERGED = (
         "NotConverged",
-        "An algorithm that stops by itself, such as Newton, had no result in the last round.",
+        "An algorithm that stops by itself, such as Newton, had not reached its result by the last round.",
         "Start a new job with more `rounds`, or with `strategy.parameters.ridge`.",
     )
     INITIAL_MODEL_LOST = (

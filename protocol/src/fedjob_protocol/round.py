@@ -15,7 +15,7 @@ class RoundState(StrEnum):
     """State of a round."""
 
     OPEN = "Open"
-    """Updates are received, verified and folded."""
+    """Updates are received, verified and added to the round's sums."""
     MASKING = "Masking"
     """Secure aggregation: the roster is fixed, and its parties upload their masked inputs."""
     UNMASKING = "Unmasking"
@@ -34,7 +34,7 @@ class RoundEvent(StrEnum):
     """Event that changes the state of a round."""
 
     REPORT = "Report"
-    """An update was folded, or a participant failed, and the round stays open."""
+    """An update was added to the sums, or a participant failed, and the round stays open."""
     CLOSE = "Close"
     """Enough reports: at ``clientsPerRound``, when all participants reported or failed, or at the deadline."""
     GIVE_UP = "GiveUp"

@@ -35,7 +35,7 @@ class MetricsRecorder:
         )
         self.commit_seconds = histogram("commit_seconds", "Seconds to write the checkpoint.", buckets=COMMIT_BUCKETS)
         self.commits_failed = counter("commits_failed", "Failed commits; each is retried.")
-        self.accepted = counter("updates_accepted", "Updates folded into the sums.")
+        self.accepted = counter("updates_accepted", "Updates that were verified and added to a round's sums.")
         self.refused = counter("updates_refused", "Refused uploads, by the error code of the response.", ["code"])
         for code in ErrorCode:
             self.refused.labels(code)

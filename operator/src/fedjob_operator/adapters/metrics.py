@@ -35,7 +35,7 @@ REQUESTS: Final = Counter(
     "fedjob_api_requests", "Requests to the API server by verb and status.", ["verb", "code"], registry=COUNTERS
 )
 ROUNDS: Final = Counter("fedjob_rounds_committed", "Committed rounds.", registry=COUNTERS)
-EVENTS: Final = Counter("fedjob_events", "Events by result.", ["result"], registry=COUNTERS)
+EVENTS: Final = Counter("fedjob_events", "Kubernetes Events by result.", ["result"], registry=COUNTERS)
 RESTARTS: Final = Counter(
     "fedjob_job_tasks_restarted", "Restarts of a job's reconcile loop after an unexpected error.", registry=COUNTERS
 )

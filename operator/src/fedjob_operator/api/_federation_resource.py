@@ -61,7 +61,7 @@ class HubStorage(Message):
     size: Quantity = "1Gi"
     """Size of the new claim `NAME-hub`. Default 1Gi."""
     storage_class_name: ObjectName | None = None
-    """StorageClass of the new claim. Default: the cluster's."""
+    """StorageClass of the new claim. Default: the cluster's default StorageClass."""
     claim_name: ObjectName | None = None
     """An existing PersistentVolumeClaim, instead of `NAME-hub`. Default: none."""
 
@@ -73,14 +73,14 @@ class FederationSpec(Message):
     """Address at which the sites reach the hub. Invitations carry it."""
     members: tuple[Label, ...] | None = Field(default=None, max_length=MAX_SITES)
     """Names of the sites. A site that is not listed is locked out, and needs a new invitation to return. `fedjob
-    federation invite` and `remove` edit the list. Default: the hub keeps the sites that it has."""
+    federation invite` and `remove` edit the list. Default: the hub keeps its current sites."""
     tls_secret_ref: SecretRef | None = None
-    """Secret of type kubernetes.io/tls with the certificate that the hub serves. Default: one from the hub's own
-    authority, which invitations carry."""
+    """Secret of type kubernetes.io/tls with the certificate that the hub serves. Default: the hub issues a certificate
+    itself, and invitations carry its certificate authority."""
     behind_proxy: Bool = False
-    """A proxy ends the sites' TLS with its own certificate, and calls the hub with TLS. Default false."""
+    """A proxy terminates the sites' TLS with its own certificate, and calls the hub with TLS. Default false."""
     plain: Bool = False
-    """A Gateway or Ingress ends the sites' TLS, and calls the hub without TLS. Default false."""
+    """A Gateway or Ingress terminates the sites' TLS, and calls the hub without TLS. Default false."""
     insecure: Bool = False
     """Allow a `url` with http://, for trials. Default false."""
     service: HubService = HubService()
@@ -88,7 +88,8 @@ class FederationSpec(Message):
     storage: HubStorage = HubStorage()
     """The volume of the hub. Immutable. Default: 1Gi."""
     resources: FreeForm | None = None
-    """`requests` and `limits` of the hub's container. Default: those of the chart for aggregators."""
+    """`requests` and `limits` of the hub's container. Default: the resources that the Helm chart sets for
+    aggregators."""
     template: FreeForm | None = None
     """PodTemplateSpec, merged strategically over the generated one; the container is called `aggregator`. Default:
     none."""
@@ -98,17 +99,17 @@ class HubStatus(Answer):
     """The hub, and the objects that belong to it."""
 
     pod: ObjectName
-    """Name of its pod and its Service."""
+    """Name of the hub's pod and Service."""
     secret: ObjectName
     """Secret with the `token` and `authority` of the coordinator's port."""
     claim: ObjectName
-    """Name of its PersistentVolumeClaim."""
+    """Name of the hub's PersistentVolumeClaim."""
     id: Text | None = None
     """The public key by which sites know the federation."""
     version: Text | None = None
-    """Its release of fedjob."""
+    """The hub's release of fedjob."""
     authority: str | None = Field(default=None, max_length=16 << 10)
-    """Certificate of its own authority as PEM, for a proxy that verifies the hub."""
+    """The hub's certificate authority as PEM, for a proxy that verifies the hub."""
 
 
 class SiteStatus(Answer):
@@ -119,11 +120,11 @@ class SiteStatus(Answer):
     state: Identifier
     """Listed (it has no invitation), Invited, Connected, Absent or Left; Unknown while the hub does not answer."""
     version: Text | None = None
-    """The release of its agent."""
+    """The release of fedjob that the site's agent runs."""
     last_contact: Time | None = None
-    """Time of its last request; up to ten minutes behind while it is connected."""
+    """Time of the site's last request; up to ten minutes behind while the site is connected."""
     keys_confirmed: Bool = False
-    """True if it has confirmed the newest list of keys."""
+    """True if the site has confirmed the newest list of the sites' public keys."""
 
 
 class ActiveJob(Answer):
@@ -141,7 +142,7 @@ class FederationSummary(Answer):
     """The columns of `kubectl get`."""
 
     sites: Text
-    """Connected and all sites."""
+    """Number of connected sites, and of all sites."""
     running: Counter
     """Number of admitted jobs."""
     waiting: Counter
@@ -163,7 +164,7 @@ class FederationStatus(Answer):
     reason: Text | None = None
     """Reason of the first condition that does not hold, or HubReady."""
     conditions: tuple[FederationCondition, ...] = Field(default=(), max_length=8)
-    """Accepted and Ready."""
+    """The conditions Accepted and Ready."""
     hub: HubStatus | None = None
     """The hub."""
     sites: tuple[SiteStatus, ...] = Field(default=(), max_length=MAX_SITES)

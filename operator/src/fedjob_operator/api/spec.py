@@ -78,14 +78,14 @@ class ClaimCheckpoint(Message):
 
 
 class InitFrom(Message):
-    """Source of the initial model: exactly one of the three."""
+    """Source of the initial model. Set exactly one of the three fields."""
 
     federated_job: JobCheckpoint | None = None
     """A checkpoint of another FederatedJob."""
     claim: ClaimCheckpoint | None = None
     """A safetensors file on a volume."""
     file: Path | None = None
-    """A safetensors file in an object store (s3://, gs://, az://), or for `fedjob run` on this machine."""
+    """A safetensors file in an object store (s3://, gs://, az://), or, with `fedjob run`, a local file."""
 
 
 class ModelSpec(ModelConfig):
@@ -104,7 +104,8 @@ class LearningRateSchedule(Message):
     """Constant, Step (times gamma after every everyRounds rounds), Exponential (times gamma after every round) or
     Cosine (down to minLearningRate over all rounds)."""
     parameters: FreeForm = Field(default={})
-    """Of Step: everyRounds, gamma (default 0.1). Of Exponential: gamma. Of Cosine: minLearningRate (default 0)."""
+    """Parameters of the schedule. For Step: everyRounds, gamma (default 0.1). For Exponential: gamma. For Cosine:
+    minLearningRate (default 0)."""
 
 
 class Training(TrainingSettings):
@@ -132,10 +133,10 @@ class Strategy(Message):
     max_examples: Amount | None = None
     """With weighting by examples: maximum weight of an update. Default: no further limit."""
     parameters: StrategyParameters = Field(default={})
-    """Parameters of the strategy. Default: those of the strategy."""
+    """Parameters of the strategy. Default: the strategy's defaults."""
     traits: Traits | None = Field(default=None, exclude_if=is_absent)
-    """The traits of your own algorithm, which the operator never imports. `fedjob run` and `fedjob submit` fill them
-    in. Default: those of a strategy that takes a mean."""
+    """The traits of your own algorithm. The operator needs them here, because it never imports your code. `fedjob run`
+    and `fedjob submit` fill them in. Default: the traits of a strategy that takes a mean, such as FedAvg."""
 
 
 class Objective(Message):
@@ -159,12 +160,14 @@ class Stop(Message):
 
 
 class RoundPolicy(Message):
-    """Participants of a round, and the reports that it needs."""
+    """How many clients take part in a round, and how many of them must report (send an update)."""
 
     clients_per_round: CountOrPercent | None = None
-    """Reports that close a round: a count, or a percentage of all clients, rounded up. Immutable. Default: all."""
+    """Number of reports (updates from clients) after which a round closes: a count, or a percentage of all clients,
+    rounded up. Immutable. Default: all."""
     over_select: CountOrPercentOrZero = 0
-    """Participants beyond clientsPerRound, as a count or a percentage of it, rounded up. Immutable. Default 0."""
+    """Participants beyond clientsPerRound, so that a round need not wait for the slowest: a count, or a percentage of
+    clientsPerRound, rounded up. Immutable. Default 0."""
     min_reports: SomeClients | None = None
     """Minimum number of reports to commit a round at its deadline. Immutable. Default: clientsPerRound."""
     deadline_seconds: Seconds = 3600
@@ -195,9 +198,9 @@ class External(Message):
     min_clients: SomeClients = 1
     """Number of clients of this group. Default 1, or the number of members."""
     members: tuple[Label, ...] = Field(default=(), max_length=1000)
-    """Names of the clients, each with a token of its own. More can be added at the end, up to minClients. Default:
-    none; all clients use one token. With `federation`: some of its sites, which cannot be changed. Default: all that it
-    has when the job is accepted."""
+    """Names of the clients, each with a token of its own. More can be added at the end, up to minClients. Without
+    names, all clients use one token. With `federation`, the list selects sites of the federation and cannot be changed;
+    by default it is all sites that the federation has when the job is accepted."""
     token_secret_ref: SecretRef | None = None
     """Secret with the token of these clients (key `token`), or with a key for each member. Default: the Secret
     `JOB-UID-KEY-registration` of the job."""
@@ -226,12 +229,15 @@ class ClientGroup(Message):
     replicas: NumClients | None = None
     """Number of clients. May be changed, up to maxReplicas. Required unless `external` is set."""
     max_replicas: SomeClients | None = None
-    """Maximum of replicas; the data are partitioned for this many clients. Immutable. Default: the initial replicas."""
+    """Upper limit for replicas; the data are partitioned for this many clients. Immutable. Default: the initial
+    replicas."""
     clients_per_pod: SomeClients | None = None
-    """Clients that share a pod, or a process of `fedjob run`, and train there one after the other. The model does not
-    depend on it. Immutable on a cluster. Default 1; `fedjob run` chooses more if a process for each would not fit."""
+    """Clients that share a pod, or a process of `fedjob run`, and train there one after the other. Such a pod or
+    process is called a host. The trained model does not depend on this number. Immutable on a cluster. Default 1;
+    `fedjob run` chooses more if the machine is too small for one process per client."""
     image: Text | None = Field(default=None, min_length=1)
-    """Container image of the clients. May be changed while the job is suspended. Default: the chart's."""
+    """Container image of the clients. May be changed while the job is suspended. Default: the client image that is set
+    in the Helm chart."""
     trainer: TrainerName | None = None
     """Your own trainer as `package.module:Class`. Immutable. Default: the built-in one for `spec.model.name`."""
     device: Device = Device.AUTO
@@ -239,9 +245,9 @@ class ClientGroup(Message):
     gpus: Annotated[int, Whole(0, 64)] = 0
     """GPUs of each pod, as a limit of nvidia.com/gpu. May be changed while the job is suspended. Default 0."""
     backoff_limit: Annotated[int, Whole(0, 1000)] = 3
-    """Replacements of a client's failed pod before the client counts as lost; with clientPods PerRound, each time that
-    it is selected. Pods that their node or the cluster ends do not count, and the count begins anew once a pod has run
-    for 10 minutes and takes part in a round. Immutable. Default 3."""
+    """How often a client's failed pod is replaced before the client counts as lost. With clientPods PerRound, the limit
+    applies each time that the client is selected. Pods that are ended by their node or by the cluster do not count, and
+    the count begins anew once a pod has run for 10 minutes and takes part in a round. Immutable. Default 3."""
     data: DataOverride | None = None
     """Data of this group. Immutable. Default: `spec.data`."""
     volume_claim_templates: tuple[FreeForm, ...] = Field(default=(), max_length=8)
@@ -250,7 +256,8 @@ class ClientGroup(Message):
     """PodTemplateSpec, merged strategically over the generated one; the container is called `client`. May be changed
     while the job is suspended. Default: none."""
     external: External | None = None
-    """Clients that register themselves, instead of replicas. Immutable. Default: none."""
+    """Instead of replicas: clients that the job does not start, but that run elsewhere and register themselves. They
+    are called members. Immutable. Default: none."""
 
 
 class Replication(Message):
@@ -273,12 +280,12 @@ class Storage(Message):
     size: Quantity = "1Gi"
     """Size of the volume of each aggregator. Default 1Gi."""
     storage_class_name: ObjectName | None = None
-    """StorageClass of the volume. Default: the cluster's."""
+    """StorageClass of the volume. Default: the cluster's default StorageClass."""
     claim_name: ObjectName | None = None
     """An existing PersistentVolumeClaim, instead of a new one. Default: none."""
     continue_from: ObjectName | None = None
-    """The kept PersistentVolumeClaim of a deleted job with the same spec; this job continues after its last round. With
-    standbys, any of its claims. Default: none."""
+    """The kept PersistentVolumeClaim of a deleted job with the same spec; this job continues after its last round. If
+    that job had standbys, name any one of its claims. Default: none."""
     read_only: Bool | None = None
     """With continueFrom: do not train, only serve the rounds and models on the volume. Default false."""
     retention_policy: RetentionPolicy = RetentionPolicy()
@@ -291,7 +298,7 @@ class Aggregator(Message):
     replicas: Annotated[int, Whole(1, 7)] = 1
     """Number of aggregators: one leads, the others are standbys. Default 1."""
     replication: Replication = Replication()
-    """Replication of checkpoints to the standbys. Default: a majority must hold them."""
+    """Replication of checkpoints to the standbys. Default: a majority of the aggregators must hold each checkpoint."""
     storage: Storage = Storage()
     """The volume of the checkpoints. Default: 1Gi, kept when the job is deleted."""
     template: FreeForm | None = None
@@ -307,10 +314,11 @@ class Evaluation(Message):
     modes: tuple[EvaluationMode, ...] = Field(default=(EvaluationMode.EVALUATOR,), max_length=2)
     """Evaluator (a client program with held-out data that does not train), Clients (each on its own held-out data; the
     result is the mean weighted by examples), or both: then the clients' metrics have names like `clients/accuracy`. An
-    empty list disables evaluation. Default Evaluator; the clients take its place if only they have tables."""
+    empty list disables evaluation. Default Evaluator; if only the clients have tables, they evaluate instead."""
     deadline_seconds: Seconds = 600
     """Time limit of an evaluation in seconds. After that, training continues unless `stop` needs the result. With
-    clientPods PerRound, it starts again with each turn. May be changed. Default 600."""
+    clientPods PerRound, clients evaluate in turns, and the time starts again with each turn. May be changed. Default
+    600."""
     data: DataOverride | None = None
     """Data of the evaluator. Default: the held-out part of `spec.data`."""
     gpus: Annotated[int, Whole(0, 64)] = 0
@@ -332,13 +340,13 @@ class CodeSpec(Message):
     config_map: ObjectName
     """ConfigMap with the files as an archive, under the key `code.tar.gz`."""
     digest: Digest
-    """SHA-256 of the archive, as `sha256:HEX`. Pods refuse any other."""
+    """SHA-256 of the archive, as `sha256:HEX`. Pods refuse an archive with another digest."""
     groups: tuple[Label, ...] = Field(default=(), max_length=MAX_GROUPS)
-    """Groups whose pods get the code. Evaluator and servers follow the first group of the job; members get code only in
-    a federation, if their group is listed. Default: all groups of pods that run a trainer or an algorithm of yours.
-    Aggregators get it for a `module:Class`."""
+    """Groups whose pods get the code. The evaluator and the model servers get the code if the job's first group does;
+    external clients get it only in a federation, if their group is listed. Default: all groups of pods that run a
+    trainer or an algorithm of yours. Aggregators get the code if the strategy is a `module:Class`."""
     torch: Bool = False
-    """Use the chart's image with PyTorch for pods that get the code and name no image. Default false."""
+    """Use the Helm chart's container image with PyTorch for pods that get the code and name no image. Default false."""
     fallback: Bool = False
     """Use the code only if the image does not have the trainer, and never for the strategy. Default false."""
 
@@ -354,12 +362,12 @@ class ClientState(Message):
     """The volumes for the state that clients keep between rounds."""
 
     persistent: Bool = True
-    """Give each client, or each host, a PersistentVolumeClaim, which is deleted with the job. With false, state is lost
-    with its pod. Default true."""
+    """Give each client pod a PersistentVolumeClaim, which is deleted with the job. With false, state is lost with its
+    pod. Default true."""
     size: Quantity = "1Gi"
-    """Size of each volume; three times the state of its clients. Default 1Gi."""
+    """Size of each volume. Allow three times the size of the state of all clients in the pod. Default 1Gi."""
     storage_class_name: ObjectName | None = None
-    """StorageClass of the volumes. Default: that of `spec.aggregator.storage`."""
+    """StorageClass of the volumes. Default: the StorageClass in `spec.aggregator.storage`."""
 
 
 class FederatedJobSpec(Message):
@@ -378,33 +386,35 @@ class FederatedJobSpec(Message):
     strategy: Strategy = Strategy()
     """Aggregation of updates to the next model. Immutable. Default FedAvg."""
     round_policy: RoundPolicy = RoundPolicy()
-    """Participants and reports of a round. Immutable except for the deadline. Default: all clients, and all must
-    report."""
+    """How many clients take part in a round, and how many of them must report (send an update). Immutable except for
+    the deadline. Default: all clients, and all must report."""
     min_clients: SomeClients | None = None
     """Minimum number of ready clients; with fewer, the job does not start, or waits. With clientPods PerRound: minimum
     number of clients that are not lost. Immutable. Default: clientsPerRound."""
     join_wait_seconds: SecondsOrZero = 60
-    """Time that a start waits for further clients once minClients are ready, in seconds after the first ready client.
-    Not used with clientPods PerRound. Immutable. Default 60."""
+    """How long the job waits for further clients before it starts with at least minClients, in seconds after the first
+    client is ready. Not used with clientPods PerRound. Immutable. Default 60."""
     late_joiners: LateJoiners = LateJoiners.ACCEPT
     """Accept or Refuse clients that become ready after the start. Refused clients are never selected, and their pods
     are deleted. Immutable. Default Accept."""
     startup_deadline_seconds: Seconds = 900
-    """Time limit of a start in seconds. After that, all pods are deleted, and the next attempt follows after 1, 2, 4 …
-    at most 30 minutes. A running job that waits for clients deletes the pods of the others after this time, and creates
-    them again after the same time. May be changed. Default 900."""
+    """Time limit for starting the job, in seconds. After that, all pods are deleted, and the next attempt follows after
+    1, 2, 4 … at most 30 minutes. If a running job waits this long for missing clients, it deletes the pods of the other
+    clients, and creates them again after the same time. May be changed. Default 900."""
     client_pods: ClientPods = ClientPods.PER_JOB
-    """Lifetime of client pods: PerJob, or PerRound, only while a client trains, evaluates or answers the survey, so
-    that other clients can use its GPUs. Immutable. Default PerJob."""
+    """Lifetime of client pods. With PerJob, they run for the whole job. With PerRound, a pod exists only while its
+    client trains, evaluates or answers the survey, so that other clients can use its GPUs. Immutable. Default
+    PerJob."""
     client_groups: tuple[ClientGroup, ...] = Field(min_length=1, max_length=MAX_GROUPS)
     """Groups of similar clients. Groups and their order are immutable."""
     client_state: ClientState | None = None
-    """Volumes for the state of clients, such as an optimizer. May be changed; pods and claims that exist stay as
-    they are. Default: only with secure aggregation, `model.exclude`, or a strategy with memory such as Scaffold."""
+    """Volumes for the state of clients, such as an optimizer. May be changed; existing pods and PersistentVolumeClaims
+    stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`, or a strategy with
+    memory such as Scaffold."""
     code: CodeSpec | None = None
     """Files of your trainer; set by `fedjob submit`. Immutable. Default: trainers are in the images."""
     object_store: ObjectStore | None = None
-    """Credentials for object stores. Immutable. Default: those of the pod, such as its workload identity."""
+    """Credentials for object stores. Immutable. Default: the pod's credentials, such as its workload identity."""
     privacy: Privacy | None = None
     """TLS between pods, secure aggregation and differential privacy. Immutable. Default: none."""
     aggregator: Aggregator = Aggregator()
@@ -422,9 +432,11 @@ class FederatedJobSpec(Message):
     checkpoints stay on the aggregator's volume. May be changed. Default false."""
     active_deadline_seconds: Seconds | None = None
     """Time limit of the job, in seconds after the first round was opened and without the time that it is suspended;
-    then it fails. May be changed. Default: that of the chart, which is none."""
+    then it fails. May be changed. Default: `jobs.activeDeadlineSeconds` of the Helm chart, which sets no limit unless
+    an administrator changes it."""
     ttl_seconds_after_finished: SecondsOrZero | None = None
-    """Delete the job this many seconds after it has finished. May be changed. Default: that of the chart, never."""
+    """Delete the job this many seconds after it has finished. May be changed. Default: `jobs.ttlSecondsAfterFinished`
+    of the Helm chart, which keeps jobs unless an administrator changes it."""
     managed_by: ControllerName | None = None
     """Controller of the job, as in a batch Job: the operator ignores jobs of other controllers, such as
     kueue.x-k8s.io/multikueue. Immutable. Default: fedjob.dev/operator."""

@@ -67,7 +67,7 @@ class Turns(Answer):
     """The progress of clients that take turns at the survey or at an evaluation."""
 
     pending: NumClients = 0
-    """Number of clients that have their turn, or wait for it."""
+    """Number of clients that are taking their turn or waiting for it."""
     since: Time
     """Time at which that number changed last. Time limits count from here at the earliest."""
     skipped: tuple[Index, ...] = Field(default=(), max_length=MAX_CLIENTS)
@@ -75,7 +75,7 @@ class Turns(Answer):
 
 
 class CurrentRound(Answer):
-    """The current round: the intent, written before any call that follows from it."""
+    """The current round. The operator records it here before it calls the aggregator or the clients."""
 
     number: RoundNumber
     """Number of the round."""
@@ -90,7 +90,7 @@ class CurrentRound(Answer):
     selected: tuple[Index, ...] = Field(default=(), max_length=MAX_CLIENTS)
     """Indices of the participants, ascending."""
     boot_id: Text | None = None
-    """Boot id of the aggregator; after a restart, a new attempt begins."""
+    """Id of the aggregator's current process; after a restart, a new attempt begins."""
     started_at: Time | None = None
     """Start of this attempt."""
     deadline: Time | None = None
@@ -137,7 +137,7 @@ class RecentRound(Answer):
     judged: NumClients = 0
     """Number of updates that the strategy rejected or adjusted."""
     judgements: tuple[JudgedClient, ...] = Field(default=(), max_length=MAX_JUDGEMENTS)
-    """The first 10 of them. The aggregator's round log has all."""
+    """The first 10 rejected or adjusted updates. The aggregator's round log has all."""
     examples: Counter = 0
     """Number of training examples behind the updates."""
     committed_at: Time | None = None
@@ -163,9 +163,9 @@ class JobWarning(Answer):
     TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer,
     UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing or Study."""
     round: RoundNumber
-    """The first round with it."""
+    """The first round in which the warning applied."""
     message: Text
-    """The difference, and its setting or remedy."""
+    """Description of the problem, with the setting that causes it or the remedy."""
 
 
 class ReplacedClient(Answer):
@@ -189,7 +189,7 @@ class EndedPod(Answer):
     ordinal: Annotated[int, Whole(0, 1_000_000)]
     """Last number of the pod's name."""
     uid: Text
-    """Identity of its program."""
+    """Unique id of the program that ran in the pod."""
     ended_at: Time
     """Time of the failure."""
     reason: Text
@@ -309,7 +309,7 @@ class Summary(Answer):
 
 
 class BaselineStatus(Answer):
-    """The federated model against those that the clients have trained alone, each on its own held-out data."""
+    """Comparison of the federated model with each client's locally trained model, on that client's held-out data."""
 
     round: RoundNumber
     """The last evaluated round."""
@@ -361,7 +361,7 @@ class Origin(Answer):
     path: Path | None = None
     """Path of the checkpoint if it is on the same machine; otherwise the other job's aggregator serves it."""
     columns: CsvColumns | None = None
-    """The columns of that model, for the data set `csv`."""
+    """The columns of that model, for the dataset `csv`."""
 
 
 class Recovery(Answer):
@@ -390,11 +390,11 @@ class KeptVolume(Answer):
     """The volume of an earlier job, which this one continues."""
 
     claims: tuple[Text, ...] = Field(min_length=1, max_length=7)
-    """Claim of each aggregator."""
+    """PersistentVolumeClaim of each aggregator."""
     job: Label
     """Name of the first job on the volume."""
     job_uid: Identifier
-    """Its unique id."""
+    """Unique id of that job."""
     round: RoundNumber | None = None
     """Last round that was found on the volume; absent until the round log has been read."""
     recovery: Recovery | None = None
@@ -402,7 +402,7 @@ class KeptVolume(Answer):
 
 
 class SurveyStatus(Answer):
-    """The survey of the clients' tables. The record of round 0 has all of it."""
+    """The survey of the clients' data before round 1. The round log has the whole result in the record of round 0."""
 
     clients: tuple[Index, ...] = Field(default=(), max_length=MAX_CLIENTS)
     """Indices of the clients that are asked, ascending."""
@@ -415,16 +415,16 @@ class SurveyStatus(Answer):
     data_set: Text | None = None
     """`images` or `texts`; unset for tables."""
     classes: Counter | None = None
-    """For pictures and texts with a label: the number of classes."""
+    """For images and texts with a label: the number of classes."""
     class_names: dict[str, Text] | None = None
-    """For pictures and texts: the sites' spelling of each class that differs from its key, for the model servers."""
+    """For images and texts: the sites' spelling of each class that differs from its key, for the model servers."""
 
 
 class SealedSum(Answer):
-    """A masked sum that may have been read."""
+    """A sealed sum of secure aggregation, whose total may have been read."""
 
     purpose: Purpose
-    """The statistic."""
+    """The statistic that is summed."""
     clients: tuple[Index, ...] = Field(max_length=MAX_CLIENTS)
     """Indices of its clients, ascending."""
     seal: Digest
@@ -434,18 +434,18 @@ class SealedSum(Answer):
 
 
 class SecureSum(Answer):
-    """The current masked sum."""
+    """The current sum of secure aggregation. Its roster lists the parties; its seal fixes them and their inputs."""
 
     purpose: Purpose
     """Survey, Comparison, Update or Evaluation."""
     round: RoundNumber
     """Number of its round."""
     attempt: Amount = 1
-    """Of a survey or an evaluation: number of the attempt."""
+    """For a survey or an evaluation: number of the attempt."""
     clients: tuple[Index, ...] = Field(default=(), max_length=MAX_CLIENTS)
     """Indices of the clients in the roster, ascending. After the seal, they never change."""
     roster: Digest | None = None
-    """Of a survey or an evaluation: digest of this attempt's roster."""
+    """For a survey or an evaluation: digest of this attempt's roster."""
     seal: Digest | None = None
     """Digest of the parties and their inputs, written before any of them is asked to unmask."""
     fingerprints: Text | None = Field(default=None, exclude_if=is_absent)
@@ -460,16 +460,16 @@ class PrivacyStatus(Answer):
     """The budget of differential privacy."""
 
     epsilon: Number = Field(default=0.0, ge=0)
-    """The most that any client has spent in the committed rounds."""
+    """The largest privacy loss of any client in the committed rounds."""
     is_exhausted: Annotated[bool, Field(strict=True)] = False
     """True if one more round could exceed maxEpsilon."""
 
 
 class ColumnsStatus(Answer):
-    """The columns of the data set `csv`, fixed when the job starts."""
+    """The columns of the dataset `csv`, fixed when the job starts."""
 
     source: Text
-    """The client whose order the model has."""
+    """The client whose order of columns the model uses."""
     model: CsvColumns
     """The columns of the model."""
     notes: tuple[Text, ...] = Field(default=(), max_length=20)
@@ -487,7 +487,7 @@ class SiteVerdict(Answer):
     """NotJoined, Unanswered, AwaitingApproval, AwaitingKeys, Approved, Rejected (by a person), Refused (by its policy)
     or Removed."""
     message: Text | None = None
-    """Its reason for a rejection or a refusal; only for the first 10."""
+    """The site's reason for a rejection or a refusal; only for the first 10 sites."""
 
 
 class JobFederation(Answer):
@@ -514,11 +514,11 @@ class JobFederation(Answer):
     continued_at: Time | None = None
     """End of the last such wait. Time limits count from here at the earliest."""
     has_report: Bool | None = None
-    """Of a complete job: true once the hub has the report, false if it cannot be built."""
+    """For a complete job: true once the hub has the report, false if it cannot be built."""
     is_published: Bool | None = None
     """True once the hub knows the end of the job, and has the model of a complete one; false if it never will."""
     message: Text | None = None
-    """Of a finished job: why the sites lack results."""
+    """For a finished job: why the sites lack results."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -603,7 +603,7 @@ class FederatedJobStatus(Answer):
     message: str | None = Field(default=None, max_length=32_768)
     """Message of the condition that explains the phase."""
     term: Counter = 0
-    """Term of the operator, which increases each time an operator takes over the job."""
+    """A counter that increases each time an operator takes over the job. Requests with an older term are refused."""
     rounds: Rounds = Rounds()
     """Number of rounds."""
     current_round: CurrentRound | None = None
@@ -621,7 +621,7 @@ class FederatedJobStatus(Answer):
     layout: tuple[LayoutEntry, ...] = Field(default=(), max_length=MAX_GROUPS)
     """Client indices of the groups, fixed when the job is accepted."""
     federation: JobFederation | None = Field(default=None, exclude_if=is_absent)
-    """With `external.federation`: the sites and their verdicts."""
+    """With `external.federation`: the sites, and whether each has approved the job."""
     startup: Startup | None = None
     """The current attempt to start the job; unset once the first round is open."""
     gpus: Gpus | None = None
@@ -649,14 +649,14 @@ class FederatedJobStatus(Answer):
     origin: Origin | None = None
     """With `model.initFrom.federatedJob`: the checkpoint of the other job."""
     survey: SurveyStatus | None = None
-    """The survey of tables; unset for other data."""
+    """The survey, in which the sites summarise their tables, images or texts before round 1; unset for other data."""
     columns: ColumnsStatus | None = None
-    """The columns of the data set `csv`; unset for other data."""
+    """The columns of the dataset `csv`; unset for other data."""
     secure_sum: SecureSum | None = None
-    """The current masked sum; unset without `privacy.secureAggregation`."""
+    """The current sum of secure aggregation; unset without `privacy.secureAggregation`."""
     keeps_sealed_updates: bool | None = Field(default=None, exclude_if=is_absent)
-    """With secure aggregation: true if clients get claims unless `spec.clientState` says otherwise. Fixed when the job
-    is accepted, so that a new operator adds no claims to a running job."""
+    """With secure aggregation: true if clients get PersistentVolumeClaims unless `spec.clientState` says otherwise.
+    Fixed when the job is accepted, so that a new operator adds no claims to a running job."""
     privacy: PrivacyStatus | None = None
     """The budget of differential privacy; unset without it."""
     serving: Serving | None = None

@@ -92,14 +92,23 @@ class Phase(StrEnum):
     """States of a job, derived from its conditions."""
 
     PENDING = "Pending"
+    """The operator has not accepted the job yet."""
     AWAITING_APPROVAL = "AwaitingApproval"
+    """The job waits for the sites of its federation to approve it, or to have capacity for it."""
     STARTING = "Starting"
+    """The aggregator and the clients are starting, for the first time or after a suspension."""
     RUNNING = "Running"
+    """The job is working through its rounds."""
     WAITING_FOR_CLIENTS = "WaitingForClients"
+    """Too few clients are available. Training continues when enough are back."""
     SUSPENDING = "Suspending"
+    """``spec.suspend`` is true, and the pods are being deleted."""
     SUSPENDED = "Suspended"
+    """The job has no pods. It continues when ``spec.suspend`` is false again."""
     COMPLETE = "Complete"
+    """The job has ended successfully."""
     FAILED = "Failed"
+    """The job has ended with an error, which ``status.reason`` names."""
 
 
 class IntentState(StrEnum):

@@ -35,8 +35,8 @@ class SecureAggregation(Message):
     """Secure aggregation: the aggregator and the operator learn only totals."""
 
     min_parties: Annotated[int, Whole(MIN_PARTIES, MAX_PARTIES)] = MIN_PARTIES
-    """Fewest parties with examples in a sum. A party is a pod or a member; a host of many clients counts once.
-    Default 3."""
+    """Minimum number of parties with examples in a sum. A party is a pod or an external client; a pod with many clients
+    (`clientsPerPod`) counts once. Default 3."""
 
 
 class PrivacyUnit(StrEnum):
@@ -50,30 +50,33 @@ class Differential(Message):
     """Differential privacy."""
 
     unit: PrivacyUnit
-    """Record (each training example; its site adds the noise) or Client (each client; the aggregator adds it)."""
+    """The unit to protect: Record (each training example; its site adds the noise) or Client (all data of a client; the
+    aggregator adds the noise)."""
     clip_norm: Annotated[Number, Field(ge=1e-6, le=1e4)] = 1.0
     """Largest norm of an example's gradient, or of a client's update. Default 1."""
     noise_multiplier: Annotated[Number, Field(ge=0.1, le=1e3)]
-    """Standard deviation of the noise, as a multiple of clipNorm. `fedjob validate` tells which one a budget needs."""
+    """Standard deviation of the noise, as a multiple of clipNorm. `fedjob validate` prints the value that is needed to
+    stay within maxEpsilon."""
     delta: Annotated[Number, Field(ge=1e-30, le=0.1)] = 1e-5
-    """Probability with which epsilon may be exceeded; choose it well below one over the number of units. Default
-    0.00001."""
+    """Probability with which epsilon may be exceeded; choose it well below 1/n, where n is the number of protected
+    records or clients. Default 0.00001."""
     max_epsilon: Annotated[Number, Field(gt=0, le=1e6)]
-    """The budget: the job completes before a round could exceed it."""
+    """The privacy budget. The job completes early if another round could take epsilon above this value."""
 
 
 class DeclaredColumn(Message):
     """An input column of a table."""
 
     name: Annotated[Cell, BeforeValidator(_name_text), _WORD_OR_CODE]
-    """Name in the files."""
+    """Name of the column in the data files."""
     categories: tuple[Annotated[Cell, BeforeValidator(_value_text), _WORD_OR_CODE], ...] | None = Field(
         default=None, min_length=1, max_length=1000
     )
-    """Its values. For kubectl, put decimals, yes and no in quotes. Default: it has numbers."""
+    """The values of a categorical column. For kubectl, put decimals, yes and no in quotes. Default: the column is
+    numeric."""
     mean: Number | None = None
-    """A typical number, from public knowledge; it is subtracted, and fills gaps. Required for numbers with differential
-    privacy."""
+    """A typical value of the column, from public knowledge. It is subtracted from each value, and replaces missing
+    values. Required for numeric columns with differential privacy."""
     scale: Annotated[Number, Field(gt=0, le=1e15)] | None = None
     """A typical deviation from the mean, by which the numbers are divided. Required together with mean."""
 
@@ -88,8 +91,8 @@ class Privacy(Message):
     differential: Differential | None = None
     """Differential privacy. Default: none."""
     columns: tuple[DeclaredColumn, ...] | None = Field(default=None, min_length=1, max_length=2000)
-    """For the data set `table` with secureAggregation or differential: the model's inputs, since no site tells its
-    columns. Default: none."""
+    """For the dataset `table` with secureAggregation or differential: the model's input columns. They must be listed
+    here, because the sites do not disclose their columns. Default: none."""
 
     @property
     def hides_clients(self) -> bool:
