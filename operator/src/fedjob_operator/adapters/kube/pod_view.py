@@ -7,7 +7,7 @@ import ipaddress
 import re
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from signal import SIGKILL, SIGTERM
+from signal import SIGTERM
 from types import MappingProxyType
 from typing import Final
 
@@ -38,7 +38,7 @@ MAX_PULL_CAUSE: Final = 200
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 UNBOUND: Final = "unbound immediate PersistentVolumeClaims"
 """The scheduler's message about a pod whose claims have no volumes."""
-_SIGNALLED: Final = frozenset({0, 128 + SIGKILL, 128 + SIGTERM})
+_SIGNALLED: Final = frozenset({0, 137, 128 + SIGTERM})  # 137 is SIGKILL, which Windows lacks
 """Exit codes of a container that a kubelet has stopped."""
 _ASKED_TO_STOP: Final = MappingProxyType(
     {
