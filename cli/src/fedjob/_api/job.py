@@ -40,7 +40,7 @@ from fedjob._manifest.trial import run_trial, validated
 from fedjob._manifest.writing import manifest_text
 from fedjob._observer import inform, warn
 from fedjob._results.forecast import Forecast, forecast, tell
-from fedjob._results.partition import class_count, count_examples, draw, padded
+from fedjob._results.partition import class_count, count_readable, draw, padded
 from fedjob._results.source import source_of
 from fedjob._results.survey import findings, survey_rows
 from fedjob_operator.api.problems import Problem, field_names
@@ -450,7 +450,7 @@ class Job:
 
     def partition(self, *, plot: StrPath | None = None) -> Records[Survey]:
         """Count the examples of each client by class; `plot` names a PNG file for a bar chart."""
-        survey, unknown = count_examples(self._job, self.folder)
+        survey, notes = count_readable(self._job, self.folder)
         if plot is not None:
             draw(survey, local_path(plot), title=self.name)
         classes = class_count(survey.clients)
@@ -459,9 +459,7 @@ class Job:
             | {f"class {label}": number for label, number in enumerate(padded(share, classes))}
             for share in survey.clients
         ]
-        return Records(
-            rows, survey, [f"group {name} has its own trainer, which reads its own data" for name in unknown]
-        )
+        return Records(rows, survey, notes)
 
     def run(
         self,
@@ -497,7 +495,8 @@ class Job:
 
         Args:
             code: Send the files of your trainer and your algorithm. By default they are sent. The exception is a
-                trainer from a file, in a group that names a container image, if the job has no algorithm of yours.
+                trainer from a file, in a group with a [custom container
+                image](../training/submitting.md#which-copy-of-the-trainer-runs), if the job has no algorithm of yours.
             include: Glob patterns of more files to send, relative to the folder from which your code is imported.
             image: Run the clients in this container image, with the trainer's files.
             replace: Delete a job of the same name first.

@@ -28,16 +28,42 @@ ROW_INCHES: Final = 0.22
 """Height of a client's row in the chart."""
 
 
-def count_examples(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
-    """Return the examples of each client, and the groups whose data are not known.
+def count_readable(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
+    """Return the examples of each client whose data fedjob can read, and notes on the groups with their own trainer.
 
     Raises:
         DataError: If the data cannot be read or divided.
     """
-    request, own = survey_request(job)
+    (certain, own), unknown = survey_request(job), survey_request(job, is_hopeful=True)[1]
+    hoped, notes = [name for name in own if name not in unknown], []
+    try:
+        survey = count_examples(job, home, is_hopeful=True)[0]
+    except DataError as error:
+        if not hoped:
+            raise
+        # A trainer with its own loader may use the name of a data set for files in another layout.
+        found = f"{error.message} (a trainer with its own loader may not need this)"
+        if not certain.clients:
+            raise DataError(f"{job.metadata.name}: the examples cannot be counted: {found}") from error
+        survey = count_examples(job, home)[0]
+        notes.append(f"the examples of {', '.join(hoped)} cannot be counted: {found}")
+    else:
+        if hoped:
+            notes.append(f"the counts of {', '.join(hoped)} hold if the trainer uses the manifest's dataset as it is")
+    return survey, [*(f"group {name} has its own trainer, which reads its own data" for name in unknown), *notes]
+
+
+def count_examples(job: FederatedJob, home: Path, *, is_hopeful: bool = False) -> tuple[Survey, list[str]]:
+    """Return the examples of each client, and the groups whose data are not known; see `survey_request`.
+
+    Raises:
+        DataError: If the data cannot be read or divided.
+    """
+    request, own = survey_request(job, is_hopeful=is_hopeful)
     if not request.clients:
-        found = "all groups have their own trainer, which reads its own data"
-        raise DataError(f"{job.metadata.name}: {found}; to divide a built-in data set, set spec.data.partition")
+        found = "all groups have their own trainer, and their data are at other sites or are no dataset of fedjob"
+        remedy = "to count them, name a dataset such as npz in spec.data.name; to divide it, set spec.data.partition"
+        raise DataError(f"{job.metadata.name}: {found}; {remedy}")
     if (sites := federation_group(job.spec)) and sites.name not in own and (problem := data_at_sites(job)):
         raise UsageError(problem)
     # The client program reads the data. Relative paths start at the folder of the manifest.
@@ -52,12 +78,17 @@ def count_examples(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
     return survey, own
 
 
-def survey_request(job: FederatedJob) -> tuple[SurveyRequest, list[str]]:
-    """Return the request for a job's data, and the groups with their own trainer, whose data are not known."""
+def survey_request(job: FederatedJob, *, is_hopeful: bool = False) -> tuple[SurveyRequest, list[str]]:
+    """Return the request for a job's data, and the groups with their own trainer, whose data are not known.
+
+    If it ``is_hopeful``, each trainer on this machine is taken to use the built-in data set that its group has.
+    """
     accepted = with_layout(job)
     groups = job.spec.client_groups
     own = {group.name for group in groups if group.trainer}
-    if len(own) == len(groups):  # then the manifest's data can only be meant for them
+    if is_hopeful:
+        own -= {group.name for group in groups if _has_data_set(job, group)}
+    elif len(own) == len(groups):  # then the manifest's data can only be meant for them
         own = {group.name for group in groups if not _is_divided(job, group)}
     clients = []
     for entry in accepted.status.layout:
@@ -73,8 +104,11 @@ def survey_request(job: FederatedJob) -> tuple[SurveyRequest, list[str]]:
 
 def _is_divided(job: FederatedJob, group: ClientGroup) -> bool:
     """Return whether a group has a part of a built-in data set, which its trainer gets from ``load_data``."""
-    data = effective_data(job.spec.data, group.data)
-    return group.external is None and data.name in DATA_SETS and data.partition is not None
+    return _has_data_set(job, group) and effective_data(job.spec.data, group.data).partition is not None
+
+
+def _has_data_set(job: FederatedJob, group: ClientGroup) -> bool:
+    return group.external is None and effective_data(job.spec.data, group.data).name in DATA_SETS
 
 
 def class_count(shares: Sequence[ClientShare]) -> int:

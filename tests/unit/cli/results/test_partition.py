@@ -1,9 +1,10 @@
 """The table and plot of a data partition."""
 
+import numpy as np
 import pytest
 from PIL import Image
 
-from fedjob import FedjobError
+from fedjob import FedjobError, Job
 from fedjob._manifest.reading import load_manifest
 from fedjob._results.partition import draw, label_distance, survey_request
 from fedjob_protocol.client_api import ClientShare, Survey
@@ -74,3 +75,35 @@ def test_a_plot_failure_is_a_one_line_error(tmp_path):
     many = Survey(clients=tuple(a_share(index, 1) for index in range(1001)))
     with pytest.raises(FedjobError, match="at most 1000 clients, the job has 1001"):
         draw(many, tmp_path / "out.png", title="job")
+
+
+def with_files(folder, *groups, name="npz"):
+    """Return a job whose group ``own`` has a trainer and a file."""
+    own = {"name": "own", "replicas": 1, "trainer": "x:Y", "data": {"path": "own.npz"}}
+    document = manifest(
+        "job",
+        rounds=1,
+        model={"name": "softmax"},
+        data={"name": name},
+        clientGroups=[own, *groups],
+        evaluation={"modes": []},
+    )
+    return Job.from_yaml(write_manifest(folder, document))
+
+
+def test_the_files_of_a_custom_trainer_are_counted_if_they_are_a_built_in_dataset(tmp_path):
+    np.savez(tmp_path / "own.npz", x_train=np.zeros((3, 3, 64)), y_train=[0, 2, 2])
+    found = with_files(tmp_path).partition()
+    assert list(found) == [{"client": "own-0", "examples": 3, "class 0": 1, "class 1": 0, "class 2": 2}]
+    with pytest.raises(FedjobError, match="are no dataset of fedjob; to count them, name a dataset"):
+        with_files(tmp_path, name="mine").partition()
+
+
+def test_files_that_only_a_custom_trainer_can_read_do_not_hide_the_other_groups(tmp_path):
+    np.savez(tmp_path / "own.npz", x=np.zeros((3, 2)), y=[0, 1, 1])
+    np.savez(tmp_path / "b.npz", x_train=np.zeros((2, 2)), y_train=[0, 1])
+    found = with_files(tmp_path, {"name": "b", "replicas": 1, "data": {"path": "b.npz"}}).partition()
+    assert [row["client"] for row in found] == ["b-1"]
+    assert "the examples of own cannot be counted: own.npz: has no array y_train" in found.notes[0]
+    with pytest.raises(FedjobError, match=r"(?s)has no array y_train.*a trainer with its own loader may not need"):
+        with_files(tmp_path).partition()

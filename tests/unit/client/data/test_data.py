@@ -332,3 +332,9 @@ def test_damaged_idx_files_are_either_read_or_refused(tmp_path, damage, cut, dat
     path.write_bytes(damaged(gzipped(content) if is_compressed else content, damage, cut))
     with suppress(DataError):
         assert read_idx(path, dimensions=3).ndim == 3
+
+
+def test_the_classes_of_a_file_without_held_out_examples_are_counted(tmp_path):
+    arrays = {"x_train": np.zeros((3, 3, 64)), "y_train": np.array([0, 3, 1])}
+    dataset = load("npz", path=write(tmp_path / "a.npz", arrays))
+    assert (dataset.num_classes, dataset.train.x.shape) == (4, (3, 3, 64))

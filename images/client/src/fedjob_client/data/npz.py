@@ -54,7 +54,9 @@ def npz(config: DataConfig, settings: NpzParameters, *_: int) -> Source:
         y = labels("train")
         if y.dtype != np.int64:
             return None
-        return 1 + int(max(y.max(initial=1), labels("test").max(initial=1)))
+        with zipfile.ZipFile(path) as archive:  # a client needs no held-out examples if the evaluator has its own
+            held_out = labels("test") if "y_test.npy" in archive.namelist() else y
+        return 1 + int(max(y.max(initial=1), held_out.max(initial=1)))
 
     return Source(train=lambda: read("train"), test=lambda: read("test"), count_classes=count_classes)
 
