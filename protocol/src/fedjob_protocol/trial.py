@@ -25,6 +25,8 @@ class TrialOptions(Message):
     """The job calls ``evaluate`` at all."""
     evaluator_has_data: bool = False
     """The evaluator reads other data than the client."""
+    evaluator: ClientConfig | None = None
+    """Evaluates instead of a client that has no held-out examples."""
     leaks: LeakCheck | None = None
     host: ClientConfig | None = None
     """With ``training``, and as many clients as one has in a round, if they could train together."""

@@ -32,7 +32,7 @@ from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig, PartitionScheme
 from fedjob_protocol.group_data import effective_data
 from fedjob_protocol.system import UTF8_STREAMS
-from fedjob_protocol.tables.summary import IMAGES, TABLE, TEXTS
+from fedjob_protocol.tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.trial import LeakCheck, TrialOptions
 
@@ -97,6 +97,7 @@ def trial_settings(
         clients_evaluate=by_clients,
         evaluates=bool(evaluation_modes(job.spec)),
         evaluator_has_data=job.spec.evaluation.data is not None,
+        evaluator=_evaluator(job, import_path),
         leaks=_leak_check(job, index, import_path, hosting),
         host=host_to_measure(job, index, import_path, hosting.chosen),
     )
@@ -143,6 +144,18 @@ def _config(job: FederatedJob, index: int, import_path: str) -> ClientConfig:
     few = max(_training(job, index).batch_size, data.partition.shards_per_client if data.partition else 1) * clients
     limits = {name: min(getattr(data, name) or few, few) for name in ("max_train_samples", "max_test_samples")}
     return config.model_copy(update={"data": data.model_copy(update=limits)})
+
+
+def _evaluator(job: FederatedJob, import_path: str) -> ClientConfig | None:
+    """Return the evaluator with one batch of examples, if it has its own data and needs no survey of all clients."""
+    if job.spec.evaluation.data is None or EvaluationMode.EVALUATOR not in evaluation_modes(job.spec):
+        return None
+    config = client_config(job, role=PodRole.EVALUATOR, index=0, trainer_path=import_path)
+    if config.data.name in SURVEYED:
+        return None
+    few = job.spec.training.batch_size
+    data = config.data.model_copy(update={"max_test_samples": min(config.data.max_test_samples or few, few)})
+    return config.model_copy(update={"data": data})
 
 
 def _leak_check(job: FederatedJob, index: int, import_path: str, hosting: Hosting) -> LeakCheck | None:

@@ -131,7 +131,8 @@ def _call_trainer(
     if callable(getattr(job.trainer, "evaluate", None)):
         # The sum of arrays without dimensions is a number, which Flower refuses.
         after = {name: np.asarray(array + delta[name], array.dtype) for name, array in base.items()}
-        job.call(index, partial(_evaluate, results, after, training, options), step=(1, 1))
+        if problem := job.call(index, partial(_evaluate, results, after, training, options), step=(1, 1)):
+            _evaluate_as_evaluator(results, after, training, options, problem)
     if warning := _check_restart(job, base, training, changed if results["seconds"] <= MAX_REPEATED_SECONDS else []):
         results["warning"] = warning
     return base, _update_digest(delta, results["examples"])
@@ -246,18 +247,43 @@ def _check_state(results: dict[str, Any], job: Loaded) -> None:
 
 def _evaluate(
     results: dict[str, Any], params: Params, training: TrainingConfig, options: TrialOptions, job: Loaded
-) -> None:
-    config = EvalConfig(round=1, batch_size=training.batch_size, parameters=training.parameters)
+) -> str | None:
+    """Evaluate at the client; return why its held-out examples cannot be read, if the job uses the evaluator's."""
     try:
-        results["evaluation"], _ = evaluated(job.trainer, params, config)
+        _measure(results, params, training, "this client's own", job)
     except Exception as error:
-        if (excuse := _excuse(error, options)) is None:
+        if excuse := _excuse(error, options):
+            print(f"evaluate: skipped, since {excuse}")
+        elif options.evaluator_has_data and not options.clients_evaluate and isinstance(error, DataError | OSError):
+            return one_line(error)
+        else:
             raise
-        print(f"evaluate: skipped, since {excuse}")
-    else:
-        count = getattr(job.trainer, "num_test_examples", None)
-        examples = "examples" if count is None else f"{count} held-out examples"
-        print(f"evaluate, on this client's own {examples}: {metrics_text(results['evaluation'])}")
+    return None
+
+
+def _evaluate_as_evaluator(
+    results: dict[str, Any], params: Params, training: TrainingConfig, options: TrialOptions, problem: str
+) -> None:
+    skipped = "evaluate: skipped, since the evaluator has data of its own"
+    if (config := options.evaluator) is None:
+        print(
+            f"{skipped}, which only a run can prepare. This client needs no held-out examples, and has none: {problem}"
+        )
+        return
+    with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
+        try:
+            job = JobLoader(config, Settings(state_dir=Path(folder))).load(config)
+            job.call(config.index, partial(_measure, results, params, training, "the evaluator's"))
+        except (DataError, OSError) as error:  # an object store may admit only the job's pods
+            print(f"{skipped}, which cannot be read here: {one_line(error)}")
+
+
+def _measure(results: dict[str, Any], params: Params, training: TrainingConfig, whose: str, job: Loaded) -> None:
+    config = EvalConfig(round=1, batch_size=training.batch_size, parameters=training.parameters)
+    results["evaluation"], _ = evaluated(job.trainer, params, config)
+    count = getattr(job.trainer, "num_test_examples", None)
+    examples = "examples" if count is None else f"{count} held-out examples"
+    print(f"evaluate, on {whose} {examples}: {metrics_text(results['evaluation'])}")
 
 
 def _excuse(error: Exception, options: TrialOptions) -> str | None:
@@ -268,8 +294,6 @@ def _excuse(error: Exception, options: TrialOptions) -> str | None:
         return "there are fewer held-out examples than clients; the evaluator has them all"
     if not options.evaluates:
         return f"the job does not evaluate; it would fail here with {one_line(error)}"
-    if options.evaluator_has_data and isinstance(error, DataError | OSError):
-        return f"the evaluator has data of its own; this client's give {one_line(error)}"
     return None
 
 
