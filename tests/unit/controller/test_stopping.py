@@ -138,3 +138,9 @@ def test_a_finished_job_reports_the_last_observed_state_of_its_programs():
     assert ended.status.phase is Phase.COMPLETE
     assert ended.status.holds(ConditionType.AGGREGATOR_READY)
     assert ended.status.clients.ready == 3
+
+
+@pytest.mark.parametrize(("min_delta", "margin"), [(0, ""), (0.1, " by more than 0.1 (minDelta)")])
+def test_the_message_of_an_early_stop_names_min_delta(min_delta, margin):
+    job = job_at(5, best=(3, 0.6625), stop={"patienceRounds": 2, "minDelta": min_delta})
+    assert completion(job.spec, job.status)[1] == f"accuracy has not improved on 0.6625 of round 3 for 2 rounds{margin}"

@@ -1,16 +1,19 @@
 """``fedjob model`` and ``verify``."""
 
+import sys
 from pathlib import Path
 from typing import Any
 
 from fedjob._api.run import Run
-from fedjob._cli.output import answer, wants_json
+from fedjob._cli.output import answer, say, wants_json
 from fedjob._local.locations import Location
-from fedjob._results.models import check_has_model, choose_round, read_model
+from fedjob._results.adapter import WEIGHTS
+from fedjob._results.models import best_round, check_has_model, choose_round, read_model
 from fedjob._results.pretrained import CARD, PRETRAINED
 from fedjob._results.source import Source
 from fedjob._results.trees import forest_summary
 from fedjob._results.verification import verification
+from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import PARENT_KEY, STATE_KEY, state_name
 
 
@@ -40,6 +43,12 @@ def show_model(source: Source) -> None:
     lines += described
     lines += [f"  {item.name}  {item.dtype}  {'x'.join(map(str, item.shape)) or 'scalar'}" for item in tensors]
     answer({"round": number, "digest": digest, "path": path, "metadata": metadata, "tensors": shapes} | forest, *lines)
+    _name_best(job, "`fedjob model pull --checkpoint best` exports it")
+
+
+def _name_best(job: FederatedJob, remedy: str) -> None:
+    if best := best_round(job):
+        say(f"note: this is the last model, and the best one is from {best}; {remedy}", stream=sys.stderr)
 
 
 def pull(source: Source, *, which: str | None, kind: str, file: Location | None, force: bool, **whose: Any) -> None:
@@ -47,12 +56,15 @@ def pull(source: Source, *, which: str | None, kind: str, file: Location | None,
     model = Run(source).model(which, **whose)
     path, number = model.save(file, format=kind, force=force), model.round
     card = str(Path(path, CARD)) if kind == PRETRAINED else f"{path}.json"
+    is_checkpoint = kind == "safetensors" and Path(path).name != WEIGHTS  # an adapter gains its frozen tensors
     answer(
         {"round": number, "digest": model.digest, "path": path, "card": card},
         f"model: {path} (round {number}{': the initial model, not trained yet' if number == 0 else ''}, {kind})",
-        f"digest: {model.digest}",
+        f"digest: {model.digest}{'' if is_checkpoint else ' (of the checkpoint that was exported)'}",
         f"card: {card}",
     )
+    if which is None and whose.get("client") is None:
+        _name_best(model._job, "add --checkpoint best to export it")  # noqa: SLF001 - saves a second request
 
 
 def verify(source: Source) -> None:

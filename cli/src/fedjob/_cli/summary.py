@@ -10,6 +10,7 @@ from fedjob._local.logs import MAX_WARNINGS, logged_warnings
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._results.algorithm_results import final_results
 from fedjob._results.loading import loading_lines
+from fedjob._results.models import best_round
 from fedjob._results.source import Source
 from fedjob._results.study import read_study
 from fedjob_operator._report.assembly import report_of
@@ -51,6 +52,9 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
     lines += [*result_lines(results), *[f"model: {model}"] * _has_model(job), f"digest: {status.model.digest}"]
     if (chosen := resulting_model(job)) and chosen.round != status.model.round:
         lines.append(f"best: round {chosen.round}; report, predict and model pull leave out the later trees")
+    elif _has_model(job) and (best := best_round(job)):
+        last = f"the model above is from the last round, {status.model.round}"
+        lines.append(f"best: {best}, which --checkpoint best selects; {last}")
     page = f"page: {shlex.join([program_name(), 'open', str(folder.path)])}"
     return [*lines, page, "next:", *_next_steps(job, folder, has_results=bool(results))]
 
@@ -92,6 +96,9 @@ def _next_steps(job: FederatedJob, folder: RunFolder, *, has_results: bool) -> l
         commands.append(["model", "pull", "--format", "pt", "--file", file])
         load = ["then in PyTorch, with your module as net:"]
         load += [f"  {line}" for line in loading_lines(job.spec, description, file)]
+    for command in commands if best_round(job) else ():
+        if command[0] == "predict" or "pull" in command:
+            command += ["--checkpoint", "best"]
     return [*(f"  {shlex.join([program_name(), *command, str(folder.path)])}" for command in commands), *load]
 
 

@@ -10,7 +10,7 @@ from typing import Any
 from rich.table import Table
 from rich.text import Text
 
-from fedjob._cli.output import answer, say
+from fedjob._cli.output import answer, say, wants_json
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.fields import fields_of
@@ -96,6 +96,9 @@ def show_rounds(records: list[RoundRecord]) -> None:
     columns = ("round", "clients", "examples", *names, "seconds", "refused", "failed", *judged, *private, "digest")
     rows = [_row(record, names, private, has_judged=bool(judged)) for record in records]
     answer(records, table_of(columns, rows, left=("clients", "judged", "seal", "digest")))
+    if records and records[0].round == 0 and records[0].contributors and not wants_json():
+        note = "round 0 is the initial model: its client has created it and counted its examples, but has not trained"
+        say(f"note: {note}", stream=sys.stderr)  # scripts read the table from standard output
 
 
 def _private(record: RoundRecord) -> dict[str, str]:

@@ -28,6 +28,7 @@ from fedjob_operator.api.types import Document, Phase, as_object, dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.api.volumes import CLAIM_ANNOTATION, START_ANEW
 from fedjob_operator.core.finished import resume_point
+from fedjob_operator.core.stopping import better_model
 from fedjob_protocol.group_data import effective_data
 
 MAX_BASE: Final = 35
@@ -242,7 +243,11 @@ def _carry_budget(job: FederatedJob, document: Document) -> None:
     if not settings or not spent or not spent.epsilon:
         return
     if (rest := math.floor((settings.max_epsilon - spent.epsilon) * 1e6) / 1e6) <= 0:
-        raise ResultError(f"job {job.metadata.name} has spent its budget; get its model with `fedjob model pull`")
+        remedy = "get its model with `fedjob model pull`"
+        remedy += (
+            f", or the best one, of round {best.round}, with --checkpoint best" if (best := better_model(job)) else ""
+        )
+        raise ResultError(f"job {job.metadata.name} has spent its budget; {remedy}")
     document["spec"]["privacy"]["differential"]["maxEpsilon"] = rest
     both = "the epsilons and deltas of both jobs add up"
     warn(f"warning: {job.metadata.name} has spent epsilon {spent.epsilon:.4g}, so {rest:g} are left; {both}")

@@ -9,10 +9,11 @@ import numpy as np
 from fedjob._errors import ResultError, UsageError
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION
 from fedjob._observer import option
+from fedjob._results.progress import rounded
 from fedjob._results.source import Source
 from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.stopping import resulting_model
+from fedjob_operator.core.stopping import better_model, resulting_model
 from fedjob_protocol._xgboost import XGBOOST
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import Refusal
@@ -56,6 +57,14 @@ def choose_round(job: FederatedJob, which: str | None) -> int:
     if not (which.isascii() and which.isdigit() and len(which) < 10):
         raise UsageError(f"{which!r} is neither best nor final nor the number of a round")
     return int(which)
+
+
+def best_round(job: FederatedJob) -> str | None:
+    """Name the best round with its metric, if commands take another one by default."""
+    if (best := better_model(job)) is None:
+        return None
+    metric = f" ({job.spec.objective.metric} {rounded(best.value)})" if job.spec.objective else ""
+    return f"round {best.round}{metric}"
 
 
 def read_model(source: Source, job: FederatedJob, number: int, digest: str | None) -> tuple[bytes, str, Header]:

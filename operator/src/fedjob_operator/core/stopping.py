@@ -36,6 +36,12 @@ def resulting_model(job: FederatedJob) -> BestModel | CommittedModel | None:
     return (job.status.best if has_trees(job.spec) else None) or job.status.model
 
 
+def better_model(job: FederatedJob) -> BestModel | None:
+    """Return the best model if it is not the one that commands take by default."""
+    best, default = job.status.best, resulting_model(job)
+    return best if best and default and best.round != default.round and not traits(job.spec).stops_itself else None
+
+
 def usable_metrics(spec: FederatedJobSpec, metrics: Mapping[str, float]) -> dict[str, float]:
     """Return the metrics that fit into a status, by number and length of their names; the objective's comes first."""
     wanted = spec.objective.metric if spec.objective else None
@@ -69,7 +75,7 @@ def _stops_early(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Re
     last = status.last_improvement
     waited = status.rounds.committed - last.round if last else 0
     if last and stop.patience_rounds is not None and waited >= stop.patience_rounds:
-        return Reason.NO_IMPROVEMENT, (
-            f"{objective.metric} has not improved on {last.value:.6g} of round {last.round} for {waited} rounds"
-        )
+        found = f"{objective.metric} has not improved on {last.value:.6g} of round {last.round} for {waited} rounds"
+        margin = f" by more than {stop.min_delta:g} (minDelta)" if stop.min_delta else ""
+        return Reason.NO_IMPROVEMENT, found + margin
     return None

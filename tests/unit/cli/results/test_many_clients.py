@@ -120,3 +120,12 @@ def test_the_log_of_a_client_is_that_of_its_host(folder):
     assert f"{INDEX_LABEL}=2500" in ProgramFilter(job="j", index=2517).within(JOB.build()).selector()
     for other in (ProgramFilter(job="j", role="aggregator", index=1), ProgramFilter(job="j", index=10_000)):
         assert other.within(JOB.build()) == other
+
+
+def test_rounds_explain_round_0_beside_the_table(capsys):
+    show_rounds([record(0, 0), record(1, 0, 1)])
+    shown = capsys.readouterr()
+    assert len(shown.out.splitlines()) == 3
+    assert "round 0 is the initial model" in shown.err
+    show_rounds([record(1, 0, 1)])
+    assert not capsys.readouterr().err

@@ -1,0 +1,97 @@
+"""The hints after a run whose best round is not its last, and `fedjob try` with the evaluator's data."""
+
+import hashlib
+import shlex
+
+import numpy as np
+import pytest
+from click.testing import CliRunner
+
+from fedjob.__main__ import cli
+from tests.support.runs import Folder, fedjob, manifest, write_manifest
+
+pytestmark = pytest.mark.slow
+
+CODE = """
+import numpy as np
+from fedjob_client.trainer import Update
+
+
+class Walk:
+    def __init__(self, context):
+        self.data = context.load_data()
+
+    def init(self, seed):
+        return {"w": np.zeros(1, np.float32)}
+
+    def train(self, params, config):
+        return Update(params={"w": params["w"] + 1}, num_examples=len(self.data.train))
+
+    def evaluate(self, params, config):
+        return {"distance": float(abs(params["w"][0] - self.data.test.y[0]))}
+"""
+
+
+def a_project(folder, **changes):
+    """Write a job that passes its goal in round 2, and whose client has no held-out examples."""
+    (folder / "walk.py").write_text(CODE, encoding="utf-8")
+    np.savez(folder / "a.npz", x_train=np.zeros((4, 1)), y_train=np.zeros(4))
+    np.savez(folder / "held.npz", x_test=np.zeros((1, 1)), y_test=[2.0])
+    spec = {
+        "model": {"name": "walk"},
+        "data": {"name": "npz"},
+        "clientGroups": [{"name": "a", "replicas": 1, "trainer": "walk:Walk", "data": {"path": "a.npz"}}],
+        "evaluation": {"data": {"path": "held.npz"}},
+        "objective": {"metric": "distance", "mode": "Min"},
+        "stop": {"patienceRounds": 1},
+    }
+    return write_manifest(folder, manifest("walk", rounds=9, **spec | changes))
+
+
+@pytest.fixture(scope="module")
+def finished(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("best")
+    done = fedjob("run", a_project(folder), cwd=folder)
+    assert done.returncode == 0, done.stderr
+    return folder, done.stdout.splitlines()
+
+
+def call(*arguments):
+    done = CliRunner().invoke(cli, arguments)
+    assert done.exit_code == 0, done.output
+    return done
+
+
+def test_the_suggested_command_exports_the_best_model(finished, monkeypatch):
+    folder, lines = finished
+    monkeypatch.chdir(folder)
+    assert any(line.startswith("best: round 2 (distance 0") and line.endswith("last round, 3") for line in lines)
+    (command,) = [line for line in lines if "model pull" in line]
+    done = call(*shlex.split(command)[1:])
+    assert "(round 2, safetensors)" in done.stdout
+    assert not done.stderr
+    digest = hashlib.sha256((folder / "walk-round-2.safetensors").read_bytes()).hexdigest()
+    assert f"digest: sha256:{digest}\n" in done.stdout
+
+
+def test_commands_that_take_the_last_model_name_the_best(finished, monkeypatch):
+    monkeypatch.chdir(finished[0])
+    pulled = call("model", "pull", "runs/walk", "--format", "npz")
+    assert (
+        f"digest: {Folder(finished[0] / 'runs' / 'walk').status().model.digest} (of the checkpoint that was exported)\n"
+        in pulled.stdout
+    )
+    for done in (pulled, call("model", "show", "runs/walk")):
+        assert "the best one is from round 2" in done.stderr
+    assert not call("model", "pull", "runs/walk", "--checkpoint", "final").stderr
+
+
+def test_a_trial_evaluates_on_the_evaluators_data_if_the_client_has_none(tmp_path):
+    done = fedjob("try", a_project(tmp_path), cwd=tmp_path)
+    assert "evaluate, on the evaluator's examples: distance 1" in done.stdout, done.stderr
+
+
+def test_a_trial_says_that_the_evaluators_data_cannot_be_read(tmp_path):
+    done = fedjob("try", a_project(tmp_path, evaluation={"data": {"path": "a.npz"}}), cwd=tmp_path)
+    assert done.returncode == 0, done.stderr
+    assert "which cannot be read here: DataError: a.npz: has no array y_test" in done.stdout
