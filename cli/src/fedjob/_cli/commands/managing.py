@@ -22,7 +22,9 @@ if TYPE_CHECKING:
 @click.option(
     "--code/--no-code",
     default=None,
-    help="Send the trainer's files. By default they are sent unless FILE names a container image.",
+    help="Send the trainer's files. By default they are sent, except to a group with a custom container image: "
+    "an `image` that is not called client, client-cuda or client-torch, or one that a pod template or the Helm chart "
+    "substitutes. Such a group gets a warning.",
 )
 @click.option(
     "--include",
@@ -32,7 +34,7 @@ if TYPE_CHECKING:
 )
 @click.option("--image", metavar="NAME", help="Run the clients in this container image, with the trainer's files.")
 @click.option("--replace", is_flag=True, help="Delete a job of the same name first.")
-@click.option("--dry-run", is_flag=True, help="Check the job and list its files, but change nothing.")
+@click.option("--dry-run", is_flag=True, help="Let the cluster check the job, and list its files, but change nothing.")
 @click.option("--federation", metavar="NAME", help="Hand the job to `fedjob federation serve` on this machine instead.")
 @ON_CLUSTER
 def submit_command(

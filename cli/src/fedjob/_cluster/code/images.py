@@ -81,6 +81,17 @@ def brings_code(template: Mapping[str, Any] | None, program: str = "client") -> 
     )
 
 
+def stock_name(image: str | None) -> str | None:
+    """Return the name of an image if one of fedjob's for clients has it too; then it probably has no trainer."""
+    name = _name_and_tag(image or "")[0]
+    return name if name in ("client", "client-cuda", "client-torch") else None
+
+
+def _name_and_tag(image: str) -> tuple[str, str]:
+    name, _, tag = image.rpartition("/")[2].replace("@", ":").partition(":")
+    return name, tag
+
+
 def default_image(cluster: Cluster, *, has_torch: bool = False, program: str = "client") -> Image:
     """Return the kind of the chart's image. The operator's Deployment shows it, if the user may read that."""
     try:
@@ -97,7 +108,7 @@ def _kind(operator: Document, program: str, *, has_torch: bool) -> Image:
     settings = job_settings(operator)
     key, stock = ("clientTorch", "client-torch") if has_torch else (program, program)
     image = settings.get(key, {}).get("image", "")
-    name, _, tag = image.rpartition("/")[2].replace("@", ":").partition(":")
+    name, tag = _name_and_tag(image)
     if (image and name != stock) or brings_code(settings.get("template"), program):
         return Image.CUSTOM
     own = operator["spec"]["template"]["spec"]["containers"][0]["image"]

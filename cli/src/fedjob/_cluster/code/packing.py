@@ -15,6 +15,7 @@ from fedjob._cluster.code.images import (
     lacking_in_aggregator,
     library_of,
     packages_of,
+    stock_name,
 )
 from fedjob._cluster.code.selection import Selection, module_paths
 from fedjob._cluster.code.state import declares_state
@@ -44,6 +45,8 @@ class _Trainer:
     entries: list[str]
     """The user's modules; for Flower they differ from `module`."""
     has_image: bool
+    stock_name: str | None = None
+    """The name of the group's image, if a stock image has it too. It may still be the user's, with the trainer."""
 
 
 def archive_for(
@@ -65,19 +68,21 @@ def archive_for(
         if not any(module_paths(code, module) for module in trainer.entries):
             if job.spec.code is None:
                 _report_absent(trainer, code, image)
-        elif image is Image.CUSTOM and not is_wanted:
+        elif image is Image.CUSTOM and not is_wanted and not trainer.stock_name:
             remedy = f"to send the one in {code.folder}, use {option('--code', 'True')}"
-            warn(f"warning: group {trainer.group} runs the trainer of its image; {remedy}")
+            risk = f"Otherwise the group gets no code, and fails unless its image has {', '.join(trainer.entries)}"
+            warn(f"warning: group {trainer.group} runs the trainer of its image; {remedy}. {risk}")
         else:
             sent.append(trainer)
     if not sent and not algorithm:
         return None
-    is_fallback = default is Image.UNKNOWN and not is_wanted
+    is_named = any(trainer.stock_name for trainer in sent)
+    is_fallback = (default is Image.UNKNOWN or is_named) and not is_wanted
     try:
         selection = _select(job, code, sent, include, algorithm)
         content = _packed(selection)
     except UsageError as error:
-        if not is_fallback:
+        if not is_fallback or (default is Image.STOCK and not all(trainer.has_image for trainer in sent)):
             raise
         warn_unsent(error)
         return None
@@ -85,9 +90,11 @@ def archive_for(
     needs = selection if plain == sent and not algorithm else _select(job, code, plain, include)
     has_torch = "torch" in _libraries(needs, Need.OPTIONAL)
     _check_libraries(needs, default_image(cluster, has_torch=True) if has_torch and default is Image.STOCK else default)
+    _warn_without_torch(job, code, sent, include)
     _describe(selection, code, len(content), has_sites=bool(for_sites))
     if is_fallback:
-        inform(f"a trainer of that name in the chart's image would run instead; {option('--code', 'True')} prevents it")
+        whose = "group's" if is_named else "chart's"
+        inform(f"a trainer of that name in the {whose} image would run instead; {option('--code', 'True')} prevents it")
     groups = list(dict.fromkeys(trainer.group for trainer in sent))
     fields = {
         "groups": groups if for_sites else _without_sites(job, groups),
@@ -139,8 +146,8 @@ def _without_sites(job: FederatedJob, groups: list[str]) -> list[str]:
 
 
 def warn_unsent(error: FedjobError) -> None:
-    """Report code that cannot be sent. The chart's image may have the trainer, so the job is not refused."""
-    warn(f"warning: no code is sent, so the job fails unless the chart's image has the trainer: {error}")
+    """Report code that cannot be sent. The image may have the trainer, so the job is not refused."""
+    warn(f"warning: no code is sent, so the job fails unless the group's or the chart's image has the trainer: {error}")
 
 
 def _for_aggregator(cluster: Cluster, job: FederatedJob, code: Code, include: tuple[str, ...]) -> list[str]:
@@ -169,8 +176,10 @@ def _trainers(job: FederatedJob) -> Iterator[_Trainer]:
     for index, group in enumerate(spec.client_groups):
         is_evaluated = index == 0 and (needs_evaluator(job) or spec.serve.replicas > 0)
         if group.trainer and (group.external is None or is_evaluated):
-            has_image = bool(group.image) or brings_code(spec.evaluation.template if group.external else group.template)
-            yield _Trainer(group.name, group.trainer.partition(":")[0], entry_modules(group.trainer, apps), has_image)
+            has_code = brings_code(spec.evaluation.template if group.external else group.template)
+            has_image, name = bool(group.image) or has_code, None if has_code else stock_name(group.image)
+            entries = entry_modules(group.trainer, apps)
+            yield _Trainer(group.name, group.trainer.partition(":")[0], entries, has_image, name)
         if (module := module_of(spec.strategy.name)) and traits(spec).has_site_code and group.external is None:
             yield _Trainer(group.name, module, [module], bool(group.image) or brings_code(group.template))
 
@@ -228,6 +237,14 @@ def _check_libraries(selection: Selection, image: Image) -> None:
     if image is Image.STOCK and _libraries(selection, Need.CERTAIN).intersection(missing):
         raise UsageError(found, remedy=remedy)
     warn(f"warning: {found}, so the job may fail. {remedy}")
+
+
+def _warn_without_torch(job: FederatedJob, code: Code, trainers: list[_Trainer], include: tuple[str, ...]) -> None:
+    for trainer in trainers:
+        is_without = trainer.stock_name in ("client", "client-cuda")
+        if is_without and "torch" in _libraries(_select(job, code, [trainer], include), Need.LIKELY):
+            found = f"group {trainer.group} imports torch, which the stock image {trainer.stock_name} lacks"
+            warn(f"warning: {found}, so the job may fail; name client-torch, or no image")
 
 
 def _packed(selection: Selection) -> bytes:
