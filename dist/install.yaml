@@ -2196,8 +2196,9 @@ spec:
                     properties:
                       name:
                         default: SGD
-                        description: A built-in optimizer (SGD, Adam), or a name that
-                          your own trainer understands. Default SGD.
+                        description: SGD or Adam; AdamW for pretrained models and
+                          `TorchTrainer`; or a name that your own trainer understands.
+                          Default SGD.
                         maxLength: 63
                         minLength: 1
                         pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -2207,9 +2208,9 @@ spec:
                           type: number
                         default: {}
                         description: 'Parameters of the optimizer. For SGD: momentum,
-                          weightDecay. For Adam: beta1, beta2, epsilon, weightDecay.
-                          Default momentum 0, beta1 0.9, beta2 0.999, epsilon 1e-8,
-                          weightDecay 0.'
+                          weightDecay. For Adam and AdamW: beta1, beta2, epsilon,
+                          weightDecay. Default momentum 0, beta1 0.9, beta2 0.999,
+                          epsilon 1e-8, weightDecay 0 (for AdamW, 0.01).'
                         maxProperties: 64
                         type: object
                     type: object

@@ -19,6 +19,16 @@ CLASSES: Final[Mapping[str, Sequence[str]]] = {
     "fedjob_client.data.dataset": ("Dataset", "Split"),
 }
 """By module; the modules are read, not imported, since they need the libraries that they adapt."""
+INTERNAL: Final[Mapping[str, Sequence[str]]] = {
+    "TorchTrainer": (
+        *("BOOKKEEPING", "train_with", "module_in_evaluation"),
+        *("tensor_fates", "describe_tensors", "convert_state_dict"),
+    ),
+    "ClientContext": ("column_order", "shared_data", "process_checks"),
+    "Dataset": ("loaded", "loaded_test"),
+    "Split": ("heading", "users_of"),
+}
+"""Members without an underscore that only fedjob's own modules use."""
 
 
 def trainers() -> str:
@@ -49,18 +59,22 @@ def trainers() -> str:
 
 
 def outline(definition: ast.ClassDef, lines: Sequence[str]) -> Iterator[str]:
-    """Yield the lines of a class without private members and without bodies of functions."""
+    """Yield the lines of a class without private or internal members and without bodies of functions."""
     yield from lines[definition.lineno - 1 : definition.body[0].end_lineno]
-    is_shown = False
+    is_shown, internal = False, INTERNAL.get(definition.name, ())
+
+    def is_public(name: str) -> bool:
+        return not name.startswith("_") and name not in internal
+
     for node in definition.body[1:]:
         begin, end = node.lineno, node.end_lineno
         if isinstance(node, ast.FunctionDef):
-            is_shown = not node.name.startswith("_")
+            is_shown = is_public(node.name)
             begin = min([begin, *(decorator.lineno for decorator in node.decorator_list)])
             end = node.body[0].end_lineno
         elif isinstance(node, ast.AnnAssign):
-            is_shown = isinstance(node.target, ast.Name) and not node.target.id.startswith("_")
+            is_shown = isinstance(node.target, ast.Name) and is_public(node.target.id)
         elif isinstance(node, ast.Assign):
-            is_shown = not ast.unparse(node.targets[0]).startswith("_")
+            is_shown = is_public(ast.unparse(node.targets[0]))
         if is_shown:  # a text below an attribute is shown with it
             yield from ["", *lines[begin - 1 : end]] if not isinstance(node, ast.Expr) else lines[begin - 1 : end]

@@ -360,16 +360,17 @@ spec:
                     type: object
                     properties:
                       name:
-                        description: A built-in optimizer (SGD, Adam), or a name that your own trainer understands. Default
-                          SGD.
+                        description: SGD or Adam; AdamW for pretrained models and `TorchTrainer`; or a name that your own
+                          trainer understands. Default SGD.
                         type: string
                         pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                         minLength: 1
                         maxLength: 63
                         default: SGD
                       parameters:
-                        description: 'Parameters of the optimizer. For SGD: momentum, weightDecay. For Adam: beta1, beta2,
-                          epsilon, weightDecay. Default momentum 0, beta1 0.9, beta2 0.999, epsilon 1e-8, weightDecay 0.'
+                        description: 'Parameters of the optimizer. For SGD: momentum, weightDecay. For Adam and AdamW: beta1,
+                          beta2, epsilon, weightDecay. Default momentum 0, beta1 0.9, beta2 0.999, epsilon 1e-8, weightDecay
+                          0 (for AdamW, 0.01).'
                         type: object
                         maxProperties: 64
                         additionalProperties:

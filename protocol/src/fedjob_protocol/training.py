@@ -14,10 +14,11 @@ class Optimizer(Message):
     """The optimizer of the local training. Its state is reset in every round."""
 
     name: Identifier = "SGD"
-    """A built-in optimizer (SGD, Adam), or a name that your own trainer understands. Default SGD."""
+    """SGD or Adam; AdamW for pretrained models and `TorchTrainer`; or a name that your own trainer understands.
+    Default SGD."""
     parameters: Mapping[str, Number] = Field(default={}, max_length=64)
-    """Parameters of the optimizer. For SGD: momentum, weightDecay. For Adam: beta1, beta2, epsilon, weightDecay.
-    Default momentum 0, beta1 0.9, beta2 0.999, epsilon 1e-8, weightDecay 0."""
+    """Parameters of the optimizer. For SGD: momentum, weightDecay. For Adam and AdamW: beta1, beta2, epsilon,
+    weightDecay. Default momentum 0, beta1 0.9, beta2 0.999, epsilon 1e-8, weightDecay 0 (for AdamW, 0.01)."""
 
 
 class Precision(StrEnum):
