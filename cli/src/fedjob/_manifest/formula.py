@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from fedjob._manifest.rehearsal import Rehearsal
 from fedjob._observer import option
+from fedjob_protocol._study.heterogeneity import is_plain
 from fedjob_protocol._study.parameters import COX, ORDINAL, StudyParameters
 from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.errors import shortened
@@ -16,7 +17,8 @@ def has_single_effect(study: StudyParameters) -> bool:
     if (by := study.selection().by) is None:
         return False
     terms = [term for term in study.selection(by.columns).formula.terms if any(by.columns & at.columns for at in term)]
-    return [variable.key for term in terms for variable in term] == [by.key]
+    variables = [variable for term in terms for variable in term]
+    return len(variables) == 1 and (variables[0].key == by.key or (is_plain(by) and is_plain(variables[0])))
 
 
 def has_ordered_outcome(study: StudyParameters) -> bool:

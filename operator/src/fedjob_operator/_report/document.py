@@ -1,5 +1,6 @@
 """The content of a report. Small cells are already hidden in it, so no format can show them."""
 
+import re
 from datetime import datetime
 from typing import Any, Final
 
@@ -370,6 +371,9 @@ class Report(Answer):
         }
 
     def titled(self, column: str) -> str:
-        """Return a column's name with its label or unit."""
-        title = (self.titles or {}).get(column)
-        return f"{column} ({title})" if title else column
+        """Return a column's name with its label or unit; only the label if that has the name."""
+        if not (title := (self.titles or {}).get(column)):
+            return column
+        if re.search(rf"(?<![\w/]){re.escape(column)}(?![\w/])", title, re.IGNORECASE):
+            return title
+        return f"{column}: {title}" if "(" in title else f"{column} ({title})"

@@ -106,7 +106,7 @@ class HeterogeneitySection(Section):
                 any(len(term) > 1 for term in terms)
             ),
             f"{by} is transformed, or in several terms; use it once, as it is or in factor()": (
-                len(terms) > 1 or not all(_is_plain(term[0]) for term in terms)
+                len(terms) > 1 or not all(is_plain(term[0]) for term in terms)
             ),
             f"without an intercept, the coefficients of {by} are no comparisons; keep it in the formula": (
                 not plan.standardisation.centres
@@ -153,7 +153,7 @@ def _mean(values: Floats, weights: Floats) -> Effect:
     return Effect(estimate=np.average(values, weights=weights), standard_error=weights.sum() ** -0.5)
 
 
-def _is_plain(variable: Node) -> bool:
+def is_plain(variable: Node) -> bool:
     """Return whether a variable is a column, or a factor of one in any order."""
     return bool(source_column(bound(variable)["x"] if variable.is_call(*FACTORS) else variable))
 

@@ -12,7 +12,7 @@ import pytest
 import statsmodels.formula.api as smf
 
 from fedjob_client.data.disclosure import Disclosure
-from fedjob_operator._report.document import HIDDEN
+from fedjob_operator._report.document import HIDDEN, Report
 from tests.unit.cli.results.papers import paper
 from tests.unit.study.trials import trial
 
@@ -220,3 +220,33 @@ def test_the_codes_of_an_event_have_no_mean(table):
     found = paper(table.assign(code=np.where(table.ill, 2, table.index % 2)), "Surv(age, code == 2) ~ arm").to_dict()
     assert {*named(found["baseline"]["variables"])} == {*named(found["table1"])} == {"age", "arm"}
     assert found["baseline"]["events"]["overall"]["count"] == table.ill.sum()
+
+
+def test_a_factor_of_a_column_is_named_as_the_column():
+    formula = 'Surv(years, ill) ~ relevel(arm, ref = "placebo") + factor(grade) + strata(.site)'
+    report = paper(trial(), formula, by="arm", site_estimates=True)
+    found = report.to_dict()
+    assert [*named(found["coefficients"], "term")] == ["arm=drug", "grade=2", "grade=3"]
+    assert [*named(found["proportionalHazards"])] == ["arm", "grade", "GLOBAL"]
+    assert (found["siteEffects"][0]["term"], found["tests"][0]["name"]) == ("arm=drug", "grade")
+    assert "grade" in named(found["baseline"]["variables"])
+    page = re.sub("href=.*", "", report.to_text())
+    assert page.count("relevel(") == page.count("factor(") == page.count("Surv(")  # only in the formula
+
+
+def test_two_forms_of_a_column_keep_their_names():
+    terms = named(paper(trial(), "ill ~ factor(grade) + grade:age").to_dict()["coefficients"], "term")
+    assert {"factor(grade)=2", "grade:age"} < terms.keys()
+
+
+@pytest.mark.parametrize(
+    ("column", "title", "expected"),
+    [
+        ("creatinine", "Serum creatinine (mg/dl)", "Serum creatinine (mg/dl)"),
+        ("bmi", "Body mass index (kg/m2)", "bmi: Body mass index (kg/m2)"),
+        ("age", "Stage", "age (Stage)"),
+        ("l", "mg/l", "l (mg/l)"),
+    ],
+)
+def test_a_label_repeats_neither_name_nor_parentheses(column, title, expected):
+    assert Report.model_construct(titles={column: title}).titled(column) == expected

@@ -44,7 +44,7 @@ def with_result(report: Report, study: Study, settings: StudyParameters, result:
         "baseline": arms.model_copy(update={"variables": tuple(at for at in arms.variables if at.name not in codes)}),
         "survival": tuple(group_curves(result, arms, names, least)),
         "log_rank": survival.log_rank,
-        "proportional_hazards": survival.proportional_hazards,
+        "proportional_hazards": survival.proportional_hazards and tuple(map(names.test, survival.proportional_hazards)),
         "omissions": words.omissions if report.omissions else None,
         "warnings": (*map(names.text, result.warnings), *_without_figures(report.warnings, tiny)),
         "notes": (*map(names.text, result.notes), *_notes(result, arms, least), *report.notes),
@@ -99,7 +99,7 @@ def _estimates(words: Wording, arms: ArmTable, table1: Sequence[Variable], least
         "coefficients": tuple(coefficient(each.parts, each.adjusted, names) for each in fit.coefficients),
         "crude": tuple(crude_estimates(result, names, _level_sizes(words, by), hidden, least)),
         "thresholds": tuple(threshold(name, effect, names) for name, effect in fit.thresholds.items()),
-        "tests": fit.tests,
+        "tests": tuple(map(names.test, fit.tests)),
         "site_effects": tuple(site_effects(each, names, sites) for each in result.heterogeneity),
     }
 

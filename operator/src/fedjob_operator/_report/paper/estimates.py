@@ -17,7 +17,7 @@ def coefficient(parts: Sequence[Part], effect: Effect, names: Names) -> Coeffici
     main = names.spelt(parts[0]) if len(parts) == 1 else Part(variable="")
     return Coefficient(
         term=names.term(parts),
-        column=":".join(names.variable(part.variable) for part in parts) or None,
+        column=":".join(names.shown(part.variable) for part in parts) or None,
         contrast=" and ".join((len(parts) > 1 and names.spelt(part).level) or names.contrast(part) for part in parts),
         is_spline=any(part.basis for part in parts),
         level=main.level,

@@ -16,12 +16,15 @@ def row_flow(flow: Flow, events: int | None, names: Names, least: int) -> RowFlo
     # The rest of the incomplete rows would be those of the hidden variables.
     if shown(flow.eligible - flow.analysed - sum(flow.missing[name] for name in gaps)) is None:
         del gaps[:1]
+    titles = {name: names.shown(name) for name in flow.missing}
+    if len({*titles.values()}) < len(titles):
+        titles = {name: names.variable(name) for name in flow.missing}
     return RowFlow(
         offered=None if outside is None or incomplete is None else flow.offered,
         outside_subset=outside,
         eligible=None if incomplete is None else flow.eligible,
         incomplete=incomplete,
-        missing={names.variable(name): rows if name in gaps else None for name, rows in flow.missing.items()},
+        missing={titles[name]: rows if name in gaps else None for name, rows in flow.missing.items()},
         analysed=flow.analysed,
         events=events,
     )

@@ -1,13 +1,14 @@
 """Spell the keys of a study's result as the files and the manifest do."""
 
 import re
+from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
 from fedjob_operator._report.characteristics import has_levels, name_of, spelling
 from fedjob_operator._report.study import Study
 from fedjob_operator.core.clients import site_name
-from fedjob_protocol._study.result import Part, StudyResult, term_name, with_site_names
+from fedjob_protocol._study.result import HypothesisTest, Part, StudyResult, term_name, with_site_names
 from fedjob_protocol.tables._keys import name_key
 from fedjob_protocol.tables.columns import by_column
 from fedjob_protocol.tables.summary import NO, YES, Kind
@@ -25,6 +26,7 @@ class Names:
         described = result.baseline.characteristics if result.baseline else ()
         self._worded = {each.column for each in described if each.column and each.levels == (*_WORDS.values(),)}
         fitted = result.regression.coefficients if result.regression else ()
+        self._factors = self._factor_names(result)
         self._levels = {
             term_name([at]): self.term([at]) for each in fitted for at in each.parts if at.level is not None
         }
@@ -43,6 +45,28 @@ class Names:
         """Return a column's name; an expression stays as it is."""
         column = self.columns.get(name_key(label))
         return name_of(column) if column else label
+
+    def shown(self, label: str) -> str:
+        """Return the name for readers, in which ``relevel(arm, "b")`` and ``factor(arm)`` are just the column."""
+        return self._factors.get(label) or self.variable(label)
+
+    def test(self, test: HypothesisTest) -> HypothesisTest:
+        """Return the test of a term with `shown` names."""
+        name = test.name
+        for label, column in self._factors.items():
+            name = f":{name}:".replace(f":{label}:", f":{column}:")[1:-1]
+        return test.model_copy(update={"name": name})
+
+    def _factor_names(self, result: StudyResult) -> dict[str, str]:
+        """Return the column of each expression that only codes it, unless two variables would get one name."""
+        parts = [at for each in (result.regression.coefficients if result.regression else ()) for at in each.parts]
+        sources = {at.variable: at.column for at in parts}
+        uses = Counter(sources.values())
+        return {
+            label: name_of(self.columns[key])
+            for label, key in sources.items()
+            if key is not None and key in self.columns and uses[key] == 1 and name_key(label) != key
+        }
 
     def level(self, column: str | None, key: str) -> str:
         """Return a value of a column, of an expression, or of ``.site``."""
@@ -67,4 +91,4 @@ class Names:
         """Return a part with names in place of its keys."""
         keys = {"level": part.level, "reference": part.reference}
         levels = {field: self.level(part.column, key) for field, key in keys.items() if key is not None}
-        return part.model_copy(update={"variable": self.variable(part.variable), **levels})
+        return part.model_copy(update={"variable": self.shown(part.variable), **levels})

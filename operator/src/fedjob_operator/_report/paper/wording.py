@@ -96,7 +96,7 @@ class Wording:
         return "Proportional-odds regression" if self.result.model == ORDINAL else model_traits(self.result.model).title
 
     def _name(self, node: Node) -> str:
-        return "site" if node.is_constant(SITE) else self.names.variable(label((node,)))
+        return "site" if node.is_constant(SITE) else self.names.shown(label((node,)))
 
     def _values(self, keys: Iterable[str], joint: str) -> str:
         return joint.join(self.names.level(self.result.outcome.column, key) for key in keys)
