@@ -4,6 +4,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from fedjob._cli.new_manifest import is_replaceable
 from fedjob._cli.output import answer, say
 from fedjob._errors import FedjobError, UsageError
 from fedjob._flower.overrides import clients_in
@@ -20,8 +21,9 @@ def init(
     *,
     substitute: bool = False,
     local_baseline: bool = False,
+    force: bool = False,
 ) -> None:
-    """Write a manifest; existing files are never replaced.
+    """Write a manifest.
 
     Args:
         file: The manifest; ``None`` means ``job.yaml``.
@@ -29,6 +31,7 @@ def init(
         overrides: Changes of the app's manifest.
         substitute: Leave out what the app's manifest cannot do.
         local_baseline: Turn that setting on in the template.
+        force: Replace an existing manifest. Other files are never replaced.
 
     Raises:
         FedjobError: If a file exists or cannot be written, or the Flower app cannot be read.
@@ -47,10 +50,15 @@ def init(
             files[flower / "Dockerfile"] = dockerfile
     for path, text in files.items():
         try:
-            with path.open("x", encoding="utf-8") as stream:
+            with path.open("w" if force and is_replaceable(path) else "x", encoding="utf-8") as stream:
                 stream.write(text)
         except FileExistsError:
-            raise UsageError(f"{path} already exists; use another file, or remove it") from None
+            more = (
+                ", or replace it with --force"
+                if is_replaceable(path)
+                else " (--force replaces only a manifest)" * force
+            )
+            raise UsageError(f"{path} already exists; use another file, or remove it{more}") from None
         except OSError as error:
             raise FedjobError(f"{path}: {error.strerror or error}") from error
         say(f"wrote {path}")

@@ -6,10 +6,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob._cli.init_tables import cell, check_new_manifest, job_name, write_for_federation
+from fedjob._cli.init_tables import cell, job_name, write_for_federation
+from fedjob._cli.new_manifest import check_new_manifest, write_manifest
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
-from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
+from fedjob._errors import EXIT_USAGE, FedjobError, UsageError
 from fedjob._federation import examples as of_federation
 from fedjob._federation.hub import running_hub
 from fedjob._local.folder import choose
@@ -34,21 +35,23 @@ _ALLOWED: Final = (
 _OF_FEDERATION: Final = ("federation", "data", "base", "lora", "secure_aggregation", "overrides", "local_baseline")
 
 
-def init_examples(file: Path, options: Mapping[str, Any], cluster: Cluster | None = None) -> None:
+def init_examples(
+    file: Path, options: Mapping[str, Any], cluster: Cluster | None = None, *, force: bool = False
+) -> None:
     """Write the manifest of a job that fine-tunes a base, given the options of the command.
 
     Raises:
         FedjobError: If the file exists, or base or examples cannot be used. Nothing is written then.
     """
     if options.get("federation") is not None:
-        _from_catalogue(file, options, cluster)
+        _from_catalogue(file, options, cluster, force=force)
         return
     _check(options)
     data = IMAGES if options[IMAGES] else TEXTS
     request = ExamplesRequest(
         data=data,
         paths=options[data],
-        folder=check_new_manifest(file, f"if it has {data}, put --{data} before it"),
+        folder=check_new_manifest(file, f"if it has {data}, put --{data} before it", force=force),
         name=job_name(file) or "job",
         parameters={name: cell(options[name]) for name in _COLUMNS if options[name] is not None},
         lora=bool(options["lora"]),
@@ -72,8 +75,7 @@ def init_examples(file: Path, options: Mapping[str, Any], cluster: Cluster | Non
     choices = [f"note: {choice}" for choice in found.choices]
     above = [f"Fine-tuning on {data}. Check changes with `fedjob survey FILE`, and run it with `fedjob run FILE`."]
     below = [] if found.is_private else ["Found in the examples:", *facts]  # the sites get the manifest, too
-    with file_errors(file), file.open("x", encoding="utf-8") as stream:
-        stream.write(manifest_text(document, [*above, *choices, *baseline_comment(document)], below))
+    write_manifest(file, manifest_text(document, [*above, *choices, *baseline_comment(document)], below), force=force)
     run = choose(found.document["metadata"]["name"], None, resume=False).path
     answer(
         {"files": [str(file)], "notes": [*survey.notes, *found.choices], "warnings": survey.warnings},
@@ -83,13 +85,13 @@ def init_examples(file: Path, options: Mapping[str, Any], cluster: Cluster | Non
     )
 
 
-def _from_catalogue(file: Path, options: Mapping[str, Any], cluster: Cluster | None) -> None:
+def _from_catalogue(file: Path, options: Mapping[str, Any], cluster: Cluster | None, *, force: bool) -> None:
     if others := [name for name, value in options.items() if value not in (None, ()) and name not in _OF_FEDERATION]:
         flag = "table" if others[0] == "tables" else others[0].replace("_", "-")
         raise UsageError(f"--{flag} is not for fine-tuning in a federation, whose sites name their examples; omit it")
     if options["base"] is None:
         raise UsageError("name the model to fine-tune with --base; `fedjob federation show` lists those of the sites")
-    name, folder = options["federation"], check_new_manifest(file, "name the sites' data with --data")
+    name, folder = options["federation"], check_new_manifest(file, "name the sites' data with --data", force=force)
     request = of_federation.TuningRequest(
         name=job if (job := job_name(file) or "job") != "job" else "study",
         lora=bool(options["lora"]),
@@ -98,7 +100,7 @@ def _from_catalogue(file: Path, options: Mapping[str, Any], cluster: Cluster | N
     )
     offers = running_hub(name, cluster, folder).offers()
     found = of_federation.draft_examples(name, offers, request)
-    write_for_federation(file, found, name, cluster, local_baseline=options.get("local_baseline"))
+    write_for_federation(file, found, name, cluster, local_baseline=options.get("local_baseline"), force=force)
 
 
 def _check(options: Mapping[str, Any]) -> None:

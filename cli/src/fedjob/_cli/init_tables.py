@@ -11,9 +11,11 @@ from typing import Any, Final
 from pydantic.alias_generators import to_camel
 
 from fedjob._cli.federation import cluster_options
+from fedjob._cli.new_manifest import check_new_manifest, write_manifest
 from fedjob._cli.output import answer, say
+from fedjob._cli.recode_hints import with_recode_hints
 from fedjob._cluster.client import Cluster
-from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
+from fedjob._errors import EXIT_USAGE, FedjobError, UsageError
 from fedjob._federation.draft import FederationDraft, draft_for
 from fedjob._federation.hub import running_hub
 from fedjob._manifest.baseline import baseline_comment, with_baseline
@@ -37,20 +39,22 @@ _JOB_NAME: Final = re.compile(r"[a-z]([a-z0-9-]{0,28}[a-z0-9])?")
 _RECODE: Final = re.compile(r"(?:(?P<site>[^:={]*):)?(?P<column>.+?)=\s*(?P<rules>\{.*)", re.DOTALL)
 
 
-def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None = None) -> None:
+def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None = None, *, force: bool = False) -> None:
     """Write the manifest of a study, given the options of the command.
 
     Raises:
         FedjobError: If the file exists, or the tables cannot be used. Nothing is written then.
     """
-    request = _request(options, check_new_manifest(file, "if it is a table, put --table before it"))
+    request = _request(options, check_new_manifest(file, "if it is a table, put --table before it", force=force))
     if options.get("federation") is not None:
-        _from_catalogue(file, request, options, cluster)
+        _from_catalogue(file, request, options, cluster, force=force)
         return
     with _explained(file):
         found = draft(request)
     survey = found.rehearsal.survey
-    for line in findings(survey):
+    for line in with_recode_hints(
+        findings(survey), [group["name"] for group in found.document["spec"]["clientGroups"]]
+    ):
         say(line)
     if survey.errors:
         answer({"files": [], "errors": survey.errors})
@@ -61,8 +65,7 @@ def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None 
     below = [f"Found in the {'analysed' if request.study else 'training'} rows:", *contents(survey), *findings(survey)]
     if found.is_private:  # the sites get the manifest, too
         below = []
-    with file_errors(file), file.open("x", encoding="utf-8") as stream:
-        stream.write(manifest_text(document, [*above, *baseline_comment(document)], below))
+    write_manifest(file, manifest_text(document, [*above, *baseline_comment(document)], below), force=force)
     answer(
         {"files": [str(file)], "notes": [*survey.notes, *found.choices], "warnings": survey.warnings},
         *choices,
@@ -71,42 +74,32 @@ def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None 
     )
 
 
-def check_new_manifest(file: Path, advice_for_data: str) -> Path:
-    """Return the absolute folder of a manifest to write; raise `UsageError` if there is none, or the file exists."""
-    if file.exists():
-        is_manifest = file.suffix.lower() in (".yaml", ".yml", ".json")
-        advice = "name a new one, as in `fedjob init other.yaml …`, or remove it"
-        raise UsageError(f"{file} already exists; {advice if is_manifest else advice_for_data}")
-    if not (folder := file.parent.resolve()).is_dir():
-        raise UsageError(f"there is no folder {file.parent}; create it first")
-    return folder
-
-
 def job_name(file: Path) -> str | None:
     """Return the name that a manifest's file gives its job, if it makes a valid one."""
     name = re.sub(r"[ _.]+", "-", file.stem.lower())
     return name if _JOB_NAME.fullmatch(name) else None
 
 
-def _from_catalogue(file: Path, request: Request, options: Mapping[str, Any], cluster: Cluster | None) -> None:
+def _from_catalogue(
+    file: Path, request: Request, options: Mapping[str, Any], cluster: Cluster | None, *, force: bool
+) -> None:
     name = options["federation"]
     if (job := job_name(file)) not in (None, "job"):  # the sites tell jobs apart by their names
         request = replace(request, overrides=(f'metadata.name="{job}"', *request.overrides))
     offers = running_hub(name, cluster, request.folder).offers()
     with _explained(file):
         found = draft_for(name, offers, request, data=options["data"], secure=options["secure_aggregation"])
-    write_for_federation(file, found, name, cluster, local_baseline=options.get("local_baseline"))
+    write_for_federation(file, found, name, cluster, local_baseline=options.get("local_baseline"), force=force)
 
 
 def write_for_federation(
-    file: Path, found: FederationDraft, name: str, cluster: Cluster | None, *, local_baseline: bool | None
+    file: Path, found: FederationDraft, name: str, cluster: Cluster | None, *, local_baseline: bool | None, force: bool
 ) -> None:
     """Write a manifest that was drafted from the catalogue of a federation."""
     document = with_baseline(found.document, is_wanted=local_baseline)
     lines = [*(f"note: {line}" for line in found.notes), *(f"warning: {line}" for line in found.warnings)]
     title = f"A study of the federation {name}. Check changes with `fedjob validate FILE{cluster_options(cluster)}`."
-    with file_errors(file), file.open("x", encoding="utf-8") as stream:
-        stream.write(manifest_text(document, [title, *lines, *baseline_comment(document)], []))
+    write_manifest(file, manifest_text(document, [title, *lines, *baseline_comment(document)], []), force=force)
     answer(
         {"files": [str(file)], "notes": found.notes, "warnings": found.warnings},
         *lines,

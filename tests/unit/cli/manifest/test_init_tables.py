@@ -1,5 +1,7 @@
 """``fedjob init --table``: names, quoting and wrong usage."""
 
+import re
+import shlex
 from pathlib import Path
 
 import pytest
@@ -7,11 +9,13 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
+from fedjob._cli.recode_hints import with_recode_hints
 from fedjob._manifest.formula import has_single_effect
 from fedjob._manifest.tables import group_names, site_of
 from fedjob._manifest.writing import manifest_text
 from fedjob_operator.api.types import Label
 from fedjob_protocol._study.parameters import StudyParameters
+from fedjob_protocol.tables._warnings import far, missing_code
 from fedjob_protocol.yaml_files import read_documents
 from tests.integration.steering import invoke
 
@@ -32,6 +36,11 @@ def test_groups_are_named_after_their_files_or_folders():
     [
         ("Arm + age", True),
         (".", True),
+        ('relevel(arm, ref = "b") + age', True),
+        ('relevel(factor(arm), ref = "2")', True),
+        ("factor(arm, levels = c(2, 1))", True),
+        ("factor(arm) * age", False),
+        ("log(arm)", False),
         (". - arm", False),
         ("arm * age", False),
         ("arm + I(arm^2)", False),
@@ -76,6 +85,8 @@ def test_text_stays_text_in_values_and_comments(texts):
         ("--table a.csv --table b.csv --label y --clients 3", "divides one table"),
         ("--table c.csv --label y", "does not exist"),
         ("--table a.csv b.csv --label y", "b.csv already exists; if it is a table, put --table before it"),
+        ("--table a.csv b.csv --label y --force", "--force replaces only a manifest"),
+        ("a.csv --force", "--force replaces only a manifest"),
         ("--table a.csv b.csv c.csv --label y", "put --table before each table"),
         ("--table a.csv --formula y~x --recode a:x={} --recode a.csv:x={}", "twice"),
         ("--table a.csv --label y absent/job.yaml", "no folder absent"),
@@ -121,3 +132,39 @@ def test_a_setting_that_the_chosen_model_refuses_is_not_drafted(tmp_path, settin
     done = invoke("init", "--table", "a.csv", "--label", "ill", "--set", f"spec.training.{setting}", cwd=tmp_path)
     assert (done.exit_code, f"spec.training.{setting.partition('=')[0]}: " in done.stderr) == (2, True), done.stderr
     assert not (tmp_path / "job.yaml").exists()
+
+
+def test_force_replaces_a_manifest(tmp_path):
+    invoke("init", cwd=tmp_path)
+    first = (tmp_path / "job.yaml").read_text("utf-8")
+    refused = invoke("init", "--local-baseline", cwd=tmp_path)
+    assert (refused.exit_code, "replace it with --force" in refused.stderr) == (2, True)
+    assert invoke("init", "--local-baseline", "--force", cwd=tmp_path).exit_code == 0
+    assert (tmp_path / "job.yaml").read_text("utf-8") != first
+
+
+@pytest.mark.parametrize(
+    ("warning", "options"),
+    [
+        (missing_code("a, b", "'bmi'"), ["a:bmi={missing: [999]}", "b:bmi={missing: [999]}"]),
+        (missing_code("at least one site", repr("donor's age")), ["donor's age={missing: [999]}"]),
+        (far("b", "'crp'"), ["b:crp={factor: FACTOR}"]),
+        (far("at least one site", "'crp'"), ["SITE:crp={factor: FACTOR}"]),
+    ],
+)
+def test_a_warning_ends_with_its_options(warning, options):
+    line, note = with_recode_hints([f"warning: {warning}"], ["a", "b"])
+    assert line.startswith(f"warning: {warning}; ")
+    assert shlex.split(line.rpartition(", add ")[2]) == [word for each in options for word in ("--recode", each)]
+    assert "--force" in note
+
+
+@pytest.mark.slow
+def test_the_option_of_a_warning_can_be_pasted(tmp_path):
+    rows = "".join(f"{at % 2},{999 if at < 6 else 20 + at % 11}\n" for at in range(60))
+    (tmp_path / "a.csv").write_text(f"ill,bmi\n{rows}")
+    command = ("init", "--table", "a.csv", "--formula", "ill ~ bmi")
+    (option,) = re.findall(r"add (--recode .*)", invoke(*command, cwd=tmp_path).stdout)
+    again = invoke(*command, *shlex.split(option), "--force", cwd=tmp_path)
+    assert (again.exit_code, "warning" in again.stdout) == (0, False)
+    assert "missing: [999]" in (tmp_path / "job.yaml").read_text("utf-8")

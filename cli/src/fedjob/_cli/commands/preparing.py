@@ -199,10 +199,11 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     help="Let each site also train alone, so that the report shows whether federating helps.",
 )
 @click.option("--clients", type=click.IntRange(1, 10_000), help="Divide the data of one site among this many clients.")
+@click.option("--force", is_flag=True, help="Replace FILE if it is a manifest.")
 @OVERRIDES
 @ON_CLUSTER
 def init_command(
-    file: Path | None, flower: Path | None, cluster: "Cluster | None", *, substitute: bool, **study: Any
+    file: Path | None, flower: Path | None, cluster: "Cluster | None", *, substitute: bool, force: bool, **study: Any
 ) -> None:
     """Write a commented manifest to FILE (default: job.yaml).
 
@@ -228,14 +229,14 @@ def init_command(
     if all(value in (None, ()) for name, value in study.items() if name != "local_baseline"):
         from fedjob._cli.init import init
 
-        init(file, flower, overrides, substitute=substitute, local_baseline=bool(study["local_baseline"]))
+        init(file, flower, overrides, substitute=substitute, local_baseline=bool(study["local_baseline"]), force=force)
     elif flower is None and any(study[name] not in (None, ()) for name in _OF_FINE_TUNING):
         from fedjob._cli.init_examples import init_examples
 
-        init_examples(file or Path("job.yaml"), study, cluster)
+        init_examples(file or Path("job.yaml"), study, cluster, force=force)
     elif flower is None:
         from fedjob._cli.init_tables import init_tables
 
-        init_tables(file or Path("job.yaml"), study, cluster)
+        init_tables(file or Path("job.yaml"), study, cluster, force=force)
     else:
         raise click.UsageError("--flower cannot be combined with the options for tables, pictures and texts")
