@@ -96,4 +96,7 @@ def test_a_large_file_in_another_order_is_predicted_like_its_numbers(clean, tmp_
 def test_predictions_show_names_and_probabilities(clean, tmp_path):
     (tmp_path / "new.csv").write_text("b,a,c\n-9000,9000,0\n9000,-9000,0\n")
     lines = predicted(clean[0], tmp_path / "new.csv").splitlines()
-    assert lines[1:] == ["  0: ill  (probability 1.000)", "  1: well  (probability 1.000)"]
+    assert lines[1:] == [
+        "  0: ill  (probability 1.000)  P(ill) = 1.000",
+        "  1: well  (probability 1.000)  P(ill) = 0.000",
+    ]

@@ -38,6 +38,8 @@ class Inputs:
     samples: int
     """Number of held-out examples if there is no other input."""
     texts: tuple[str, ...] = ()
+    id_column: str | None = None
+    """Column of a table whose cells identify the predictions."""
 
     @property
     def are_samples(self) -> bool:
@@ -67,9 +69,10 @@ class Inputs:
 
     @property
     def path(self) -> str:
-        """Path of the request, with the options for images."""
+        """Path of the request, with the options for images or a table."""
         options = {"size": self.image_size, "invert": "1" if self.is_inverted else None}
-        query = urlencode({name: value for name, value in options.items() if value and self.images})
+        options = options if self.images else {"id": self.id_column}
+        query = urlencode({name: value for name, value in options.items() if value})
         return f"{PREDICT_PATH}?{query}" if query else PREDICT_PATH
 
 

@@ -21,18 +21,20 @@ from fedjob._results.models import check_has_model, choose_round, manifest_folde
 from fedjob._results.own_model import identified
 from fedjob._results.requests import example_requests, json_requests, picture_requests
 from fedjob._results.source import Source
-from fedjob_operator.api._examples import class_names, examples_kind
+from fedjob_operator.api._examples import class_names, examples_kind, job_traits
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config, server_config
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.config import Device
 from fedjob_protocol.routes import CLIENT_PORT, MAX_JSON_BODY_BYTES
-from fedjob_protocol.tables.summary import TEXTS
+from fedjob_protocol.tables.summary import TEXTS, Outcome
 
 Send: TypeAlias = Callable[[dict[str, Any]], bytes]
 Predicted: TypeAlias = tuple[dict[str, Any], dict[str, str]]
 """The answer of ``/predict``, and the classes as the sites spell them."""
+LOG_HAZARD_RATIO: Final = "logHazardRatio"
+"""The ``scale`` of the outputs of a Cox model."""
 _OF_THE_CLIENT: Final = ("index", "data", "trainer", "trainer_path")
 
 
@@ -52,6 +54,19 @@ def prediction(
         raise UsageError(f"use {option('--model')} or {option('--checkpoint')}, not both")
     job = source.load()
     check_has_model(source, job)
+    if inputs.id_column is not None and (inputs.inputs is None or examples_kind(job) or job.status.survey is None):
+        raise UsageError("--id needs a table in --inputs, and a job with the dataset table; omit it")
+    found, names = _answer(source, job, inputs, which, code, model)
+    if inputs.id_column is not None and "ids" not in found:
+        raise ResultError("the model server is too old for --id; add --checkpoint ROUND to predict on this machine")
+    if job_traits(job).outcome is Outcome.SURVIVAL:
+        found["scale"] = LOG_HAZARD_RATIO
+    return found, names
+
+
+def _answer(
+    source: Source, job: FederatedJob, inputs: Inputs, which: str | None, code: Code | None, model: Path | bytes | None
+) -> Predicted:
     if isinstance(source, ClusterJob):
         if inputs.are_samples:
             other = option("--text" if examples_kind(job) == TEXTS else "--image")
@@ -146,7 +161,7 @@ def _ask(send: Send, parts: Iterator[dict[str, Any]]) -> dict[str, Any]:
             break
         if "files" in part and more.get("notes") == found.get("notes"):
             more.pop("notes", None)
-        for name in more.keys() & {"outputs", "probabilities", "notes", "labels", "inputs"}:
+        for name in more.keys() & {"outputs", "probabilities", "notes", "labels", "inputs", "ids"}:
             found.setdefault(name, []).extend(more[name])
     return found
 

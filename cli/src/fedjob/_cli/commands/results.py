@@ -16,7 +16,7 @@ from fedjob._cli.commands.options import (
     TENSORBOARD,
     PathType,
 )
-from fedjob._cli.commands.root import cli
+from fedjob._cli.commands.root import cli, select_output
 
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster
@@ -176,6 +176,16 @@ def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -
     metavar="FILE",
     help="Use this file from `fedjob model pull` or `fedjob-client export`, such as a personal model.",
 )
+@click.option("--id", "id_column", metavar="COLUMN", help="Column of the table that identifies its rows in the output.")
+@click.option(
+    "-o",
+    "--output",
+    "kind",
+    type=click.Choice(["text", "json", "csv"]),
+    default="text",
+    callback=select_output,
+    help="Output format. csv has the probability of each class.",
+)
 @ON_CLUSTER
 def predict_command(
     target: str,
@@ -185,15 +195,20 @@ def predict_command(
     model: Path | None,
     **options: Any,
 ) -> None:
-    """Predict with a model of a run or job. If the job has model servers, they compute the predictions."""
+    """Predict with a model of a run or job. If the job has model servers, they compute the predictions.
+
+    For two classes, P(CLASS) is the probability of the second class, the event. A Cox model predicts a log hazard
+    ratio, not a risk.
+    """
     from fedjob._cli.predict import predict, predict_on_cluster
     from fedjob._results.inputs import Inputs
 
+    as_csv = options.pop("kind") == "csv"
     inputs = Inputs(**options)
     if cluster is not None:
-        predict_on_cluster(cluster, target, inputs, which=which, trainer_path=trainer_path, model=model)
+        predict_on_cluster(cluster, target, inputs, which=which, trainer_path=trainer_path, model=model, as_csv=as_csv)
     else:
-        predict(Path(target), inputs, which=which, trainer_path=trainer_path, model=model)
+        predict(Path(target), inputs, which=which, trainer_path=trainer_path, model=model, as_csv=as_csv)
 
 
 @cli.command("verify")

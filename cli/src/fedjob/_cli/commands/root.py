@@ -28,9 +28,11 @@ TASKS = (
 """Headings of ``--help``, with their commands in the order of use."""
 
 
-def _select_output(context: click.Context, _parameter: click.Parameter, value: str) -> None:
+def select_output(context: click.Context, _parameter: click.Parameter, value: str) -> str:
+    """Apply the value of ``--output``, and return it."""
     if value == "json":
         context.with_resource(answers_in_json())
+    return value
 
 
 OUTPUT = click.Option(
@@ -38,7 +40,7 @@ OUTPUT = click.Option(
     type=click.Choice(["text", "json"]),
     default="text",
     expose_value=False,
-    callback=_select_output,
+    callback=select_output,
     help="Output format.",
 )
 

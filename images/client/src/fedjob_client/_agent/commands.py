@@ -1,7 +1,6 @@
 """The commands of a site in a federation. Each imports what it needs, since every client starts with this module."""
 
 import asyncio
-import csv
 import os
 import sys
 from collections.abc import Iterator
@@ -130,11 +129,12 @@ def predict(
         where: The site's folder.
     """
     from fedjob_client._agent.prediction import predictions
+    from fedjob_protocol._prediction_table import write_csv
 
     with _reporting():
         rows, notes = predictions(where.open(), job, file, is_alone=alone)
     sys.stderr.writelines(f"note: {printable(note)}\n" for note in notes)
-    csv.writer(sys.stdout, lineterminator="\n").writerows([printable(str(cell)) for cell in row] for row in rows)
+    write_csv(rows, sys.stdout)
 
 
 def export(

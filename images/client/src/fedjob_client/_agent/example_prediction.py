@@ -14,6 +14,7 @@ from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.site._examples import set_parameters
 from fedjob_client.tables.trainer import TableTrainer
+from fedjob_protocol._prediction_table import prediction_table
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.tables.summary import IMAGES
 
@@ -32,15 +33,7 @@ def example_predictions(
         raise ModelError(f"{serving.model_file} does not list its classes; ask the coordinator for the model")
     trainer.prepare(model.preparation)
     found = predict_examples(trainer, model.params, inputs)
-    header = [
-        "file" if has_pictures else "row",
-        "prediction",
-        *(f"probability_{at}" for at in found.get("classes", ())),
-    ]
-    results = zip(names, found["outputs"], found.get("probabilities") or [()] * len(names), strict=True)
-    return iter(
-        [header, *([name, output, *(f"{at:.6g}" for at in chances)] for name, output, chances in results)]
-    ), notes
+    return prediction_table(found, {}, {"file" if has_pictures else "row": names}), notes
 
 
 def _texts(path: Path, own: Mapping[str, Any]) -> tuple[list[str], LazyExamples, list[str]]:

@@ -1,7 +1,7 @@
 """Apply the model of a complete job to new data at the site. Nothing is sent, and no code of the job runs."""
 
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,7 @@ from fedjob_client.site.policy import Site
 from fedjob_client.tables.prediction import predict_rows, read_rows
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_protocol._durable import write_durably
-from fedjob_protocol.config import ClientConfig
+from fedjob_protocol._prediction_table import prediction_table
 from fedjob_protocol.tables._keys import value_key
 
 
@@ -58,13 +58,5 @@ def _predictions(
     trainer.prepare(model.preparation)
     rows = read_rows(None, {file.name: content}, entry.model_extra or {}, model.preparation)
     found = predict_rows(trainer, model.params, rows)
-    return _table(found, config), found.get("notes", [])
-
-
-def _table(found: Mapping[str, Any], config: ClientConfig) -> Iterator[list[Any]]:
     spelt = {value_key(name): name for name in config.data.parameters.get("classes") or ()}
-    names = {key: spelt.get(str(key), key) for key in found.get("classes", ())}
-    chances = found.get("probabilities")
-    yield ["row", "prediction", *(f"probability_{name}" for name in names.values() if chances)]
-    for at, output in enumerate(found["outputs"]):
-        yield [at + 1, names.get(output, output), *(f"{each:.6g}" for each in (chances[at] if chances else ()))]
+    return prediction_table(found, spelt), found.get("notes", [])

@@ -64,6 +64,8 @@ class PredictAnswer(BaseModel):
     """For ``samples`` of a language model: the parts that it has continued."""
     notes: list[str] | None = None
     """For tables: guesses about the file, and cells that were replaced."""
+    ids: list[str] | None = None
+    """For tables: the cells of the column that ``?id=`` names."""
 
 
 def pixel_rows(service: Service, request: Request, files: Mapping[str, bytes]) -> tuple[list[Any], Size]:
@@ -166,7 +168,7 @@ async def predict_for_examples(
 
 
 async def predict_for_table(
-    service: Service, loaded: Loaded, wanted: PredictRequest, files: Mapping[str, bytes]
+    service: Service, loaded: Loaded, wanted: PredictRequest, files: Mapping[str, bytes], id_column: str | None
 ) -> Response:
     model, trainer = _last_model(service), loaded.trainer
 
@@ -176,7 +178,7 @@ async def predict_for_table(
         assert model.preparation is not None
         if wanted.samples is not None:
             return predict_held_out(trainer, model.params, wanted.samples)
-        rows = read_rows(wanted.inputs, files, loaded.config.data.parameters, model.preparation)
+        rows = read_rows(wanted.inputs, files, loaded.config.data.parameters, model.preparation, id_column)
         return predict_rows(trainer, model.params, rows)
 
     return JSONResponse({**await _in_worker(service, work), "round": model.round})

@@ -72,7 +72,7 @@ async def predict(request: Request) -> Response:
     ``?invert=1`` swaps black and white; for digits, this is automatic if most of a picture is light.
 
     A model of tables takes a file as it is, in the same way. So does a job with the data set ``images`` or ``texts``,
-    which needs no size.
+    which needs no size. For a table, ``?id=COLUMN`` returns the cells of that column as ``ids``.
 
     Other inputs are divided by ``data.parameters.scale`` of the job, as the features of its files are.
     """
@@ -80,13 +80,14 @@ async def predict(request: Request) -> Response:
     content_type = request.headers.get("Content-Type", "")
     is_form = content_type.startswith("multipart/form-data")
     body = await read_body(request, _form_limit(service.loaded) if is_form else routes.MAX_JSON_BODY_BYTES)
-    kind = examples_kind(service)
+    kind, id_column = examples_kind(service), request.query_params.get("id")
     if is_form and kind:
         return await predict_for_examples(service, request, PredictRequest(), listed_files(content_type, body))
     if is_form and service.loaded and service.loaded.context.column_order and "size" not in request.query_params:
         return await predict_for_csv(service, service.loaded, uploaded_files(content_type, body))
     if is_form and service.loaded and isinstance(service.loaded.trainer, TableTrainer):
-        return await predict_for_table(service, service.loaded, PredictRequest(), uploaded_files(content_type, body))
+        files = uploaded_files(content_type, body)
+        return await predict_for_table(service, service.loaded, PredictRequest(), files, id_column)
     size = None
     if is_form:
         rows, size = pixel_rows(service, request, uploaded_files(content_type, body))
@@ -107,7 +108,7 @@ async def predict(request: Request) -> Response:
     if kind:
         return await predict_for_examples(service, request, wanted, ())
     if isinstance(service.loaded.trainer, TableTrainer):
-        return await predict_for_table(service, service.loaded, wanted, {})
+        return await predict_for_table(service, service.loaded, wanted, {}, id_column)
     return await predict_for_job(service, service.loaded, wanted, size)
 
 

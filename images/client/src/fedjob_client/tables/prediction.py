@@ -7,31 +7,52 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_client.data.reading.keys import name_key
-from fedjob_client.data.reading.options import FileFormat
+from fedjob_client.data.reading.options import FileFormat, Wanted
 from fedjob_client.data.reading.reader import read_table, table_of
 from fedjob_client.data.reading.table import Table
 from fedjob_client.errors import DataError
 from fedjob_client.tables.preprocessing import inputs, substitutions, wanted_by
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Array, Params
+from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import Outcome
 
 _BLOCK_CELLS: Final = 1 << 21
 """Inputs that are built at a time: a column with many values has as many indicators."""
+_CELL_REMEDY: Final = "correct the cell, or leave it empty if the value is unknown"
 
 
-def read_rows(given: Any, files: Mapping[str, bytes], parameters: Mapping[str, Any], preparation: Preparation) -> Table:
+def read_rows(
+    given: Any,
+    files: Mapping[str, bytes],
+    parameters: Mapping[str, Any],
+    preparation: Preparation,
+    id_column: str | None = None,
+) -> Table:
     """Return the rows of one file, or of a list of objects; ``parameters`` are those of the job's data.
 
     Raises:
-        DataError: They cannot be read.
+        DataError: They cannot be read, or lack the column that identifies them.
     """
+    wanted = replace(wanted_by(preparation), allows_idle_rules=True, cell_remedy=_CELL_REMEDY)
+    if id_column is not None:
+        wanted = replace(wanted, verbatim=name_key(id_column), groups=frozenset({name_key(id_column)}))
+    table = _read(given, files, parameters, preparation, wanted)
+    if id_column is not None and table.verbatim is None:
+        problem = f"has no column {id_column!r} to identify the rows"
+        raise DataError(f"{table.source}: {problem}; name one of {shortened(table.keys, 20)}")
+    return table
+
+
+def _read(
+    given: Any, files: Mapping[str, bytes], parameters: Mapping[str, Any], preparation: Preparation, wanted: Wanted
+) -> Table:
     # The other settings describe how a site saved its file, not this one.
     shared = {name: parameters[name] for name in ("missingValues", "columns", "recode") if name in parameters}
     if (rules := parameters.get("recodeInputs")) is not None:
         shared["recode"] = rules
-    settings, wanted = FileFormat.model_validate(shared), replace(wanted_by(preparation), allows_idle_rules=True)
+    settings = FileFormat.model_validate(shared)
     unnamed = settings.model_copy(update={"columns": None})
     if not files:
         if not (isinstance(given, list) and given and all(isinstance(row, dict) for row in given)):
@@ -70,9 +91,8 @@ def predict_rows(trainer: TableTrainer, params: Params, table: Table) -> dict[st
     blocks = np.array_split(np.arange(table.rows), 1 + table.rows * len(preparation.terms) // _BLOCK_CELLS)
     outputs = [np.asarray(trainer.predict(params, inputs(table, rows, preparation).astype(dtype))) for rows in blocks]
     notes = [*table.notes, *substitutions(table, preparation)]
-    return _answer(np.concatenate(outputs) if outputs[1:] else outputs[0], preparation) | (
-        {"notes": notes} if notes else {}
-    )
+    found = _answer(np.concatenate(outputs) if outputs[1:] else outputs[0], preparation)
+    return found | ({"notes": notes} if notes else {}) | ({"ids": table.verbatim} if table.verbatim else {})
 
 
 def predict_held_out(trainer: TableTrainer, params: Params, count: int) -> dict[str, Any]:

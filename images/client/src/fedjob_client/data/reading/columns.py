@@ -83,6 +83,14 @@ class Columns:
         texts = texts.combine_chunks() if isinstance(texts, pa.ChunkedArray) else texts
         return as_numpy(pc.dictionary_encode(texts).indices.fill_null(-1)).astype(np.int64)
 
+    def texts(self, place: int) -> list[str]:
+        """Return the cells as they are written, so that 007 stays 007."""
+        self._check_formulas(place)
+        return [
+            "" if cell is None else f"{cell:.0f}" if isinstance(cell, float) and cell.is_integer() else str(cell)
+            for cell in self._grid.columns[place].to_pylist()
+        ]
+
     def patients(self, place: int) -> Array | None:
         """Return `groups` of a column if it seems to identify patients."""
         grid = self._grid
@@ -120,7 +128,11 @@ class Columns:
         if not row and self._grid.header:
             rule += ", or subheader: 1 if the row is no example"
         remedy = self._remedy or f"{rule}; or list it in missingValues, or the column in categorical or ignore"
-        return grid.refusal(row, place, f"is not a number; {remedy}")
+        words = {text.strip().lower() for text in distinct(grid.columns[place])[0][:MAX_LEVELS].to_pylist()}
+        has_answers = value_key(cell) not in (YES, NO) and any(
+            word.isalpha() and value_key(word) in (YES, NO) for word in words
+        )
+        return grid.refusal(row, place, f"is not a number{', nor yes or no' * has_answers}; {remedy}")
 
     def _words(self, place: int, column: Column, kind: Kind | None) -> Column:
         texts, codes = distinct(self._grid.columns[place])

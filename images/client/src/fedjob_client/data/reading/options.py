@@ -97,6 +97,10 @@ class Wanted:
     """True if rows of a text file may end early, because the caller refuses empty cells in the columns that it uses."""
     allows_idle_rules: bool = False
     """True if `FileFormat.recode` was written for another file, which may have further columns."""
+    verbatim: str | None = None
+    """One of `groups` whose cells are needed as texts, as `Table.verbatim`."""
+    cell_remedy: str = ""
+    """The advice for a word among numbers, for a reader who cannot change the settings."""
     offered: Mapping[str, ColumnTerms] | None = None
     """If set, the file has to fit these terms, and no note or list of names tells of its other columns."""
 

@@ -67,7 +67,7 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
     kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
     check = partial(refuse_identifying, grid, form=settings, wanted=wanted, lists=("categorical", "numeric"))
     check(place for key, place in places.items() if key in kinds)
-    cells = Columns(grid, settings, notes)
+    cells = Columns(grid, settings, notes, wanted.cell_remedy)
     read = cells.read_all({place: kinds.get(key) for key, place in places.items()})
     columns = dict(zip(places, read, strict=True))
     if not wanted.trusts_names:
@@ -94,6 +94,7 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
         groups={key: cells.groups(place) for key, place in used.items() if key in wanted.groups},
         identifiers={key: codes for key, codes in patients.items() if codes is not None and key != wanted.user},
         users=user_keys(grid, used[wanted.user], settings) if wanted.user in used else None,
+        verbatim=cells.texts(used[wanted.verbatim]) if wanted.verbatim in used else None,
     )
 
 

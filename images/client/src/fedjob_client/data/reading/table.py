@@ -52,3 +52,5 @@ class Table:
     """The same for columns that seem to identify patients; also outside of `Wanted.only`, but not ignored ones."""
     users: Array | None = None
     """For `Wanted.user`: a hash of each row's id."""
+    verbatim: list[str] | None = None
+    """For `Wanted.verbatim`: the text of each cell."""
