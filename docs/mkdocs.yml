@@ -122,6 +122,7 @@ nav:
     - Disclosure limits: consortium/disclosure.md
     - Requiring privacy protections: consortium/require-privacy.md
   - Data protection:
+    - For ethics boards: consortium/ethics.md
     - What leaves a site: consortium/what-leaves.md
     - What can still be learned: consortium/remaining-risks.md
     - The audit log: consortium/audit-log.md
