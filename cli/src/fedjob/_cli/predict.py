@@ -91,7 +91,7 @@ def _show(found: dict[str, Any], names: Mapping[str, str]) -> None:
         chance = f"  (probability {max(chances[number]):.3f})" if chances and (has_names or "notes" in found) else ""
         label = "" if labels is None else f"  (true: {text(labels[number])})"
         meaning = ""
-        if chance and not inputs and len(chances[number]) == 2:
+        if chances and chance and not inputs and len(chances[number]) == 2:
             meaning = f"  P({text((found.get('classes') or (0, 1))[1])}) = {chances[number][1]:.3f}"
         elif found.get("scale") == LOG_HAZARD_RATIO:
             meaning = f"  (log hazard ratio; hazard ratio {math.exp(output) if output < 700 else math.inf:.3g})"
