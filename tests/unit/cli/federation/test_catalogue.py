@@ -151,7 +151,7 @@ def test_a_site_without_the_data_is_no_member_and_the_others_must_allow_that():
         ({"label": "sex", "positive": ["woman"]}, "female, male, but positive lists none"),
         ({"label": "stage", "model": "logistic"}, "list those that count as the event"),
         ({"formula": "Surv(age, ill) ~ sex"}, "exact event times are not allowed"),
-        ({"formula": "ill ~ factor(age)"}, "need the values of column 'age'"),
+        ({"formula": "ill ~ factor(age)"}, "needs the values of column 'age'"),
         ({"formula": "ill ~ age * .site"}, "allowSiteEstimates"),
         ({"formula": "stage ~ age", "model": "logistic"}, "list those that count as the event"),
         ({"time": "age", "event": "sex"}, "list those that count as the event"),
