@@ -726,7 +726,8 @@ spec:
                 description: 'Volumes for the state of clients, such as an optimizer.
                   May be changed; existing pods and PersistentVolumeClaims stay as
                   they are. Default: clients get volumes only with secure aggregation,
-                  `model.exclude`, or a strategy with memory such as Scaffold.'
+                  `model.exclude`, `training.localBaseline`, or a strategy with memory
+                  such as Scaffold.'
                 properties:
                   persistent:
                     default: true

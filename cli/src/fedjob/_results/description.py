@@ -13,6 +13,7 @@ from fedjob._errors import FedjobError
 from fedjob._federation.overview import by_finding
 from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
+from fedjob._results.models import best_round
 from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_round
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
@@ -105,7 +106,10 @@ def description(
         remedy = _NEXT.get(status.phase, "")
         if job_traits(job).data_set and not job.spec.model.exclude:
             remedy = remedy.replace("model pull NAME", "model pull NAME --format pretrained")
-        remedy = remedy.replace("NAME", target)
+        best = best_round(job) if status.phase is Phase.COMPLETE else None
+        if best:
+            remedy = remedy.replace("`.", " --checkpoint best`.")
+        remedy = remedy.replace("NAME", target) + (f" The best is from {best}." if best else "")
     if (status.survey or status.local_baseline) and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
         remedy = f"Write the report: `fedjob report {target}`. {remedy}".strip()
     if continuation and (state == "Interrupted" or status.phase is Phase.FAILED):
@@ -300,6 +304,7 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
     best = f" (best: {rounded(status.best.value)} in round {status.best.round})" if status.best else ""
     left = "" if found.seconds_left is None else f", about {timedelta(seconds=round(found.seconds_left))} left"
     lost = f"; lost: client {index_ranges(status.clients.lost_indices)}" if status.clients.lost_indices else ""
+    better = f"; the best is from {other}" if (other := best_round(job)) else ""
     return [
         ("job", job.metadata.name),
         ("state", found.state if found.reason in {None, found.state} else f"{found.state} ({found.reason})"),
@@ -316,7 +321,7 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("GPUs", summary.gpus),
         (
             "digest" if has_formula(job.spec) else "model",
-            f"round {status.model.round}, {status.model.digest}" if status.model else "",
+            f"round {status.model.round}, {status.model.digest}{better}" if status.model else "",
         ),
         *(("warning", warning) for warning in found.warnings),
         *(("log", line) for line in found.log),

@@ -6,8 +6,8 @@ from datetime import timedelta
 import pytest
 
 from fedjob.__main__ import cli
-from fedjob._results.description import description, timeline
-from fedjob_operator.api.status import CurrentRound, FederatedJobStatus, RecentRound
+from fedjob._results.description import description, facts, timeline
+from fedjob_operator.api.status import BestModel, CurrentRound, FederatedJobStatus, RecentRound
 from fedjob_operator.api.types import IntentState, Phase
 from fedjob_protocol.aggregator_api import LoggedFailure
 from fedjob_protocol.reasons import HEALTHY, Reason
@@ -76,3 +76,22 @@ def test_the_timeline_has_rounds_failures_and_events_in_order():
         (timedelta(seconds=2), "round 1 committed", False),
         (timedelta(seconds=3), "OOMKilled: client 1", True),
     ]
+
+
+@pytest.mark.parametrize(
+    ("best", "remedy"),
+    [
+        (5, "`fedjob model pull j`."),
+        (
+            3,
+            "`fedjob model pull j --checkpoint best`. The best is from round 3 (accuracy 0.7000).",
+        ),
+    ],
+)
+def test_a_complete_job_points_to_its_best_model(best, remedy):
+    model = BestModel(round=best, value=0.7, digest=chain_digest(best))
+    job = a_job().rounds(5).evaluated().objective("accuracy", "Max").committed(5)
+    job = job.with_status(best=model, phase=Phase.COMPLETE, reason=Reason.ROUNDS_COMPLETED).build()
+    found = description(job, "j", at(0))
+    assert found.remedy == f"Download the model: {remedy}"
+    assert ("the best is from round 3" in dict(facts(job, found))["model"]) == (best == 3)
