@@ -18,11 +18,11 @@ ROLE: Final = "node-role.kubernetes.io/control-plane"
 _KILL: Final = """\
 for folder in /proc/[0-9]*; do
   grep -qs "$1" "$folder/cgroup" || continue
-  tr '\\0' ' ' <"$folder/cmdline" | grep -q "$2" && kill -9 "${folder#/proc/}" && exit 0
+  tr '\\0' ' ' <"$folder/cmdline" | grep -q "$2" && kill -s "$3" "${folder#/proc/}" && exit 0
 done
 exit 1
 """
-"""Node script that kills a container's program, given the container ID and part of its command line."""
+"""Node script that kills a container's program, given the container ID, part of its command line, and a signal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,16 +36,17 @@ class Nodes:
         nodes = self.kubectl.list("nodes")
         return sorted(node["metadata"]["name"] for node in nodes if ROLE not in node["metadata"]["labels"])
 
-    def kill(self, pod: dict[str, Any], pattern: str) -> None:
-        """Send SIGKILL to a pod's program. Its container restarts in the same pod.
+    def kill(self, pod: dict[str, Any], pattern: str, *, signal: str = "KILL") -> None:
+        """Send a signal to a pod's program. The pod stays.
 
         Args:
             pod: The pod object.
             pattern: Substring of the program's command line.
+            signal: Name of the signal, without ``SIG``.
         """
         (container,) = pod["status"]["containerStatuses"]
         identity = container["containerID"].partition("://")[2]
-        command("docker", "exec", pod["spec"]["nodeName"], "bash", "-c", _KILL, "kill", identity, pattern)
+        command("docker", "exec", pod["spec"]["nodeName"], "bash", "-c", _KILL, "kill", identity, pattern, signal)
 
     def restart_service(self, node: str, unit: str) -> None:
         """Restart the kubelet or containerd of a node."""
