@@ -163,9 +163,10 @@ class SimulatedPods:
             self._show(key, None)
             self._schedule()
 
-    def any_exists(self) -> bool:
-        """Return whether any pod actually exists, regardless of the operator's view."""
-        return bool(self._pods)
+    def any_exists(self, *, kept: int = 0) -> bool:
+        """Return whether any pod actually exists, regardless of the operator's view, beyond ``kept`` exited ones."""
+        exited = sum(view.phase is PodPhase.EXITED for view in self._pods.values())
+        return len(self._pods) > min(exited, kept)
 
     def end_all(self) -> None:
         """Stop all pods, as if their machine were lost."""

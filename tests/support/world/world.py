@@ -357,7 +357,7 @@ class World:
         condition = self.store.status.condition(ConditionType.SUSPENDED)
         if self.store.status.phase is Phase.SUSPENDED and condition and self.drivers:
             seconds = (self.simulation.now - condition.last_transition_time).total_seconds()
-            self.invariants.suspended(seconds, has_pods=self.pods.any_exists())
+            self.invariants.suspended(seconds, has_pods=self.pods.any_exists(kept=self.setting.platform.kept_pods))
         self.store.edit(suspend=False)
 
 
