@@ -141,6 +141,11 @@ def test_a_pods_own_limit_counts_with_its_cause_and_remedy(document, reason, rem
     assert "is replaced" not in found.remedy
 
 
+def test_the_stop_that_fails_a_job_is_recorded_too():
+    job, _ = settle(a_job().clients(1, backoffLimit=0).accepted(), seen().aggregator().pod(as_pod(FULL)))
+    assert (job.status.phase, [stop.is_failure for stop in job.status.stopped_pods]) == (Phase.FAILED, [True])
+
+
 def test_a_pods_own_limit_is_still_shown_when_its_successor_runs():
     job, _ = settle(one(), AGGREGATOR.pod(as_pod(FULL)))
     job, _ = settle(job, AGGREGATOR.ready(0, ordinal=1), 5)

@@ -171,7 +171,7 @@ def _train(context: Context) -> Step:
         step = watch_startup(context, step)
     status = observe(context, with_committed_epsilon(context, step.status))
     if is_finished(status):
-        return Step(status=status)
+        return with_tallies(context, Step(status=status))
     if status.startup and status.startup.retry_at:
         return Step(status=status, wake_at=step.wake_at)
     step = replace(step, status=status, actions=(*context.pods.actions, *step.actions, *device_rechecks(context)))
