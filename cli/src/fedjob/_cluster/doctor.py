@@ -78,7 +78,7 @@ FURTHER_RIGHTS: Final = {
 }
 """Permissions without which you can still run jobs and get their models."""
 ESSENTIAL: Final = ("resource", "operator")
-"""Checks without which nobody can say that jobs would run."""
+"""Checks that have to pass before jobs can run."""
 EXIT_UNKNOWN: Final = 3
 UNREAD_AFTER: Final = timedelta(seconds=20)
 """Time in which a running operator reads a new job."""
