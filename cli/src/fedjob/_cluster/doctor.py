@@ -26,6 +26,8 @@ from fedjob_protocol.stored import FORMAT
 
 OLD_LEASE: Final = timedelta(seconds=30)
 """Time without a renewal after which no operator is running."""
+START_TIME: Final = timedelta(minutes=2)
+"""Time for a new operator to get its image, start, and take the Lease."""
 INSTALL: Final = (
     "Install the Helm chart, or ask your cluster's administrator to: "
     "helm install fedjob charts/fedjob --namespace fedjob-system --create-namespace"
@@ -182,7 +184,8 @@ def _operator(cluster: Cluster) -> Finding:
     if not finding.remedy:
         return finding
     if found.installed:
-        return _not_running(found.installed[0])
+        operator = found.installed[0]
+        return _not_running(operator["metadata"]["namespace"], is_starting=_is_starting(operator, now))
     if found.refusal:
         if unread := _unread_jobs(cluster, now):
             text = f"none is running in namespace {namespace}, and no other has read job {shortened(unread, 3)}"
@@ -224,10 +227,23 @@ def operator_finding(leases: list[Document], now: datetime) -> Finding:
     return _not_running(leases[0]["metadata"]["namespace"])
 
 
-def _not_running(namespace: str) -> Finding:
+def _is_starting(operator: Document, now: datetime) -> bool:
+    """Return whether the Deployment of an operator was created or rolled out a moment ago, and can have pods."""
+    conditions = operator.get("status", {}).get("conditions") or ()
+    holding = {condition["type"]: condition for condition in conditions if condition["status"] == "True"}
+    if operator["spec"].get("replicas") == 0 or "ReplicaFailure" in holding:
+        return False
+    since = holding.get("Progressing", {}).get("lastUpdateTime") or operator["metadata"].get("creationTimestamp")
+    return since is not None and now - datetime.fromisoformat(since) < START_TIME
+
+
+def _not_running(namespace: str, *, is_starting: bool = False) -> Finding:
     logs = f"kubectl logs -n {namespace} -l app.kubernetes.io/name=fedjob-operator"
-    remedy = f"See why: kubectl get deployments,pods -n {namespace}; {logs}"
-    return Finding(check="operator", found="none is running; jobs wait", remedy=remedy)
+    found, commands = "none is running; jobs wait", f"kubectl get deployments,pods -n {namespace}; {logs}"
+    if is_starting:
+        remedy = f"Check again in a minute. If it does not start, see why: {commands}"
+        return Finding(check="operator", found=f"{found} while its Deployment is still starting", remedy=remedy)
+    return Finding(check="operator", found=found, remedy=f"See why: {commands}")
 
 
 def _images(cluster: Cluster) -> Finding:

@@ -1,17 +1,20 @@
 """Find the operators of a namespace, as far as the user may look."""
 
+import re
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from fedjob._cluster.client import Cluster
 from fedjob._errors import ClusterError
-from fedjob_operator.adapters.kube.documents import DEPLOYMENTS, LEASES, Kind
+from fedjob_operator.adapters.kube.documents import DEPLOYMENTS, LEASES, PODS, Kind
 from fedjob_operator.api.types import Document
 
 LEASE: Final = "fedjob-operator"
 OURS: Final = "app.kubernetes.io/part-of=fedjob"
 _NAMESPACES: Final = "--namespaces="
+_CHARTS_POD: Final = re.compile(r"[a-z0-9.-]+-operator-[b-df-hj-np-tv-xz24-9]{1,10}-?[b-df-hj-np-tv-xz24-9]{5}")
+"""Name of a pod of the chart's Deployment; Kubernetes makes its suffixes from these characters."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,9 +54,9 @@ class Operators:
     """The traces of operators. A Lease outlasts `helm uninstall`, and an operator needs no Deployment."""
 
     leases: list[Document]
-    """Without those of operators that are known to watch only other namespaces."""
-    installed: list[str]
-    """Namespaces with the Deployment of an operator of the current namespace."""
+    """Without those of operators that are known to watch only other namespaces, and without holders that are gone."""
+    installed: list[Document]
+    """Deployments of the operators of the current namespace."""
     has_others: bool
     """True if an operator is installed for other namespaces only."""
     refusal: str
@@ -65,11 +68,25 @@ def find_operators(cluster: Cluster) -> Operators:
     leases, found = visible(cluster, LEASES, fieldSelector=f"metadata.name={LEASE}"), list[Document]()
     with suppress(ClusterError):  # the Leases alone show whether any is running
         found = visible(cluster, DEPLOYMENTS, labelSelector=OURS).items
-    own = {each["metadata"]["namespace"] for each in found if watches(each, cluster.current_namespace)}
-    others = {each["metadata"]["namespace"] for each in found} - own
+    own = [each for each in found if watches(each, cluster.current_namespace)]
+    others = {each["metadata"]["namespace"] for each in found} - {each["metadata"]["namespace"] for each in own}
     return Operators(
-        leases=[lease for lease in leases.items if lease["metadata"]["namespace"] not in others],
-        installed=sorted(own),
+        leases=[_verified(cluster, lease) for lease in leases.items if lease["metadata"]["namespace"] not in others],
+        installed=sorted(own, key=lambda each: each["metadata"]["namespace"]),
         has_others=bool(others),
         refusal=leases.refusal,
     )
+
+
+def _verified(cluster: Cluster, lease: Document) -> Document:
+    """Return a Lease, without its holder if that pod is gone or being deleted.
+
+    `helm uninstall` takes the operator's permissions with it, so the operator may be unable to release its Lease.
+    """
+    holder = lease["spec"].get("holderIdentity") or ""
+    if _CHARTS_POD.fullmatch(holder):
+        with suppress(ClusterError):  # then only the Lease's age tells
+            pods = cluster.items(PODS.path(lease["metadata"]["namespace"]), fieldSelector=f"metadata.name={holder}")
+            if all("deletionTimestamp" in pod["metadata"] for pod in pods):
+                return {**lease, "spec": {**lease["spec"], "holderIdentity": ""}}
+    return lease

@@ -112,3 +112,53 @@ def test_each_missing_permission_is_named_but_only_a_basic_one_needs_a_fix(lacke
     monkeypatch.setattr(doctor, "is_allowed", lambda _, *right: right != lacked)
     finding = doctor._rights(Listed())
     assert (finding.status, f"you may not {' '.join(lacked)}," in finding.found) == (status, True)
+
+
+HOLDER = "fedjob-operator-7648d9c5b7-x2k4q"
+
+
+@pytest.mark.parametrize(
+    ("holder", "pods", "is_tenant", "status"),
+    [
+        (HOLDER, [{"name": HOLDER}], True, "ok"),
+        (HOLDER, [], True, "skipped"),
+        (HOLDER, [], False, "fix"),
+        (HOLDER, [{"name": HOLDER, "deletionTimestamp": "now"}], False, "fix"),
+        ("my-operator-laptop", [], False, "ok"),  # runs outside the cluster
+    ],
+)
+def test_a_fresh_lease_counts_only_while_its_pod_exists(holder, pods, is_tenant, status, monkeypatch):
+    monkeypatch.setattr(doctor, "utc_now", lambda: EPOCH)
+    cluster = Listed(leases=[lease(10, holder)], pods=[{"metadata": pod} for pod in pods], is_tenant=is_tenant)
+    assert doctor._operator(cluster).status == status
+
+
+def test_the_lease_decides_if_its_pod_may_not_be_read(monkeypatch):
+    class WithoutPods(Listed):
+        def items(self, path, **_):
+            if path.endswith("/pods"):
+                raise ClusterError("you need permission to list it", reason="Forbidden")
+            return super().items(path)
+
+    monkeypatch.setattr(doctor, "utc_now", lambda: EPOCH)
+    assert doctor._operator(WithoutPods(leases=[lease(10, HOLDER)])).status == "ok"
+
+
+@pytest.mark.parametrize(
+    ("age", "replicas", "conditions", "is_starting"),
+    [
+        (5, 1, [], True),
+        (900, 1, [{"type": "Progressing", "status": "True", "lastUpdateTime": EPOCH.isoformat()}], True),
+        (900, 1, [], False),
+        (900, 1, [{"type": "Progressing", "status": "False", "lastUpdateTime": EPOCH.isoformat()}], False),
+        (5, 0, [], False),
+        (5, 1, [{"type": "ReplicaFailure", "status": "True"}], False),
+    ],
+)
+def test_an_operator_that_was_just_rolled_out_is_starting(age, replicas, conditions, is_starting, monkeypatch):
+    monkeypatch.setattr(doctor, "utc_now", lambda: EPOCH)
+    operator = deployment() | {"status": {"conditions": conditions}}
+    operator["metadata"]["creationTimestamp"] = (EPOCH - timedelta(seconds=age)).isoformat()
+    operator["spec"]["replicas"] = replicas
+    finding = doctor._operator(Listed(deployments=[operator]))
+    assert (finding.status, "still starting" in finding.found) == ("fix", is_starting)
