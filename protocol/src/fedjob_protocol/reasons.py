@@ -77,11 +77,11 @@ class Reason(StrEnum):
     # Waiting
     WAITING_FOR_CLIENTS = (
         "WaitingForClients",
-        "Fewer clients are ready than the job needs; it continues when they are back.",
         (
-            "The message has the clients and what they wait for. See `fedjob logs NAME --role client`. An external "
-            "client logs at its site: check the address, the token and the certificate there."
+            "Fewer clients are ready than the job needs; it continues when they are back. An external client may "
+            "have a wrong address, token or certificate, which only the log at its site shows."
         ),
+        "The message has the clients and what they wait for. See `fedjob logs NAME --role client`.",
         Trait.UNREADY | Trait.NO_QUORUM,
     )
     PROVISIONING = "Provisioning", "The participants of the round are starting.", "", Trait.ROUTINE
@@ -203,8 +203,8 @@ class Reason(StrEnum):
     )
     QUOTA_EXCEEDED = (
         "QuotaExceeded",
-        "The namespace's quota does not allow another pod.",
-        "Raise the quota, or use fewer clients or lower requests.",
+        "The namespace's quota does not allow another pod, or a PersistentVolumeClaim, Secret or Service for it.",
+        "Raise the quota that the message names, free some of it, or use fewer clients or lower requests.",
         _FIX | Trait.NO_ROOM,
     )
     IMAGE_PULL_FAILED = (
@@ -254,7 +254,10 @@ class Reason(StrEnum):
     )
     VOLUME_UNAVAILABLE = (
         "VolumeUnavailable",
-        "A PersistentVolumeClaim that a pod needs does not exist or has no volume.",
+        (
+            "A PersistentVolumeClaim that a pod needs does not exist or has no volume. This is normal for a short "
+            "time while a new volume is provisioned."
+        ),
         (
             "Correct the name of the claim or the StorageClass. `fedjob doctor` shows whether the cluster has a "
             "default StorageClass."

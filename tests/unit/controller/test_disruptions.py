@@ -131,6 +131,31 @@ def test_a_disruption_is_free_and_reported_as_such(name):
     assert any(stop.message in moment.text for moment in timeline(job, (), ()))
 
 
+@pytest.mark.parametrize(
+    ("document", "event"),
+    [(DRAINED, "was evicted"), (EVICTED, "was evicted"), (DISRUPTIONS["no memory"], "lost its pod")],
+)
+@pytest.mark.parametrize(
+    ("job", "around"), [(one(), AGGREGATOR), (a_job().clients(1).in_round(2, 0), AGGREGATOR.round(2))]
+)
+def test_describe_explains_a_disruption_while_the_next_pod_starts(job, around, document, event):
+    job, _ = settle(job.build(), around.pod(as_pod(document)))
+    job, _ = settle(job, around, 1)
+    starting = as_pod(documents.waiting("ContainerCreating"), int(document is not DRAINED), now=1, incarnation="next")
+    job, _ = settle(job, around.pod(starting), 2)
+    found = description(job, "j", at(2))
+    assert f"client 0 {event} and is being replaced; this does not count as a failure" in found.cause
+    assert found.remedy == "The job continues by itself when the new pod is ready."
+    assert "does not count as a failure" in next(each.text for each in timeline(job, (), ()) if each.is_warning)
+
+
+def test_describe_blames_no_disruption_for_a_pod_that_merely_starts():
+    job, _ = settle(one().build(), AGGREGATOR.pod(as_pod(documents.waiting("ContainerCreating"))))
+    found = description(job, "j", at(2))
+    assert found.cause.endswith("client 0: starting")
+    assert "external" not in found.remedy
+
+
 @pytest.mark.parametrize(("document", "reason", "remedy"), OWN_FAULTS)
 def test_a_pods_own_limit_counts_with_its_cause_and_remedy(document, reason, remedy):
     job, step = settle(one(backoffLimit=0), AGGREGATOR.pod(as_pod(document)))

@@ -13,6 +13,7 @@ from fedjob._errors import FedjobError
 from fedjob._federation.overview import by_finding
 from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
+from fedjob._results._disruptions import with_disruptions
 from fedjob._results.models import best_round
 from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_round
 from fedjob._results.remedies import remedy_for, root_cause
@@ -24,7 +25,7 @@ from fedjob_operator.api.status import Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._baseline import baseline_line
-from fedjob_operator.core._disruptions import stop_message
+from fedjob_operator.core._disruptions import stop_message, stop_verdict
 from fedjob_operator.core.clients import clients_per_pod
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.aggregator_api import LoggedFailure
@@ -110,6 +111,8 @@ def description(
         if best:
             remedy = remedy.replace("`.", " --checkpoint best`.")
         remedy = remedy.replace("NAME", target) + (f" The best is from {best}." if best else "")
+    if is_running and status.phase in WITH_CLIENTS:
+        cause, remedy = with_disruptions(job, cause, remedy)
     if (status.survey or status.local_baseline) and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
         remedy = f"Write the report: `fedjob report {target}`. {remedy}".strip()
     if continuation and (state == "Interrupted" or status.phase is Phase.FAILED):
@@ -249,6 +252,7 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
         found.append(Moment(at=pod.ended_at, text=text, is_warning=True))
     for stop in status.stopped_pods or ():
         text = f"{program_title(job, stop.role, stop.index)} lost its pod: {stop.reason}: {stop.message}"
+        text += f" ({stop_verdict(stop)})"
         found.append(Moment(at=stop.stopped_at, text=text, is_warning=True))
     found += [moment for event in events if (moment := _moment(event)) and not _repeats_stop(job, event)]
     return sorted(found, key=lambda moment: moment.at)

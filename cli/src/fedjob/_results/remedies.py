@@ -11,6 +11,7 @@ from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.types import as_object, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._transfers import REMEDIES
+from fedjob_operator.core.clients import has_external
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.reasons import ACTIONABLE, Reason
 
@@ -79,6 +80,14 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
         r"it was deleted, and ends": "Save the model before that pod ends: `fedjob model pull {target}`.",
     },
     Reason.QUOTA_EXCEEDED: {
+        r"requested: \S*persistentvolumeclaims=": (
+            "The quota limits the number of claims. Raise it, or delete claims that earlier jobs have kept "
+            "(`kubectl get pvc`). The job then continues by itself."
+        ),
+        r"requested: (?:count/)?(secrets|services)=": (
+            "The quota limits the number of {0}. Raise it, or delete finished jobs, which keep theirs. The job then "
+            "continues by itself."
+        ),
         r"persistentvolumeclaims \S+ is forbidden": (
             "Raise the quota, delete claims that earlier jobs have kept (`kubectl get pvc`), or lower the size of the "
             "volume, such as `aggregator.storage.size`, and submit with `--replace`."
@@ -138,6 +147,7 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
         ),
     },
 }
+_OF_SITES: Final = "An external client logs at its site: check the address, the token and the certificate there."
 _OF_FORMULAS: Final = (Reason.STRATEGY_FAILED, Reason.DATA_ERROR)
 _NO_FILE: Final = re.compile(r"(?:^| )([^\s:]+): there is no such file")
 _NEVER_SERVED: Final = re.compile(r"(?:Crashed|Terminated): |(?::| is) starting")
@@ -158,6 +168,8 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
     matches = ((re.search(pattern, message), text) for pattern, text in _SPECIFIC.get(cause, {}).items())
     specific = (text.format(*found.groups(), target=target) for found, text in matches if found)
     remedy = next(specific, cause.remedy.replace("NAME", target))
+    if cause is Reason.WAITING_FOR_CLIENTS and has_external(job):
+        remedy = f"{remedy} {_OF_SITES}"
     if cause in (Reason.UNSCHEDULABLE, Reason.GPU_UNAVAILABLE):
         remedy = scheduling_remedy(cause, message).replace("NAME", target)
     if has_formula(job.spec) and cause in _OF_FORMULAS:

@@ -175,10 +175,14 @@ def _stop(pod: PodView, cause: Cause) -> StoppedPod:
     )
 
 
+def stop_verdict(stop: StoppedPod) -> str:
+    """Say whether a stopped pod counts towards ``backoffLimit``."""
+    return "counts as a failure" if stop.is_failure else "does not count as a failure"
+
+
 def stop_message(stop: StoppedPod) -> str:
     """Return the message of the Event about a stopped pod."""
-    verdict = "counts as a failure" if stop.is_failure else "does not count as a failure"
-    return f"pod {stop.role}-{stop.index}-{stop.ordinal}: {stop.message} ({verdict})"
+    return f"pod {stop.role}-{stop.index}-{stop.ordinal}: {stop.message} ({stop_verdict(stop)})"
 
 
 def _latest(status: FederatedJobStatus, stops: list[StoppedPod]) -> tuple[StoppedPod, ...] | None:

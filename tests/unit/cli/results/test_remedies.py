@@ -60,6 +60,10 @@ ENDED = [
 ONE = a_job().clients(1, backoffLimit=0)
 
 
+def over_quota(kind, name):
+    return f'{kind} "c" is forbidden: exceeded quota: q, requested: {name}=1, used: {name}=2, limited: {name}=2'
+
+
 def described(job, what, document, role=PodRole.CLIENT):
     job, _ = settled(job, what.pod(replace(view(document), role=role, index=0)), platform=CLUSTER)
     return description(job, "j", at(600))
@@ -127,6 +131,10 @@ def test_a_refused_pod_leads_to_its_repair(refusal, remedy):
         ("VolumeUnavailable", "the volume claim c has no volume yet: it is being provisioned", "Wait for the volume"),
         ("VolumeUnavailable", 'storageclass.storage.k8s.io "gp3" not found', "--replace"),
         ("QuotaExceeded", 'persistentvolumeclaims "c" is forbidden: exceeded quota', "aggregator.storage.size"),
+        ("QuotaExceeded", over_quota("persistentvolumeclaims", "requests.storage"), "aggregator.storage.size"),
+        ("QuotaExceeded", over_quota("persistentvolumeclaims", "persistentvolumeclaims"), "number of claims"),
+        ("QuotaExceeded", over_quota("persistentvolumeclaims", "count/persistentvolumeclaims"), "number of claims"),
+        ("QuotaExceeded", over_quota("secrets", "count/secrets"), "number of secrets"),
         ("DataError", "client 0: DataError: /mnt/a.npz: there is no such file", "Mount a volume with /mnt/a.npz"),
         ("DataError", "client 0: DataError: s3://a/b: there is no such file", "Correct the file"),
         ("OOMKilled", "the aggregator: OOMKilled: exceeded its memory limit", "aggregator's `template`"),
@@ -136,6 +144,12 @@ def test_a_refused_pod_leads_to_its_repair(refusal, remedy):
 def test_the_message_chooses_among_the_repairs_of_a_reason(reason, message, remedy):
     job, _ = settled(ONE.accepted(), seen().aggregator(), platform=CLUSTER)
     assert remedy in remedy_for(job, reason, message, "j")
+
+
+@pytest.mark.parametrize("group", [{}, {"external": {}}])
+def test_only_a_job_with_external_clients_gets_advice_on_them(group):
+    remedy = remedy_for(a_job().clients(1, **group).build(), "WaitingForClients", "0 of 1 are ready", "j")
+    assert ("external client" in remedy) == bool(group)
 
 
 def explained(job, pods=(), claims=(), seconds=600):
