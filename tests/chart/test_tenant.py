@@ -37,7 +37,8 @@ def commands_of(block):
     """Return the arguments of each command in a block of the page, with absolute paths."""
     paths = {"crds/": str(ROOT / "crds"), "charts/fedjob": str(CHART), "--user=alice": f"--user={ALICE}"}
     lines = block.replace("\\\n", "").splitlines()
-    return [[paths.get(word, word) for word in shlex.split(line)[1:]] for line in lines]
+    # No kubelet starts the operator's pod here, so helm would wait in vain.
+    return [[paths.get(word, word) for word in shlex.split(line)[1:] if word != "--wait"] for line in lines]
 
 
 @dataclass
