@@ -19,7 +19,8 @@ DISTRIBUTIONS = {
 _FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 _LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
 _HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
-_SKIPPED = {".venv", ".venv-adapters", ".git", ".cache", "node_modules", "runs", ".pytest_cache", ".hypothesis"}
+_SKIPPED = {".venv", ".venv-adapters", ".git", ".cache", ".pytest_cache", ".hypothesis"}
+_SKIPPED |= {"build", "node_modules", "runs"}
 
 
 @cache
