@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from fedjob._errors import FedjobError
 from fedjob._manifest.fields import fields_of
-from fedjob._results.description import description, hosts, timeline, with_operator
+from fedjob._results.description import description, hosts, timeline, with_evidence
 from fedjob._results.models import choose_round
 from fedjob._results.source import Source
 from fedjob._results.study import read_study
@@ -81,7 +81,7 @@ class JobPage:
                 "name": job.metadata.name,
                 "uid": self._uid,
                 "target": source.target,
-                **asdict(with_operator(source, job, found)),
+                **asdict(with_evidence(source, job, found, reads_log=False)),
                 "total": None if has_formula(job.spec) else job.spec.rounds,
                 "committed": max(status.rounds.committed, 0),
                 "objective": dump(job.spec.objective) if job.spec.objective else None,

@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from fedjob._cluster.evidence import missing_operator, telling_log
+from fedjob._cluster.job import ClusterJob
 from fedjob._cluster.unreported import Unreported, program_title, read_unreported
 from fedjob._errors import FedjobError
 from fedjob._federation.overview import by_finding
@@ -174,14 +175,19 @@ def describe_source(source: Source, job: FederatedJob) -> Description:
     found = description(
         job, source.target, utc_now(), is_running=source.is_running(), continuation=source.continuation()
     )
+    return with_evidence(source, job, found, reads_log=True)
+
+
+def with_evidence(source: Source, job: FederatedJob, found: Description, *, reads_log: bool) -> Description:
+    """Add what a cluster shows beyond the status of a job: its pods, claims and operator, and a log if asked for."""
     if isinstance(source, RunFolder):
         return found
     is_held_up = found.reason not in HEALTHY or bool(slow_round(job.status, utc_now()))
     problems = read_unreported(source, job, utc_now(), is_held_up=is_held_up)
     found = with_unreported(job, source.target, found, problems)
-    if found.reason not in HEALTHY or problems or any(_pod_problems(job)):
+    if reads_log and (found.reason not in HEALTHY or problems or any(_pod_problems(job))):
         found = replace(found, log=telling_log(source, job, "; ".join((found.cause, *found.warnings))))
-    return with_operator(source, job, found)
+    return _with_operator(source, job, found)
 
 
 def with_unreported(job: FederatedJob, target: str, found: Description, problems: list[Unreported]) -> Description:
@@ -198,9 +204,9 @@ def with_unreported(job: FederatedJob, target: str, found: Description, problems
     return found
 
 
-def with_operator(source: Source, job: FederatedJob, found: Description) -> Description:
+def _with_operator(source: ClusterJob, job: FederatedJob, found: Description) -> Description:
     """Put a missing operator first in a description: without it, the status is out of date."""
-    if isinstance(source, RunFolder) or not (operator := missing_operator(source, job)):
+    if not (operator := missing_operator(source, job)):
         return found
     message = job.status.message or ""
     cause = f"no operator is running; its last report: {message}" if message else "no operator is running"

@@ -7,6 +7,7 @@ from http import HTTPStatus
 import pytest
 
 import fedjob
+from fedjob._page.data import JobPage
 from fedjob._results.verification import verification
 from fedjob_operator.api._saved_logs import SavedLog, packed
 from fedjob_operator.api.types import dump
@@ -164,3 +165,13 @@ def test_describe_looks_at_the_lease_if_it_may(scripted):
     assert run.describe().cause == "round 1"
     assert run.describe().cause == "no operator is running; its last report: round 1"
     assert "kubectl get deployments,pods -n system" in run.describe().remedy
+
+
+def test_the_page_and_describe_both_name_a_problem_that_the_status_lacks(scripted):
+    run, answers = scripted
+    claim = {"metadata": {"name": "c", "deletionTimestamp": "now"}}
+    job = with_status(reason="RoundInProgress", message="round 1")
+    answers.update(job=[job], persistentvolumeclaims=[{"items": [claim]}], pods=[403], events=[{"items": []}])
+    shown, described = JobPage(run._source).data("", 0), run.describe()
+    assert "claim c: VolumeUnavailable" in shown["cause"]
+    assert (shown["cause"], shown["remedy"]) == (described.cause, described.remedy)
