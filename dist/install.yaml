@@ -363,8 +363,9 @@ spec:
                           type: string
                         parameters:
                           description: 'Parameters of the dataset, which replace all
-                            of `spec.data.parameters`. For the dataset `table`, give
-                            only the parameters that differ. Default: `spec.data.parameters`.'
+                            of `spec.data.parameters`. For the dataset `table`, and
+                            for `images` and `texts` with a built-in model, give only
+                            the parameters that differ. Default: `spec.data.parameters`.'
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         partition:
@@ -984,8 +985,9 @@ spec:
                         type: string
                       parameters:
                         description: 'Parameters of the dataset, which replace all
-                          of `spec.data.parameters`. For the dataset `table`, give
-                          only the parameters that differ. Default: `spec.data.parameters`.'
+                          of `spec.data.parameters`. For the dataset `table`, and
+                          for `images` and `texts` with a built-in model, give only
+                          the parameters that differ. Default: `spec.data.parameters`.'
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       partition:

@@ -82,6 +82,7 @@ def combinations() -> str:
         "mostly [fields of the manifest](federatedjob.md).",
         "## Built-in strategies",
         _matrix(built_in),
+        "FedProx is an exception in its column: it does not work with `SklearnTrainer`, which refuses it in round 1.",
         "## Your own algorithm",
         "[Your own algorithm](../contribute/algorithms.md) declares [traits](algorithms.md#traits), and a feature is "
         "refused if any of them rules it out. The column `{}` is an algorithm with the default traits, and each other "

@@ -1081,7 +1081,8 @@ spec:
                             fieldPath: .shardsPerClient
                         parameters:
                           description: 'Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset
-                            `table`, give only the parameters that differ. Default: `spec.data.parameters`.'
+                            `table`, and for `images` and `texts` with a built-in model, give only the parameters that differ.
+                            Default: `spec.data.parameters`.'
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         maxTrainSamples:
@@ -1831,7 +1832,8 @@ spec:
                           fieldPath: .shardsPerClient
                       parameters:
                         description: 'Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset
-                          `table`, give only the parameters that differ. Default: `spec.data.parameters`.'
+                          `table`, and for `images` and `texts` with a built-in model, give only the parameters that differ.
+                          Default: `spec.data.parameters`.'
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       maxTrainSamples:

@@ -128,8 +128,9 @@ class DataOverride(Message):
     """Partition of the data among the clients. Default: each client trains on all the data it
     finds."""
     parameters: FreeForm | None = None
-    """Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset `table`, give only the
-    parameters that differ. Default: `spec.data.parameters`."""
+    """Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset `table`, and for
+    `images` and `texts` with a built-in model, give only the parameters that differ. Default:
+    `spec.data.parameters`."""
     max_train_samples: Amount | None = None
     """Maximum number of training examples, before partitioning. Default: all."""
     max_test_samples: Amount | None = None
