@@ -16,7 +16,7 @@ STEPS = {
         "checkpoint write": (("half",), 20),
         "fsync": (BEFORE_AND_AFTER, 28),
         "rename": (BEFORE_AND_AFTER, 12),
-        "remove": (("before",), 10),
+        "remove": (("before",), 3),
         "log write": (("half",), 4),
         "answer": (BEFORE_AND_AFTER, 22),
     },
@@ -36,7 +36,7 @@ STEPS = {
         "checkpoint write": (("half",), 26),
         "fsync": (BEFORE_AND_AFTER, 28),
         "rename": (BEFORE_AND_AFTER, 12),
-        "remove": (("before",), 8),
+        "remove": (("before",), 4),
     },
     SPOOLED.name: {
         "open": (BEFORE_AND_AFTER, 3),

@@ -33,11 +33,11 @@ CALLS = {
         ("aggregator", "seeds"): 2,
         ("aggregator", "unmask"): 2,
         ("aggregator", "commit"): 3,
-        ("client-1", "announce"): 5,
+        ("client-1", "announce"): 4,
         ("client-1", "report ready"): 2,
-        ("client-1", "roster"): 5,
+        ("client-1", "roster"): 4,
         ("client-1", "upload masked"): 2,
-        ("client-1", "reveal"): 5,
+        ("client-1", "reveal"): 4,
     },
     "study": {  # its survey, the comparison of its sites, and its first step
         ("fedjob", "call"): 39,
@@ -50,7 +50,7 @@ CALLS = {
         ("client-0", "upload"): 1,
     },
 }
-CERTAIN = 20
+CERTAIN = {"call": 20, "status write": 16}
 """Calls and writes that every operator makes. The number of its further ones depends on timing."""
 
 
@@ -70,7 +70,8 @@ def ended(root, what, *faults, **how):
     try:
         code, seals = live.finish(), defaultdict(set)
         assert code == 0, live.output
-        require_fault(live.happened() == len(faults), may_miss=any(fault.nth > CERTAIN for fault in faults))
+        may_miss = any(fault.nth > CERTAIN.get(fault.point, fault.nth) for fault in faults)
+        require_fault(live.happened() == len(faults), may_miss=may_miss)
         for call in live.calls():
             if call["point"] == "seal":
                 seals[call["sum"]].add(call["seal"])
