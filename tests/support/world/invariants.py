@@ -1,6 +1,7 @@
 """Invariants of every schedule, regardless of faults."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 
 import numpy as np
 
@@ -20,8 +21,26 @@ Intent = tuple[int, int, int]
 """Term, round, attempt."""
 
 
+_violations: list[AssertionError] = []
+
+
 class BrokenInvariantError(AssertionError):
     """An invariant was violated."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message)
+        _violations.append(self)
+
+
+@contextmanager
+def first_violation_raised() -> Iterator[None]:
+    """End a block with its first violation. Checks run inside the programs, which may catch the error and go on."""
+    _violations.clear()
+    try:
+        yield
+    finally:
+        if _violations:
+            raise _violations[0]
 
 
 def require(holds: bool, message: str) -> None:

@@ -29,7 +29,7 @@ from tests.support.virtual_time import run
 from tests.support.world.aggregator import SimulatedAggregator, Volume, simulated_edges
 from tests.support.world.clients import Behaviour, SimulatedClient, SimulatedEvaluator
 from tests.support.world.driver import Driver, Store
-from tests.support.world.invariants import Invariants
+from tests.support.world.invariants import Invariants, first_violation_raised
 from tests.support.world.network import Network
 from tests.support.world.pods import SimulatedPods
 from tests.support.world.simulation import Fault, Faults, Simulation, draw_faults, exactly, no_faults, shrunk
@@ -152,6 +152,7 @@ class World:
             patch.object(reconcile, "decide", self._decide),
             patch.object(service, "step", self._machine),
             simulated_edges(self.network),
+            first_violation_raised(),
         ):
             return run(self._run())
 

@@ -21,7 +21,7 @@ from fedjob_client.local._site import ClientSite
 from fedjob_client.secure import party
 from fedjob_client.secure._masked_upload import MaskedUpload
 from fedjob_client.secure.folder import PartyFolder
-from fedjob_client.tasks import training
+from fedjob_client.tasks import _completion
 from fedjob_operator.api.resolve import num_clients
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, IntentState, Phase
@@ -234,7 +234,7 @@ def own_mask_only(party, key, seed, roster):
         (PartyFolder, "keep_seal", PartyFolder.check_seal, "before the seal is on its disk"),
         (party, "party_masks", own_mask_only, "alone unmasks its input"),
         (party, "party_masks", lambda *_: Masks(), "a plain input leaves"),
-        (training, "disclosed", lambda report, _: report, "plain metrics leave"),
+        (_completion, "disclosed", lambda report, _: report, "plain metrics leave"),
     ],
     ids=["forgets its seal", "has no masks for its peers", "has no masks", "tells its loss"],
 )
