@@ -59,7 +59,8 @@ def digests(file, *options):
 
 @pytest.mark.parametrize("label", LABELS)
 def test_the_digest_depends_neither_on_the_spread_of_the_rows_nor_on_secure_sums(tmp_path, label):
-    privacy = {"secureAggregation": {}, "columns": [each for each in COLUMNS if each["name"] != label]}
+    columns = COLUMNS if label == "cost" else [*COLUMNS, {"name": "ill"}]
+    privacy = {"secureAggregation": {}, "columns": [each for each in columns if each["name"] != label]}
     expected = digests(spread_job(tmp_path / "pooled", label, pooled))
     assert digests(spread_job(tmp_path / "masked", label, by_age, privacy=privacy)) == expected
     assert digests(spread_job(tmp_path / "spread", label, by_age)) == expected

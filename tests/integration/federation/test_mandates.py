@@ -60,9 +60,17 @@ def completes(heart, run):
     heart.complete(run)
 
 
-@pytest.mark.parametrize("name", ["FedProx", *AT_SITES])
+@pytest.mark.parametrize("name", ["FedProx", *(name for name in AT_SITES if name != "Boosting")])
 def test_no_task_of_a_built_in_algorithm_is_refused(heart, name):
     completes(heart, heart.run(job(name.lower(), **{"strategy": {"name": name}} | SETTINGS.get(name, {}))))
+
+
+def test_no_task_of_boosted_trees_is_refused(tmp_path):
+    """Trees need a wider policy than the other algorithms are tested with."""
+    policy = ("--set", "trainers=[builtin:trees]", "--set", "statistics.allowSmallGroups=true")
+    with Consortium(tmp_path) as consortium:
+        consortium.join(["north"], "--without-secure-aggregation", *policy)
+        completes(consortium, consortium.run(job("trees", model={"name": "trees"}, strategy={"name": "Boosting"})))
 
 
 def test_an_approved_algorithm_runs_and_its_model_can_be_continued(heart):
