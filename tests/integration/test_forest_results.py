@@ -50,7 +50,7 @@ def test_early_stopping_gives_the_best_forest_which_can_be_applied_and_continued
     job["spec"]["model"]["initFrom"] = {"file": str(first)}
     files = [first, run(tmp_path, job, "more").path / "aggregator/checkpoints/round-000002.safetensors"]
     before, after = (Forest.of(decode(file.read_bytes())[0]) for file in files)
-    assert (after.rounds, after.extends(before)) == (last + 2, True)
+    assert (after.rounds, after.extends(before)) == (best + 2, True)
 
 
 def test_secure_sums_pool_the_metrics_of_a_number(tmp_path):
