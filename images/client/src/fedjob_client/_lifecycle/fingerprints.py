@@ -8,8 +8,10 @@ import weakref
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from io import BytesIO
 from types import FunctionType, ModuleType
 from typing import Any, Final, TypeAlias
+from zipfile import ZipFile
 
 import numpy as np
 import xxhash
@@ -191,7 +193,16 @@ def _contents(item: Any) -> tuple[Any, ...]:
     reads &= by_trainer  # a fingerprint is no use of a setting
     if isinstance(reduced, str):
         return (reduced,)
-    return (*reduced[1:3], *(tuple(iterator or ()) for iterator in reduced[3:5]))
+    return _keras_files(reduced) or (*reduced[1:3], *(tuple(iterator or ()) for iterator in reduced[3:5]))
+
+
+def _keras_files(reduced: tuple[Any, ...]) -> tuple[bytes, ...]:
+    """Return the files of the archive that Keras pickles an object as, without the time at which it was written."""
+    match str(getattr(reduced[0], "__module__", "")).partition(".")[0], reduced[1]:
+        case "keras", (BytesIO() as buffer,):
+            with ZipFile(buffer) as archive:
+                return tuple(archive.read(name) for name in archive.namelist() if name != "metadata.json")
+    return ()
 
 
 def _captured(function: FunctionType) -> Iterable[Any]:
