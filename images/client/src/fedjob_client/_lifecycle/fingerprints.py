@@ -202,7 +202,8 @@ def _keras_files(reduced: tuple[Any, ...]) -> tuple[bytes, ...]:
         case "keras", (BytesIO() as buffer,):
             with ZipFile(buffer) as archive:
                 return tuple(archive.read(name) for name in archive.namelist() if name != "metadata.json")
-    return ()
+        case _:
+            return ()
 
 
 def _captured(function: FunctionType) -> Iterable[Any]:
