@@ -35,7 +35,7 @@ from tests.support.memory_network import Answer, MemoryLoop, NetworkFaults, Requ
 from tests.support.virtual_time import now
 from tests.support.world.aggregator import SimulatedAggregator, Volume, simulated_edges
 from tests.support.world.clients import Behaviour, SimulatedClient, SimulatedEvaluator
-from tests.support.world.invariants import Invariants
+from tests.support.world.invariants import Invariants, first_violation_raised
 from tests.support.world.network import Network
 from tests.support.world.simulation import Simulation, no_faults
 from tests.unit.controller.kube.fake_api import FakeApi
@@ -321,6 +321,7 @@ class SimulatedCluster:
             patch("os._exit", lambda code: self.problems.append(f"the operator exited with code {code}")),
             patch("aiohttp.connector.monotonic", self.loop.time),
             simulated_edges(self._network),
+            first_violation_raised(),
         ):
             yield
 
