@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import selectors
 import shutil
 import subprocess
 from contextlib import nullcontext
@@ -292,6 +293,26 @@ async def list_as_operator(options, namespace):
         await api.close()
 
 
+def run_until_closed(work):
+    """Run a coroutine, and then its loop until all connections are closed.
+
+    aiohttp does not wait for the TLS shutdown of a connection that it has dropped, such as after a proxy's refusal.
+    """
+    selector = selectors.DefaultSelector()
+
+    async def closed(own_sockets):
+        async with asyncio.timeout(120):
+            while len(selector.get_map()) > own_sockets:  # noqa: ASYNC110 - a selector has no event for this
+                await asyncio.sleep(0.01)
+
+    with asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(selector)) as runner:
+        own_sockets = len(selector.get_map())
+        try:
+            runner.run(work)
+        finally:
+            runner.run(closed(own_sockets))
+
+
 @pytest.mark.filterwarnings("ignore::urllib3.exceptions.InsecureRequestWarning")  # for insecure-skip-tls-verify
 @pytest.mark.parametrize(("arrange", "expected"), CASES.values(), ids=list(CASES))
 def test_all_reach_the_same_server_as_the_same_user(kubectl, arrange, expected, tmp_path, monkeypatch):
@@ -314,5 +335,5 @@ def test_all_reach_the_same_server_as_the_same_user(kubectl, arrange, expected, 
             Cluster(**options).pods("")
         assert outcome() == (wanted, calls[:1])
         with nullcontext() if expected else pytest.raises((client.LoginError, ApiError)):
-            asyncio.run(list_as_operator(options, (expected or arrives())["namespace"]))
+            run_until_closed(list_as_operator(options, (expected or arrives())["namespace"]))
         assert outcome() == (wanted, calls[:1])
