@@ -9,7 +9,7 @@ from tests.support.waiting import wait_until
 
 
 def test_an_edited_trainer_runs_without_an_image(kubectl, tmp_path):
-    job = fedjob.Job.from_yaml(a_project(tmp_path, evaluation={"modes": ["Evaluator"]}))
+    job = fedjob.Job.from_yaml(a_project(tmp_path, evaluation={"modes": ["Evaluator"]}, training={}))
     run = job.submit(namespace=kubectl.namespace).wait(JOB_SECONDS)
     assert run.digest == job.run(tmp_path / "runs" / "here").digest
     assert run.metrics["position"] == 4
