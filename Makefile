@@ -158,7 +158,7 @@ e2e-smoke: $(VENV)/.dev ## Run the README's quick start on a kind cluster, and k
 	$(BIN)/python -m pytest tests/e2e/test_quickstart.py tests/e2e/test_killed_pods.py $(ARGS)
 
 # FEDJOB_E2E_WORKERS_COMMAND gives a cluster that you provide its two workers.
-e2e-faults: $(VENV)/.dev ## Kill programs and stop nodes of a kind cluster with two workers (same needs; half an hour)
+e2e-faults: $(VENV)/.dev ## Kill programs and stop nodes of a kind cluster with two workers (same needs; an hour)
 	$(FEDJOB_E2E_WORKERS_COMMAND)
 	$(BIN)/python -m pytest tests/e2e/faults $(ARGS)
 
