@@ -17,8 +17,8 @@ AT_ONCE: Final = 6
 """Runs that keep processors busy."""
 WAITING_AT_ONCE: Final = 12
 """Runs that wait most of the time."""
-REQUESTS: Final = {(ALL, "write"): 27, (ALL, "call"): 29, (SOME, "write"): 31, (SOME, "call"): 25}
-"""Request counts of an undisturbed run."""
+REQUESTS: Final = {(ALL, "write"): 33, (ALL, "call"): 29, (SOME, "write"): 37, (SOME, "call"): 25}
+"""Usual request counts of an undisturbed run. Saving the logs takes more writes if they arrive one by one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
