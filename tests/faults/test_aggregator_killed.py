@@ -44,7 +44,7 @@ STEPS = {
         "commit": (BEFORE_AND_AFTER, 3),
     },
 }
-"""By job and point: the side of the call, and the call count of an undisturbed run (a minimum for chunks)."""
+"""By job and point: the side of the call, and the call count of an undisturbed run (the usual one for pieces and answers)."""
 
 KILL_POINTS = [
     pytest.param(job, point, when, nth, id=f"{job}-{when}-{point}-{nth}".replace(" ", "-"))
@@ -60,7 +60,8 @@ def test_a_round_whose_aggregator_is_killed_is_retried_and_committed_once(
     disturbed, undisturbed, job, point, when, nth
 ):
     fault = Fault(program="aggregator", point=point, when=when, nth=nth)
-    calls = undisturbed(JOBS[job]).count(point, program="aggregator")
+    # An upload has as many pieces as reads of its socket, so only one of them is certain.
+    calls = undisturbed(JOBS[job]).count("receive" if point == "piece" else point, program="aggregator")
     disturbed("aggregator killed", JOBS[job], fault, may_miss=nth > calls or point == "answer")
 
 
