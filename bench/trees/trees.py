@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from statistics import median
 from typing import Final
 
 import numpy as np
@@ -28,14 +29,16 @@ PLAIN, MASKED, FEDERATED, POOLED = "fedjob", "fedjob, masked", "XGBoost, federat
 Systems = dict[str, Callable[..., Outcome]]
 
 
-def measure(systems: Systems, rows: int, trees: int, parent: Path | None) -> dict[str, Outcome]:
-    """Run each system once on the same files."""
-    outcomes, test = {}, generate(TEST_ROWS, 0)[0]
+def measure(systems: Systems, rows: int, trees: int, parent: Path | None, repeats: int = 1) -> dict[str, list[Outcome]]:
+    """Run the systems in turn on the same files, each repetition in the opposite order of the one before."""
+    outcomes: dict[str, list[Outcome]] = {system: [] for system in systems}
+    test = generate(TEST_ROWS, 0)[0]
     with tempfile.TemporaryDirectory(prefix="fedjob-bench-", dir=parent) as name:
         files = write_sites(Path(name).resolve(), rows, SITES)
-        for number, (system, run) in enumerate(systems.items()):
+        turns = [system for repeat in range(repeats) for system in list(systems)[:: -1 if repeat % 2 else 1]]
+        for number, system in enumerate(turns):
             (folder := Path(name, str(number))).mkdir()
-            outcomes[system] = run(files, trees, test, folder)
+            outcomes[system].append(systems[system](files, trees, test, folder))
     return outcomes
 
 
@@ -43,25 +46,34 @@ def compare(systems: Systems, rows: int, options: argparse.Namespace, smaller: S
     """Measure one size. The targets are those of the larger one."""
     wait_until_idle()
     began, others = time.perf_counter(), Others()
-    outcomes, labels = measure(systems, rows, options.trees, options.folder), generate(TEST_ROWS, 0)[1]
-    lines, peer = [], outcomes[FEDERATED]
+    outcomes = measure(systems, rows, options.trees, options.folder, options.repeats)
+
+    def seconds(name: str, part: str) -> tuple[float, ...]:
+        return tuple(getattr(outcome, part) for outcome in outcomes[name])
+
+    def ratio(name: str, part: str, peer: str = FEDERATED) -> float:
+        return median(seconds(name, part)) / median(seconds(peer, part))
+
+    lines = []
     for part in ("trees", "command"):
-        for name, outcome in outcomes.items():
-            note = f"{getattr(outcome, part) / getattr(peer, part):.2f} x the federated XGBoost"
-            lines.append(Row(name=f"{part}: {name}", unit="s", values=(getattr(outcome, part),), note=note))
-    areas = {name: float(roc_auc_score(labels, outcome.scores)) for name, outcome in outcomes.items()}
+        for name in systems:
+            note = f"{ratio(name, part):.2f} x the federated XGBoost"
+            lines.append(Row(name=f"{part}: {name}", unit="s", values=seconds(name, part), note=note))
+    labels = generate(TEST_ROWS, 0)[1]
+    areas = {name: float(roc_auc_score(labels, runs[0].scores)) for name, runs in outcomes.items()}
     lines += [Row(name=f"AUC: {name}", unit="", values=(area,), note=f"{area:.5f}") for name, area in areas.items()]
-    plain, masked = outcomes[PLAIN], outcomes[MASKED]
+    plain, masked = outcomes[PLAIN][0], outcomes[MASKED][0]
     checks = [
         Check(name="AUC below the pooled XGBoost", value=areas[POOLED] - areas[PLAIN], unit="", goal=0.01),
         Check(name="predictions that masks change", value=int(np.sum(plain.scores != masked.scores)), unit="", goal=0),
     ]
     if smaller:
+        growth = lines[0].median / smaller.rows[0].median
         checks += [
-            Check(name="trees, of the federated XGBoost", value=plain.trees / peer.trees, unit="x", goal=1),
-            Check(name="command, of the federated XGBoost", value=plain.command / peer.command, unit="x", goal=1),
-            Check(name="trees: masked, of plain", value=masked.trees / plain.trees, unit="x", goal=2),
-            Check(name="trees, of a tenth of the rows", value=plain.trees / smaller.rows[0].median, unit="x", goal=10),
+            Check(name="trees, of the federated XGBoost", value=ratio(PLAIN, "trees"), unit="x", goal=1),
+            Check(name="command, of the federated XGBoost", value=ratio(PLAIN, "command"), unit="x", goal=1),
+            Check(name="trees: masked, of plain", value=ratio(MASKED, "trees", PLAIN), unit="x", goal=2),
+            Check(name="trees, of a tenth of the rows", value=growth, unit="x", goal=10),
         ]
     section = Section(
         name=str(rows),
@@ -82,6 +94,7 @@ def main() -> None:
         "--rows", type=int, default=1_000_000, help="of all sites; a tenth runs too [default: %(default)s]"
     )
     parser.add_argument("--trees", type=int, default=100, help="[default: %(default)s]")
+    parser.add_argument("--repeats", type=int, default=3, help="runs of each system [default: %(default)s]")
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write every value to this file")
     parser.add_argument("--folder", type=Path, metavar="DIR", help="folder for files and runs [default: temporary]")
     parser.add_argument(
@@ -89,13 +102,13 @@ def main() -> None:
         help="environment to install XGBoost into [default: .cache/xgboost in the repository]",
     )  # fmt: skip
     options = parser.parse_args()
-    if options.rows < 10_000 or options.trees < 1:
-        parser.error("use at least 10000 rows and one tree")
+    if options.rows < 10_000 or min(options.trees, options.repeats) < 1:
+        parser.error("use at least 10000 rows, one tree and one repetition")
     require_linux()
     xgboost = partial(run_xgboost, python=install_xgboost(options.environment))
     kinds: Systems = {name: partial(xgboost, federated=True, matrix=name) for name in ("DMatrix", "QuantileDMatrix")}
     trial = measure(kinds, options.rows // 5, 1, options.folder)
-    matrix = min(trial, key=lambda name: trial[name].trees)
+    matrix = min(trial, key=lambda name: trial[name][0].trees)
     xgboost = partial(xgboost, matrix=matrix)
     systems: Systems = {PLAIN: partial(run_fedjob, masked=False), MASKED: partial(run_fedjob, masked=True)}
     systems |= {FEDERATED: partial(xgboost, federated=True), POOLED: partial(xgboost, federated=False)}
