@@ -130,6 +130,13 @@ def test_a_layout_with_groups_missing_from_the_spec_blocks_the_job():
     assert 'group "others" of the accepted job is missing' in found.message
 
 
+def test_a_layout_without_room_for_an_external_group_blocks_the_job():
+    job = a_job().having(clientGroups=[{"name": "sites", "external": {"minClients": 3}}]).committed(0)
+    found = answer_to(job, layout=(LayoutEntry(group="sites", first=0, count=0),))
+    assert found.reason == Reason.INVALID_SPEC
+    assert "status.layout has no client in this group" in found.message
+
+
 def test_unknown_conditions_are_kept_after_the_known_ones():
     strange = Condition(type="Ready", status=ConditionStatus.TRUE, reason="", last_transition_time=EPOCH)
     assert [item.type for item in answer_to(a_job().committed(0), conditions=(strange,)).conditions][-1] == "Ready"

@@ -197,6 +197,8 @@ def _layout_problems(job: FederatedJob) -> list[Problem]:
         path, count = f"spec.clientGroups[{position}]", counts.get(group.name)
         if count is None:
             problems.append(Problem(path, f'group "{group.name}" was added after the job was accepted; remove it'))
+        elif group.external is not None and count == 0:
+            problems.append(Problem(f"{path}.external", "status.layout has no client in this group; start a new job"))
         elif group.external is None and (group.replicas or 0) > count:
             problems.append(Problem(f"{path}.replicas", f"{group.replicas} is more than maxReplicas ({count})"))
         elif traits(job.spec).needs_all_sites and group.external is None and (group.replicas or 0) < count:
