@@ -44,7 +44,7 @@ STEPS = {
         "commit": (BEFORE_AND_AFTER, 3),
     },
 }
-"""By job and point: the side of the call, and the call count of an undisturbed run (the usual one for pieces and answers)."""
+"""By job and point: the side of the call, and the call count of an undisturbed run. Pieces and answers vary."""
 
 KILL_POINTS = [
     pytest.param(job, point, when, nth, id=f"{job}-{when}-{point}-{nth}".replace(" ", "-"))
