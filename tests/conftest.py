@@ -18,7 +18,9 @@ COLD_SUITES = ("install", "portable", "e2e")
 """These test programs as users start them."""
 ANY_MACHINE = "any machine"
 
-settings.register_profile(ANY_MACHINE, settings(), deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    ANY_MACHINE, settings(), derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
 settings.load_profile(ANY_MACHINE)
 
 
