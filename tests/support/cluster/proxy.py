@@ -3,6 +3,7 @@
 import asyncio
 import json
 import re
+import socket
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -223,7 +224,7 @@ class Proxy:
         self._stale: dict[str, _Answer] = {}
         self._session: aiohttp.ClientSession | None = None
         self._runner: web.ServerRunner | None = None
-        self._server: web.Server[web.BaseRequest] | None = None
+        self._listener: socket.socket | None = None
         self._port = 0
 
     @property
@@ -293,12 +294,11 @@ class Proxy:
     # Forwarding
 
     async def _listen(self) -> None:
-        self._server = web.Server(self._handle, access_log=None)
-        self._runner = web.ServerRunner(self._server, shutdown_timeout=SHUTDOWN_SECONDS)
+        self._runner = web.ServerRunner(web.Server(self._handle, access_log=None), shutdown_timeout=SHUTDOWN_SECONDS)
         await self._runner.setup()
-        site = web.TCPSite(self._runner, "127.0.0.1", self._port, reuse_address=True)
-        await site.start()
-        self._port = self._runner.addresses[0][1]
+        self._listener = socket.create_server(("127.0.0.1", self._port))
+        self._port = self._listener.getsockname()[1]
+        await web.SockSite(self._runner, self._listener).start()
 
     async def _drop_watches(self) -> int:
         watches = list(self._watches)
@@ -307,16 +307,15 @@ class Proxy:
         return len(watches)
 
     async def _hang_up(self) -> None:
+        if self._runner is None or self._listener is None:
+            return
+        # asyncio leaks a socket whose server closes while it is being accepted, so let those finish first.
+        asyncio.get_running_loop().remove_reader(self._listener)
+        for _ in range(LATE_TURNS):
+            await asyncio.sleep(0)
         await self._drop_watches()
-        if self._runner:
-            await self._runner.cleanup()
-            self._runner = None
-        if self._server:
-            # Connections that were being accepted complete a few loop iterations later, with no server behind them.
-            for _ in range(LATE_TURNS):
-                await asyncio.sleep(0)
-            await self._server.shutdown(SHUTDOWN_SECONDS)
-            self._server = None
+        await self._runner.cleanup()
+        self._runner = self._listener = None
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         body = await request.read()
