@@ -40,7 +40,7 @@ def test_a_crd_that_drops_the_field_is_detected(api_server, user):
 
 
 def test_jobs_run_without_the_crd_and_hubs_start_once_it_is_there(cluster, operators, namespace, user):
-    cluster.server.kubectl("delete", "crd", "federations.fedjob.dev")
+    cluster.server.delete_crds("federations.fedjob.dev")
     check_is_outdated(user, "there is no federations.fedjob.dev")
     operator = operators.start(namespace)
     cluster.submit(namespace, a_job("j", clients=1))

@@ -52,8 +52,7 @@ def installing(api_server: ApiServer) -> Iterator[Helm]:
     yield helm
     for release in json.loads(helm.run("list", "--all-namespaces", "--output", "json")):
         helm.uninstall(release["name"], release["namespace"])
-    deleted = api_server.kubectl("delete", "-f", ROOT / "crds", "--ignore-not-found")
-    assert deleted.returncode == 0, deleted.stderr
+    api_server.delete_crds(*(file.stem for file in (ROOT / "crds").glob("*.yaml")))
 
 
 @pytest.fixture

@@ -34,8 +34,7 @@ def owner(server):
 
 
 def submit(server, namespace, name):
-    established = server.kubectl("wait", "--for=condition=Established", "--timeout=30s", "crd/federatedjobs.fedjob.dev")
-    assert established.returncode == 0, established.stderr
+    server.until_served("federatedjobs.fedjob.dev")
     path = f"/apis/fedjob.dev/v1alpha1/namespaces/{namespace}/federatedjobs"
     server.request("POST", path, a_job(name), content_type=JSON).ok()
 
@@ -61,8 +60,8 @@ def test_the_release_installs_the_crd_and_uninstall_keeps_it_and_the_jobs(api_se
 def test_without_keep_the_crd_is_deleted_with_the_release(api_server, installing, namespace):
     installing.install(RELEASE, namespace, crds__keep=False)
     installing.uninstall(RELEASE, namespace)
-    gone = api_server.kubectl("wait", "--for=delete", "--timeout=30s", "crd/federatedjobs.fedjob.dev")
-    assert gone.returncode == 0, gone.stderr
+    api_server.until_deleted("federatedjobs.fedjob.dev")
+    assert crd(api_server) is None
 
 
 def test_an_upgrade_brings_the_crd_up_to_date_and_keeps_the_jobs(api_server, installing, namespace, older):

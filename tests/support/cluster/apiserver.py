@@ -24,7 +24,7 @@ from typing import Any, Final
 import pytest
 import urllib3
 
-from tests.support.cluster.access import JSON, Access, Answer, Api
+from tests.support.cluster.access import JSON, MERGE, Access, Answer, Api
 from tests.support.cluster.daemons import Daemon
 from tests.support.tcp_ports import free_ports
 from tests.support.waiting import wait_until
@@ -40,6 +40,7 @@ CONTROLLERS: Final = (
 """Controllers that delete orphaned objects, the contents of deleted namespaces and unused claims, that create the
 pods of a Deployment, and that count the pods of a PodDisruptionBudget."""
 
+_CRDS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 _START_TRIES: Final = 3
 """A free port may be taken before it is used; then others are tried."""
 
@@ -239,10 +240,41 @@ class ApiServer:
         assert done.returncode == 0, done.stderr
         names = [line.split()[0] for line in done.stdout.splitlines() if line.startswith("customresourcedefinition")]
         for name in names:
-            # kubectl wait fails immediately on a CRD that has no conditions yet.
-            self._until_kubectl("wait", "--for=condition=Established", "--timeout=30s", name)
-            # Objects can be listed: an established definition's storage may still be "(re)initializing".
-            self._until_kubectl("get", name.partition("/")[2], "--all-namespaces")
+            self.until_served(name.partition("/")[2])
+
+    def until_served(self, crd: str) -> None:
+        """Wait until the resource that a CRD defines can be used."""
+        # kubectl wait fails immediately on a CRD that has no conditions yet.
+        self._until_kubectl("wait", "--for=condition=Established", "--timeout=30s", f"crd/{crd}")
+        # Objects can be listed: an established definition's storage may still be "(re)initializing".
+        self._until_kubectl("get", crd, "--all-namespaces")
+
+    def delete_crds(self, *crds: str) -> None:
+        """Delete those of the CRDs that exist, and wait until they are gone."""
+        done = self.kubectl("delete", "crd", *crds, "--ignore-not-found", "--wait=false")
+        assert done.returncode == 0, done.stderr
+        for crd in crds:
+            self.until_deleted(crd)
+
+    def until_deleted(self, crd: str) -> None:
+        """Wait until a CRD whose deletion was requested is gone.
+
+        The API server's first try to delete the objects fails if nobody has used the resource yet. On a busy machine
+        its retry reads a stale CRD and is dropped, and the next comes after five minutes (crd_finalizer.go of
+        Kubernetes 1.35). Any change to the CRD's metadata queues it again at once.
+        """
+        where = f"{_CRDS}/{crd}"
+
+        def is_gone() -> bool:
+            answer = self.request("GET", where)
+            if answer.status == 404:
+                return True
+            if any(each["reason"] == "InstanceDeletionFailed" for each in answer.ok()["status"]["conditions"] or ()):
+                change = {"metadata": {"annotations": {"test.fedjob.dev/requeue": secrets.token_hex(4)}}}
+                self.request("PATCH", where, change, content_type=MERGE)
+            return False
+
+        wait_until(is_gone, lambda: f"{crd} is deleted: {self.request('GET', where).body.get('status')}", pause=0.25)
 
     def _until_kubectl(self, *arguments: str) -> None:
         """Run kubectl repeatedly until it succeeds."""
