@@ -15,7 +15,7 @@ EXAMPLES = ROOT / "examples"
 
 HAS_ROOM = pytest.mark.skipif(
     not os.environ.get("FEDJOB_E2E_LARGE_IMAGES"),
-    reason="images with PyTorch or CUDA take 20 GB of disk: FEDJOB_E2E_LARGE_IMAGES=1 asks for them",
+    reason="images with PyTorch or CUDA take up to 20 GB of disk each: FEDJOB_E2E_LARGE_IMAGES=1 asks for them",
 )
 LARGE = (HAS_ROOM, pytest.mark.timeout(2400))
 
