@@ -259,7 +259,7 @@ class ApiServer:
     def until_deleted(self, crd: str) -> None:
         """Wait until a CRD whose deletion was requested is gone.
 
-        The API server's first try to delete the objects fails if nobody has used the resource yet. On a busy machine
+        The API server's first attempt to delete the objects fails if the resource was never used. On a busy machine
         its retry reads a stale CRD and is dropped, and the next comes after five minutes (crd_finalizer.go of
         Kubernetes 1.35). Any change to the CRD's metadata queues it again at once.
         """
