@@ -24,7 +24,7 @@ from typing import Any, Final
 import pytest
 import urllib3
 
-from tests.support.cluster.access import JSON, MERGE, Access, Answer, Api
+from tests.support.cluster.access import JSON, MERGE, Access, Answer, Api, path
 from tests.support.cluster.daemons import Daemon
 from tests.support.tcp_ports import free_ports
 from tests.support.waiting import wait_until
@@ -40,7 +40,6 @@ CONTROLLERS: Final = (
 """Controllers that delete orphaned objects, the contents of deleted namespaces and unused claims, that create the
 pods of a Deployment, and that count the pods of a PodDisruptionBudget."""
 
-_CRDS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 _START_TRIES: Final = 3
 """A free port may be taken before it is used; then others are tried."""
 
@@ -263,7 +262,7 @@ class ApiServer:
         its retry reads a stale CRD and is dropped, and the next comes after five minutes (crd_finalizer.go of
         Kubernetes 1.35). Any change to the CRD's metadata queues it again at once.
         """
-        where = f"{_CRDS}/{crd}"
+        where = path("customresourcedefinitions", name=crd)
 
         def is_gone() -> bool:
             answer = self.request("GET", where)
