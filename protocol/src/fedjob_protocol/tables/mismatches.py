@@ -15,6 +15,7 @@ from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables import _examples, _open_label, _rules, _warnings
 from fedjob_protocol.tables._events import event_doubts
 from fedjob_protocol.tables._keys import near_names
+from fedjob_protocol.tables._reader_warnings import reader_warnings
 from fedjob_protocol.tables._rules import CODINGS, ENOUGH_ROWS, PooledColumn, Sample
 from fedjob_protocol.tables._warnings import RECODE, leave_out
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
@@ -60,6 +61,8 @@ def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
     found = Findings(errors=[*other_designs(sites)], notes=[*_guesses(sites)])
     if found.errors:
         return found
+    doubts = _grouped((line, site.name) for site in sites for line in reader_warnings(site.summary))
+    found.warnings += [f"{names}: {line}" for line, names in doubts]
     design, labels = sites[0].summary.design, {site.name: site.summary.label for site in sites}
     are_apart = len(sites) > 1 and not all(site.summary.is_partition for site in sites)
     if design.data_set:

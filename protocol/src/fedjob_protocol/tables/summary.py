@@ -138,6 +138,8 @@ class Design(Answer):
     """True in a study. The survey then has only the columns that it uses, and the complete rows of its subset."""
     data_set: Name | None = Field(default=None, exclude_if=is_absent)
     """`IMAGES` or `TEXTS`; ``None`` for a table. Texts without a label have the outcome `Outcome.NONE`."""
+    window: tuple[float, float] | None = Field(default=None, exclude_if=is_absent)
+    """The stored values that become black and white in a picture with more than 8 bits."""
 
 
 class SiteSummary(Answer):
@@ -166,6 +168,10 @@ class SiteSummary(Answer):
     columns: Annotated[tuple[ColumnSummary, ...], Field(max_length=MAX_COLUMNS)]
     notes: Annotated[tuple[ShortText, ...], Field(max_length=MAX_NOTES)] = ()
     """The reader's guesses about the file. They quote no cell."""
+    warnings: tuple[ShortText, ...] | None = Field(default=None, max_length=MAX_NOTES, exclude_if=is_absent)
+    """The reader's doubts that the job uses the data as they are meant. They quote no cell."""
+    split_column: Key | None = Field(default=None, exclude_if=is_absent)
+    """A column that seems to state a split, which ``data.parameters.split`` does not name."""
     repeated: tuple[Key, ...] | None = Field(default=None, max_length=MAX_NOTES, exclude_if=is_absent)
     """Columns of identifiers by which enough patients have several rows that the model takes as independent."""
     unmatched: tuple[Key, ...] | None = Field(default=None, max_length=MAX_NOTES, exclude_if=is_absent)
