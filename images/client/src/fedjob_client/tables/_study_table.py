@@ -49,6 +49,7 @@ class StudyTable(SiteTable):
         declared = declared_kinds(config.privacy.columns) if config.privacy else None
         super().__init__(config.data, config.model.name, declared, shared)
         table, rows = self.train.table, self._own_rows()
+        self.offered_rows = rows
         listed = declared.categorical | declared.numeric if declared else frozenset()
         useless = {key for key, each in table.columns.items() if each.kind in UNUSABLE | {Kind.EMPTY}}
         useless -= {key for key in useless & listed if table.columns[key].kind is Kind.EMPTY}
