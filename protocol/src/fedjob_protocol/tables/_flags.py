@@ -13,6 +13,7 @@ from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables import _examples, _rules, _warnings
 from fedjob_protocol.tables._events import MISCOUNTED, miscounted
 from fedjob_protocol.tables._keys import near_names
+from fedjob_protocol.tables._reader_warnings import reader_warnings
 from fedjob_protocol.tables._rules import CODINGS, PooledColumn, Sample
 from fedjob_protocol.tables._warnings import SOME_SITE
 from fedjob_protocol.tables.columns import level_rows, spread
@@ -29,6 +30,8 @@ BUCKETS: Final = 256
 """Labels that count as no, and names in ``ignore``, may differ by site. They are counted by one byte of their hash."""
 _CODING_BITS: Final = 20
 """The counts of all `CODINGS` share one entry, so that the flags take no more room than the survey's sums."""
+_READER_DOUBT: Final = "0/meant"
+"""The outcome never raises ``meant``, so this flag keeps the layout that older clients have."""
 _ROUNDING: Final = 1e-9
 
 
@@ -67,6 +70,9 @@ def site_flags(own: SiteSummary, pooled: Sequence[PooledColumn]) -> tuple[dict[s
     """Return the entries that a site adds to the sum, and the warnings for its owner."""
     raised = dict(_table_flags(own, pooled[0]))
     entries, lines = dict.fromkeys(raised, 1), [line for line in raised.values() if line]
+    if doubts := reader_warnings(own):
+        entries[_READER_DOUBT] = 1
+        lines += [f"{THIS_SITE}: {doubt}" for doubt in doubts]
     meant = {near for key in own.unmatched or () for near in near_names(key, (part.key for part in own.columns))}
     for at, (part, total) in enumerate(zip((own.outcome, *own.columns), pooled, strict=True)):
         if not at and own.design.outcome is not Outcome.VALUES:
@@ -141,7 +147,7 @@ def flagged(blank: SiteSummary, pooled: Sequence[PooledColumn], counts: Mapping[
     for at, (part, total) in enumerate(zip((blank.outcome, *blank.columns), pooled, strict=True)):
         raised, name = {flag: count for flag in _flags_of(part) if (count := counts[f"{at}/{flag}"])}, repr(part.name)
         by_column[name] = raised
-        meant += [name] * (raised.get("meant") == sites)
+        meant += [name] * (at > 0 and raised.get("meant") == sites)
         findings.warnings += _warnings.own_faults(name, blank, dict.fromkeys(raised, SOME_SITE))
         if counts["own_file"]:  # the parts of one file differ by design
             findings.warnings += _differences(name, total, raised)
@@ -149,6 +155,9 @@ def flagged(blank: SiteSummary, pooled: Sequence[PooledColumn], counts: Mapping[
     findings.notes += _warnings.per_unit(by_column, design)
     if blank.time and counts["time_code"]:
         findings.warnings.append(_warnings.missing_code(SOME_SITE, repr(blank.time.name)))
+    if counts[_READER_DOUBT]:
+        problem = "the data may not be read as they are meant"
+        findings.warnings.append(f"{SOME_SITE}: {problem}; that site's log has the warning")
     if counts["repeated"]:
         findings.warnings.append(_warnings.repeated(SOME_SITE, (), design))
     if any(counts[f"unmatched/{bucket}"] == sites for bucket in range(BUCKETS)):
