@@ -9,6 +9,9 @@ import numpy as np
 from fedjob_protocol._formula.evaluation import evaluate
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._formula.values import Values
+from fedjob_protocol._patients import (
+    patients_of,
+)
 from fedjob_protocol._study.parameters import Selection
 from fedjob_protocol.strategies.strategy import Floats
 from fedjob_protocol.tables._keys import name_key
@@ -29,7 +32,7 @@ class Consent:
     """The permissions in a site's policy. The defaults are those of a client that the job starts."""
 
     min_cell: int = 1
-    """The fewest rows that a group may have."""
+    """The fewest patients that a group may have."""
     event_times: bool = True
     """Sums by the exact time of an event."""
     site_estimates: bool = True
@@ -60,6 +63,8 @@ class Frame:
     """Those of them whose columns have no gap, as with the logarithm of a negative number."""
     columns: Mapping[str, Values]
     """Of all offered rows."""
+    offered_patients: Any = None
+    """A hash of the patient of each offered row; ``None`` if each row is another patient."""
     client: int
     consent: Consent
     family: Callable[[str], Family]
@@ -67,6 +72,11 @@ class Frame:
 
     def __len__(self) -> int:
         return len(self.rows)
+
+    @property
+    def patients(self) -> Any:
+        """A hash of the patient of each analysed row, or ``None``."""
+        return self.once("patients", lambda: patients_of(self.offered_patients, self.rows))
 
     def numbers(self, variable: Node) -> Floats:
         """Return the values of a variable as numbers; raise `FormulaError` if it has words or dates."""

@@ -12,6 +12,7 @@ _FOR_PREDICTIONS: Final = (
     "classWeights",
     "heldOut",
     "testPath",
+    "split",
     "missing",
 )
 _HARMLESS: Final = {"heldOut": 0, "missing": "Drop"}

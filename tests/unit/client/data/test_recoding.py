@@ -127,7 +127,7 @@ def test_identifiers_are_found_although_they_repeat(name):
     found = read(content, Wanted(only=frozenset("x"))).identifiers
     assert {key: codes.tolist() for key, codes in found.items()} == {name: [row // 5 for row in range(60)]}
     assert read(content).columns[name].kind is Kind.IDENTIFIER
-    assert not read(content, Wanted(ignored=frozenset({name}))).identifiers
+    assert read(content, Wanted(ignored=frozenset({name}))).identifiers.keys() == found.keys()
 
 
 def test_groups_unite_the_spellings_of_a_number():

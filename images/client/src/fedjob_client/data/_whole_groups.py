@@ -8,7 +8,7 @@ import numpy as np
 from fedjob_client.data._listing import keys_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.partition import held_out_owners, owners
-from fedjob_client.errors import DataError
+from fedjob_client.errors import ColumnError, DataError
 from fedjob_protocol.config import PartitionConfig
 
 
@@ -33,6 +33,23 @@ def held_out(groups: Array, share: float) -> Array:
         return np.zeros(len(groups), bool)
     last = np.abs(np.cumsum(sizes)[:-1] - int(len(groups) * share + 1e-9)).argmin()
     return np.asarray(groups <= ordered[last])
+
+
+def held_out_patients(patients: Array, share: float, source: str) -> Array:
+    """Return `held_out` for the rows of a table; raise `ColumnError` if they all have one patient."""
+    is_held_out = held_out(patients, share)
+    if not is_held_out.any():
+        problem = "all rows have the same patient, so none can be held out; correct data.parameters.group"
+        raise ColumnError(f"{source}: {problem}", problem)
+    return is_held_out
+
+
+def refuse_parted_patients(train: Array | None, test: Array | None, source: str, parameter: str) -> None:
+    """Raise `ColumnError` if the split that a parameter gives has a patient on both sides."""
+    if train is not None and test is not None and np.isin(test, train).any():
+        fault = "a patient has both training and held-out rows, which makes metrics too good"
+        problem = f"{fault}; move them to one side, or remove data.parameters.{parameter}"
+        raise ColumnError(f"{source}: {problem}", problem)
 
 
 def group_owners(train: tuple[Array, Array], test: tuple[Array, Array], scheme: PartitionConfig) -> tuple[Array, Array]:

@@ -13,6 +13,9 @@ import numpy as np
 import numpy.typing as npt
 
 from fedjob_client.errors import DataError
+from fedjob_protocol._patients import (
+    patients_of,
+)
 from fedjob_protocol.config import DataConfig
 
 MAX_CLASSES: Final = 1_000_000
@@ -52,6 +55,8 @@ class Split:
     heading: Heading | None = None
     users: Array | None = None
     """A hash of each example's user, until the dataset is divided."""
+    patients: Array | None = None
+    """A hash of each example's patient, with ``data.parameters.group``; ``None`` if each is another patient."""
 
     def __post_init__(self) -> None:
         if self.x.shape[:1] != self.y.shape:
@@ -147,7 +152,7 @@ class Source:
         x = split.x[rows]
         kind = np.float32 if split.y.dtype.kind == "i" else np.float64
         x = x.astype(kind, copy=False) if self.scale == 1 else np.divide(x, self.scale, dtype=kind)
-        return replace(split, x=x, y=split.y[rows], users=None)
+        return replace(split, x=x, y=split.y[rows], users=None, patients=patients_of(split.patients, rows))
 
 
 def class_labels(y: Array, classes: int | None, what: str) -> Array:

@@ -36,6 +36,10 @@ class TableParameters(FileFormat):
     """For survival: the column that says whether the event was observed."""
     user: Cell | None = None
     """Name of the column with each row's user, for the partition ByUser. It is no input."""
+    group: Cell | None = None
+    """Name of the column with the patient, whose rows stay together and count once in every limit. It is no input."""
+    split: Cell | None = None
+    """Name of the column that marks each row as train, validation or test, instead of a held-out share."""
     ignore: Cells = ()
     categorical: Cells = ()
     """Columns with categories, although they look like numbers, identifiers or text."""

@@ -3,6 +3,10 @@
 import numpy as np
 
 from fedjob_client.trainer import Array, Metrics
+from fedjob_protocol._patients import (
+    count_patients,
+    patients_of,
+)
 from fedjob_protocol.scores import BINS, LOGIT_RANGE, Bin, ordered_pairs
 
 
@@ -12,8 +16,8 @@ def _ordered(probabilities: Array, is_yes: Array) -> float:
     return float(np.searchsorted(others, own, "left").sum() + np.searchsorted(others, own, "right").sum()) / 2
 
 
-def class_metrics(probabilities: Array, y: Array, least: int = 1) -> Metrics:
-    """Return AUC, sensitivity and specificity, each if its classes have ``least`` examples.
+def class_metrics(probabilities: Array, y: Array, least: int = 1, patients: Array | None = None) -> Metrics:
+    """Return AUC, sensitivity and specificity, each if its classes have ``least`` patients.
 
     Of two classes, the second is the yes. Of more, they are the means over each class against the rest.
     """
@@ -22,20 +26,22 @@ def class_metrics(probabilities: Array, y: Array, least: int = 1) -> Metrics:
     for label in [1] if probabilities.shape[1] == 2 else np.unique(y).tolist():
         is_yes, says_yes = y == label, predicted == label
         yes, no = int(is_yes.sum()), int((~is_yes).sum())
-        if yes >= least:
+        has_yes = count_patients(is_yes, patients) >= least
+        has_no = count_patients(~is_yes, patients) >= least
+        if has_yes:
             found["sensitivity"].append(float(says_yes[is_yes].mean()))
-        if no >= least:
+        if has_no:
             found["specificity"].append(float((~says_yes[~is_yes]).mean()))
-        if min(yes, no) >= least:
+        if has_yes and has_no:
             found["auc"].append(_ordered(probabilities[:, label], is_yes) / (yes * no))
     return {name: sum(values) / len(values) for name, values in found.items() if values}
 
 
-def class_sums(probabilities: Array, y: Array, least: int) -> dict[str, float]:
-    """Return the sums of two classes. Neighbours go into a bin in groups of ``least``, so that none is there alone."""
+def class_sums(probabilities: Array, y: Array, least: int, patients: Array | None = None) -> dict[str, float]:
+    """Return the sums of two classes. Neighbours go into a bin in groups of ``least`` patients or more."""
     chance, is_yes, says_yes = probabilities[:, 1].astype(np.float64), y == 1, probabilities.argmax(axis=1) == 1
     order = np.argsort(chance, kind="stable")
-    group = np.arange(len(y)) * max(len(y) // least, 1) // len(y)
+    group = _neighbour_groups(len(y), least, patients_of(patients, order))
     columns = [np.bincount(group, weights) for weights in (None, is_yes[order], chance[order])]
     mean = np.clip(columns[2] / columns[0], 1e-9, 1 - 1e-9)
     place = np.clip((np.log(mean / (1 - mean)) / LOGIT_RANGE + 1) * BINS / 2, 0, BINS - 1).astype(int)
@@ -46,6 +52,22 @@ def class_sums(probabilities: Array, y: Array, least: int) -> dict[str, float]:
     for number in np.unique(place).tolist():
         found |= {f"{kind}/{number}": value for kind, value in zip("nyp", bins[number], strict=True)}
     return found
+
+
+def _neighbour_groups(rows: int, least: int, patients: Array | None) -> Array:
+    """Number runs of consecutive rows, each with at least ``least`` patients. The last one takes the rest."""
+    if patients is None:
+        return np.arange(rows) * max(rows // least, 1) // rows
+    groups = []
+    complete = 0
+    members = set()
+    for patient in patients.tolist():
+        groups.append(complete)
+        members.add(patient)
+        if len(members) >= least:
+            complete += 1
+            members.clear()
+    return np.asarray(np.minimum(groups, max(complete - 1, 0)))
 
 
 def concordance_sums(risks: Array, y: Array) -> dict[str, float]:

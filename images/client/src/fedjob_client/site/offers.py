@@ -25,6 +25,8 @@ ANALYSIS: Final = frozenset(
     {*OUTCOME, "positive", "classes", "ignore", "categorical", "numeric", "reference", "missing", "classWeights"}
 )
 """Parameters of a table that a job may set. The others say how the file is read, and could single out rows."""
+_SITE_ONLY: Final = frozenset({"recode", "group", "split"})
+"""A job cannot even repeat these: accepting it would confirm a guess at the site's codes or withheld names."""
 HELD_OUT: Final = (0, 0.2)
 """Shares that a job may hold out: the sums of two jobs with nearly equal shares would differ by one row."""
 
@@ -99,7 +101,7 @@ def merged_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any
 
 def check_csv_parameters(name: str, asked: Mapping[str, Any]) -> None:
     """Raise `RefusedError` if a job chooses the part of a file that ``csv`` reads."""
-    if chosen := sorted(asked.keys() & {"header", "sheet"}):
+    if chosen := sorted(asked.keys() & {"header", "sheet", "group"}):
         raise _reserved(chosen[0], name)
 
 
@@ -126,12 +128,12 @@ def _table_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any
     allowed = {*ANALYSIS, *own}
     if asked.get("heldOut") in HELD_OUT:
         allowed.add("heldOut")
-    if own.keys().isdisjoint({*OUTCOME, "ignore", "recode"}):  # new names would turn these rules to other columns
+    if own.keys().isdisjoint({*OUTCOME, "ignore", *_SITE_ONLY}):  # new names would turn these rules to other columns
         allowed.add("columns")
     if others := sorted((asked.keys() & _fields(TABLE)) - allowed):
         raise _reserved(others[0], name)
-    if "recode" in asked:  # even the site's own: accepting them would confirm a guess at its codes
-        raise _reserved("recode", name)
+    if reserved := sorted(asked.keys() & _SITE_ONLY):
+        raise _reserved(reserved[0], name)
     withheld, ignored = own.pop("ignore", []), asked.get("ignore", [])
     if not isinstance(withheld, list) or not isinstance(ignored, list):
         raise RefusedError(f"data: ignore of {name} must be a list of columns")

@@ -126,7 +126,7 @@ def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating], *, 
     if design.time is not None:
         y = survival_labels(rows.table.columns[design.time].values[rows.numbers], y == 1)
     x = _inputs(rows.table, rows.numbers, preparation, dtype, may_be_sparse=may_be_sparse)
-    return Split(x=x, y=y, names=tuple(term.name for term in preparation.terms))
+    return Split(x=x, y=y, names=tuple(term.name for term in preparation.terms), patients=rows.patients)
 
 
 def continued(stored: Preparation | None, surveyed: Preparation | None) -> Preparation | None:

@@ -8,7 +8,9 @@ from typing import Final, Literal
 import numpy as np
 
 from fedjob_client.data._offer import Offer, offer_of
+from fedjob_client.data._split_column import RESERVED_NOTE
 from fedjob_client.data._users import check_not_member, held_out_of_each
+from fedjob_client.data._whole_groups import group_owners, held_out_patients, refuse_parted_patients
 from fedjob_client.data.csv_table import SPLIT_SEED
 from fedjob_client.data.dataset import Array, path_of, random_generator
 from fedjob_client.data.downloads import local_data
@@ -24,7 +26,12 @@ from fedjob_client.data.table import TableParameters
 from fedjob_client.errors import ColumnError, DataError, SettingsError
 from fedjob_client.tables.cells import as_category, as_yes_or_no, column_of, gaps
 from fedjob_protocol._models import model_traits
-from fedjob_protocol.config import DataConfig, PartitionConfig
+from fedjob_protocol._patients import (
+    has_repeats,
+    patient_total,
+    patients_of,
+)
+from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
 from fedjob_protocol.tables._open_label import AS_CLASSES, AS_VALUES, MAX_CODES, are_classes
 from fedjob_protocol.tables.columns import in_order
 from fedjob_protocol.tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
@@ -47,6 +54,20 @@ class Rows:
     def users(self) -> Array | None:
         """The user of each of these rows, with ``data.parameters.user``."""
         return None if self.table.users is None else self.table.users[self.numbers]
+
+    @property
+    def patients(self) -> Array | None:
+        """A hash of the patient of each of these rows; ``None`` if each row counts as another patient."""
+        return patients_of(self.table.patients, self.numbers)
+
+    @property
+    def patient_count(self) -> int:
+        """The number of patients in these rows."""
+        return patient_total(len(self.numbers), self.patients)
+
+    def where(self, flags: Array) -> "Rows":
+        """Return those of these rows that are flagged, given a flag for each row of the file."""
+        return replace(self, numbers=self.numbers[flags[self.numbers]])
 
     def complete(self, keys: Iterable[str]) -> "Rows":
         """Return the rows without gaps in some columns."""
@@ -122,26 +143,45 @@ class SiteTable:
 
     def _all_rows(self, table: Table) -> tuple[Rows, Rows, int]:
         """Return the training and held-out rows of all clients, and the number of rows without a label."""
-        train = test = self._labelled(table)
-        without_label = table.rows - len(train.numbers)
+        labelled = self._labelled(table)
+        without_label = table.rows - len(labelled.numbers)
+        train, test = self._sides(labelled)
         if self.settings.test_path is not None:
-            like = _like(table)
-            if self._offer is not None:  # the first file has settled the kinds
-                like = replace(self._offer.limited(like), released=None)
-            test = self._labelled(_with_users(Path(self.settings.test_path), self.settings, like))
-            without_label += test.table.rows - len(test.numbers)
-        else:
-            is_held_out = np.zeros(table.rows, dtype=bool)
-            if (users := train.users) is not None:
-                is_held_out[train.numbers] = held_out_of_each(users, self.settings.held_out)
-            else:
-                count = int(table.rows * self.settings.held_out + 1e-9)
-                is_held_out[random_generator(SPLIT_SEED).permutation(table.rows)[:count]] = True
-            train = replace(train, numbers=train.numbers[~is_held_out[train.numbers]])
-            test = replace(test, numbers=test.numbers[is_held_out[test.numbers]])
+            path = Path(self.settings.test_path)
+            is_same_file = path.resolve() == path_of(self.config).resolve()  # as for an evaluator with its own data
+            if table.split is None or not is_same_file:
+                test = self._labelled(self._test_table(path, table))
+                without_label += test.table.rows - len(test.numbers)
+            if not is_same_file:
+                refuse_parted_patients(train.patients, test.patients, test.table.source, "testPath")
         first = train.numbers[limited(len(train.numbers), self.config.max_train_samples)]
         second = test.numbers[limited(len(test.numbers), self.config.max_test_samples)]
-        return replace(train, numbers=first), replace(test, numbers=second), without_label
+        train = replace(train, numbers=first)
+        test = replace(test, numbers=second)
+        if table.patients is not None and not (has_repeats(table.patients) or has_repeats(test.patients)):
+            train, test = (replace(rows, table=replace(rows.table, patients=None)) for rows in (train, test))
+        return train, test, without_label
+
+    def _sides(self, rows: Rows) -> tuple[Rows, Rows]:
+        """Return the training rows and the held-out rows of the first file."""
+        table = rows.table
+        if table.split is None:
+            is_held_out = _held_out_share(rows, self.settings.held_out if self.settings.test_path is None else 0)
+            return rows.where(~is_held_out), rows.where(is_held_out)
+        train = rows.where(~table.split.is_held_out)
+        untrained = rows.where(table.split.is_held_out)
+        refuse_parted_patients(train.patients, untrained.patients, table.source, "split")
+        if self.settings.test_path is None and not (len(train.numbers) and len(untrained.numbers)):
+            side = "held out" if len(train.numbers) else "trained on"
+            problem = f"by data.parameters.split, no row with a label is {side}; correct its column, or remove it"
+            raise ColumnError(f"{table.source}: {problem}", problem)
+        return train, untrained.where(~table.split.is_reserved)
+
+    def _test_table(self, path: Path, first: Table) -> Table:
+        like = _like(first)
+        if self._offer is not None:  # the first file has settled the kinds
+            like = replace(self._offer.limited(like), released=None)
+        return _with_users(path, self.settings, like.with_roles(self.settings.group))
 
     @property
     def fits_regression(self) -> bool:
@@ -165,7 +205,8 @@ class SiteTable:
     @property
     def holds_out(self) -> bool:
         """False if metrics are those of the training rows."""
-        return self.settings.test_path is not None or self.settings.held_out > 0
+        is_given = self.settings.test_path is not None or self.train.table.split is not None
+        return is_given or self.settings.held_out > 0
 
     def used(self, keys: Iterable[str]) -> tuple[Rows, Rows]:
         """Return the training and held-out rows for a model of these columns."""
@@ -215,6 +256,23 @@ class SiteTable:
             _refuse_others(rows, design.classes, f"is not in data.parameters.classes; add it there, or {_RECODE}")
 
 
+def _held_out_share(rows: Rows, share: float) -> Array:
+    """Return for each row of the file whether it is held out. The rows of a patient stay together."""
+    table = rows.table
+    is_held_out = np.zeros(table.rows, dtype=bool)
+    if not share:
+        return is_held_out
+    patients = table.patients if has_repeats(table.patients) else None
+    if rows.users is not None:
+        is_held_out[rows.numbers] = held_out_of_each(rows.users, share, patients_of(patients, rows.numbers))
+        return is_held_out if patients is None else np.isin(patients, patients[is_held_out])
+    if patients is not None:
+        return held_out_patients(patients, share, table.source)
+    count = int(table.rows * share + 1e-9)
+    is_held_out[random_generator(SPLIT_SEED).permutation(table.rows)[:count]] = True
+    return is_held_out
+
+
 def _blank_label(table: Table) -> Column:
     return Column(key="", name="", kind=Kind.EMPTY, values=np.zeros(table.rows))
 
@@ -247,6 +305,9 @@ def _divided(train: Rows, test: Rows, scheme: PartitionConfig) -> tuple[Parts, P
         raise SettingsError(f"data.partition: {scheme.scheme} needs a model's labels; use IID or QuantitySkew")
     levels = in_order({*train.outcome.levels, *test.outcome.levels})
     labels, held_out = (coded(rows.outcome, levels, rows.numbers) for rows in (train, test))
+    if train.patients is not None and test.patients is not None and scheme.scheme is not PartitionScheme.BY_USER:
+        train_owners, test_owners = group_owners((train.patients, labels), (test.patients, held_out), scheme)
+        return Parts(train_owners, scheme.count), Parts(test_owners, scheme.count)
     first = Parts(owners(labels, scheme, train.users), scheme.count)
     users = train.users, test.users
     second = held_out_owners(labels, held_out, scheme, users) if len(held_out) else np.empty(0, np.int64)
@@ -322,6 +383,8 @@ def _read(
     def read(label: Cell | None) -> Table:
         if _keys([settings.user]) & _keys([label, settings.time]):
             raise SettingsError("data.parameters.user: its column is also the outcome; name another as the label")
+        if offer is None and _keys([settings.group, settings.split]) & _keys([label, settings.time]):
+            raise SettingsError("data.parameters: the column of group or split is also the outcome; name another label")
         wanted = Wanted(
             expected=_keys(name for name in (named, settings.time) if isinstance(name, str) and not name.isdecimal()),
             ignored=_keys(settings.ignore),
@@ -329,7 +392,8 @@ def _read(
             numeric=kinds.numeric
             | _keys([*settings.numeric, settings.time, label if outcome is Outcome.VALUES else None]),
         )
-        return _with_users(path, settings, offer.limited(wanted) if offer else wanted)
+        wanted = offer.limited(wanted) if offer else wanted
+        return _with_users(path, settings, wanted.with_roles(settings.group, settings.split))
 
     table, label = _with_label(read, named, "label" if settings.event is None else "event", outcome)
     for listed in sorted(_keys([*settings.categorical, *settings.numeric]) - _keys(settings.ignore)):
@@ -345,6 +409,8 @@ def _read(
             label.key not in _keys(settings.numeric) and not (label.values % 1 > 0).any()
         )
     idle = (f"there is no column {name!r} to ignore" for name in _unmatched(settings, table, offer))
+    if table.split is not None and table.split.is_reserved.any():
+        table = replace(table, notes=(*table.notes, RESERVED_NOTE))
     design = _design(settings, label, has_classes=has_classes)
     if outcome is Outcome.NONE:
         roles = {"label": label.key} if design.time is None else {"time": design.time, "event": label.key}

@@ -16,7 +16,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.data.downloads import local_copy
 from fedjob_client.data.npz import read_array
 from fedjob_client.data.reading._margins import _UNIT
-from fedjob_client.data.reading._offered import as_stated, contradiction, value_rows, with_terms
+from fedjob_client.data.reading._offered import as_stated, contradiction, value_counts, with_terms
 from fedjob_client.data.reading._recoding import recoded
 from fedjob_client.data.reading._terms import ColumnTerms
 from fedjob_client.data.reading.columns import Columns
@@ -139,12 +139,14 @@ def _column(
         return ColumnProfile(name=grid.name(place), problem=str(error))
     if terms is None and not is_released and cells.patients(place) is not None:  # each may have many rows
         column = replace(column, kind=Kind.IDENTIFIER)
-    found = ColumnProfile(name=column.name, kind=column.kind, problem=terms and contradiction(column, terms))
+    found = ColumnProfile(
+        name=column.name, kind=column.kind, problem=terms and contradiction(column, terms, grid.patients)
+    )
     if column.kind not in (Kind.NUMBER, Kind.CATEGORY):
         return found
     values, is_number = column.values[~gaps(column)], column.kind is Kind.NUMBER
     has_levels = not is_number or (not (values % 1).any() and len(np.unique(values)) <= MAX_CODES)
-    rows, listed = value_rows(column) if has_levels else {}, (terms and terms.categories) or ()
+    rows, listed = value_counts(column, grid.patients) if has_levels else {}, (terms and terms.categories) or ()
     figures = {
         "unit": _unit(grid, place, column) if is_number else None,
         "common": tuple(_spelt(column, key) for key, count in rows.items() if count >= cell),

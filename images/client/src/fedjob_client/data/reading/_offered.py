@@ -5,12 +5,14 @@ from collections.abc import Mapping
 
 import numpy as np
 
+from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading._terms import CONTENTS, ColumnTerms
 from fedjob_client.data.reading.columns import Columns
 from fedjob_client.data.reading.grid import Grid
 from fedjob_client.data.reading.keys import value_key
 from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import DataError, RefusedError
+from fedjob_protocol._patients import patients_by_value, patients_of
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.summary import UNUSABLE, Kind
 
@@ -40,27 +42,31 @@ def as_stated(cells: Columns, place: int, terms: ColumnTerms, *, is_released: bo
     return column if is_settled else cells.read(place, terms.kind)
 
 
-def value_rows(column: Column) -> dict[str, int]:
-    """Return the number of rows by the key of each value, in their order."""
-    if column.kind is Kind.CATEGORY:
-        return dict(zip(column.levels, np.bincount(column.values[column.values >= 0]).tolist(), strict=True))
-    numbers, counts = np.unique(column.values[~np.isnan(column.values)], return_counts=True)
-    return dict(zip(map(value_key, numbers.tolist()), counts.tolist(), strict=True))
+def value_counts(column: Column, patients: Array | None) -> dict[str, int]:
+    """Return the number of patients by the key of each value, in their order."""
+    is_category = column.kind is Kind.CATEGORY
+    is_filled = column.values >= 0 if is_category else ~np.isnan(column.values)
+    values = column.values[is_filled]
+    keys = column.levels if is_category else map(value_key, np.unique(values).tolist())
+    counts = patients_by_value(values, patients_of(patients, is_filled))
+    return dict(zip(keys, counts.tolist(), strict=True))
 
 
-def contradiction(column: Column, terms: ColumnTerms) -> str | None:
+def contradiction(column: Column, terms: ColumnTerms, patients: Array | None) -> str | None:
     """Say how a column differs from its terms. Only the site may read this."""
     if terms.kind and column.kind not in (terms.kind, Kind.EMPTY):
         return f"it has {CONTENTS[column.kind]}, not {CONTENTS[terms.kind]}"
-    if terms.categories and (others := terms.unlisted(value_rows(column))):
+    if terms.categories and (others := terms.unlisted(value_counts(column, patients))):
         return f"its categories lack {shortened([*map(repr, others)], 5)}"
     return None
 
 
-def check_terms(cells: Columns, place: int, key: str, terms: ColumnTerms, *, is_released: bool) -> None:
+def check_terms(
+    cells: Columns, place: int, key: str, terms: ColumnTerms, patients: Array | None, *, is_released: bool
+) -> None:
     """Raise `RefusedError` if a column differs from its terms. The answer is the same for every job."""
     try:
-        problem = contradiction(as_stated(cells, place, terms, is_released=is_released), terms)
+        problem = contradiction(as_stated(cells, place, terms, is_released=is_released), terms, patients)
     except DataError as error:
         problem = str(error)
     if problem:

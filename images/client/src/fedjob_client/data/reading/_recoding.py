@@ -35,7 +35,7 @@ def recoded(grid: Grid, settings: FileFormat, wanted: Wanted, notes: list[str]) 
         grid = grid.changed(place, rule=rule, rule_name=name)
         key = name_key(name)
         may_group = key not in wanted.ignored and wanted.knows(key) and (key in wanted.groups or rule.missing)
-        if wanted.includes(key) or may_group:
+        if wanted.includes(key) or may_group or key in (wanted.group, wanted.split):
             grid = _column(grid, place, settings, wanted, notes)
         if place in rules and wanted.includes(key):
             parts = ", ".join(rule.model_dump(by_alias=True, exclude_defaults=True))

@@ -21,6 +21,9 @@ from fedjob_client.data.reading.numerals import Numerals, are_numerals
 from fedjob_client.data.reading.options import FileFormat
 from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import DataError
+from fedjob_protocol._patients import (
+    patients_by_code,
+)
 from fedjob_protocol.tables.columns import in_order
 from fedjob_protocol.tables.summary import MAX_LEVELS, NO, YES, Kind
 
@@ -53,7 +56,7 @@ class Columns:
         values = None if has_words else self._numerals.read(place)
         if values is None or np.isnan(values).all():
             return self._words(place, column, kind)
-        kind = kind or kind_of_numbers(name, values, is_first=place == 0)
+        kind = kind or kind_of_numbers(name, values, is_first=place == 0, patients=self._grid.patients)
         return replace(column, kind=kind, values=values if kind is Kind.NUMBER else column.values)
 
     def read_all(self, kinds: Mapping[int, Kind | None]) -> list[Column]:
@@ -148,7 +151,8 @@ class Columns:
             counts = np.bincount(codes)
             counts[[position for position, key in enumerate(keys) if not key]] = 0
             sample = [text for text, key in zip(spellings, keys, strict=True) if key][:MAX_LEVELS]
-            variety = (sample, len(levels) + unseen, int(counts.sum()))
+            filled = patients_by_code(codes, self._grid.patients)[counts > 0].sum()
+            variety = (sample, len(levels) + unseen, int(filled))
             kind = kind or kind_by_form(column.name, *variety)
             is_open = kind is None and not self._grid.facts_of(place).is_labelled
             if kind is Kind.NUMBER or (is_open and _are_measurements(texts, counts, sample)):

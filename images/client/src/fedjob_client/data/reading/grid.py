@@ -61,6 +61,8 @@ class Grid:
     names_in_file: Sequence[str] | None = None
     """The names before ``columns`` was applied."""
     facts: Mapping[int, _Facts] = field(default_factory=dict)
+    patients: Array | None = None
+    """A hash of each row's patient, if some have several rows. A value then counts once for each patient."""
 
     @property
     def rows(self) -> int:

@@ -7,6 +7,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_client.data.dataset import Array
+from fedjob_protocol._patients import patients_by_value, patients_of
 from fedjob_protocol.tables.summary import Kind
 
 _THING: Final = (
@@ -49,7 +50,7 @@ def _fewest_patients(name: str) -> int | None:
     return 2 if _PATIENT.fullmatch(words) else 10 if _MAYBE_PATIENT.fullmatch(words) else None
 
 
-def kind_of_numbers(name: str, values: Array, *, is_first: bool) -> Kind:
+def kind_of_numbers(name: str, values: Array, *, is_first: bool, patients: Array | None = None) -> Kind:
     """Judge a column of numbers, of which some are not NaN."""
     words = _words(name)
     is_named, may_be = _IDENTIFIER.fullmatch(words), _MAYBE_IDENTIFIER.fullmatch(words)
@@ -59,8 +60,9 @@ def kind_of_numbers(name: str, values: Array, *, is_first: bool) -> Kind:
         return Kind.DATE
     fewest = _fewest_patients(name)
     if (is_named or may_be or fewest) and not ((filled := values[~np.isnan(values)]) % 1).any():
-        different = len(np.unique(filled))
-        if different == len(filled) or (is_named and different > min(20, len(filled) / 4)):
+        counts = patients_by_value(filled, patients_of(patients, ~np.isnan(values)))
+        different = len(counts)
+        if different == counts.sum() or (is_named and different > min(20, counts.sum() / 4)):
             return Kind.IDENTIFIER
         if fewest and different >= max(fewest, 5):
             return Kind.IDENTIFIER

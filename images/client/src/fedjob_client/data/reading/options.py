@@ -7,6 +7,7 @@ from typing import Annotated, Literal, TypeAlias
 from pydantic import BeforeValidator, Field, field_validator
 
 from fedjob_client.data.reading._terms import ColumnTerms
+from fedjob_client.data.reading.keys import name_key
 from fedjob_protocol.wire import Message
 
 Cell: TypeAlias = bool | int | float | Annotated[str, Field(max_length=253)]
@@ -103,6 +104,17 @@ class Wanted:
     """The advice for a word among numbers, for a reader who cannot change the settings."""
     offered: Mapping[str, ColumnTerms] | None = None
     """If set, the file has to fit these terms, and no note or list of names tells of its other columns."""
+    group: str | None = None
+    """The column of the patient. It is read as `Table.patients`, even if it is ignored or not offered."""
+    split: str | None = None
+    """The column of a given split. It is read only as `Table.split`, even if it is ignored or not offered."""
+
+    def with_roles(self, group: Cell | None, split: Cell | None = None) -> "Wanted":
+        """Return hints that also read the columns of the patient and of a given split, where these are named."""
+        group_key = None if group is None else name_key(group)
+        split_key = None if split is None else name_key(split)
+        names = {key for key in (group_key, split_key) if key and not key.isdecimal()}
+        return replace(self, group=group_key, split=split_key, expected=self.expected | names)
 
     def with_user(self, key: str | None) -> "Wanted":
         """Return hints that also read the ids of users from a column, if one is named."""
@@ -117,4 +129,6 @@ class Wanted:
 
     def includes(self, key: str) -> bool:
         """Return whether a column is read."""
-        return key not in self.ignored and key != self.user and (self.only is None or key in self.only)
+        return (
+            key not in self.ignored and key not in (self.user, self.split) and (self.only is None or key in self.only)
+        )

@@ -8,6 +8,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from fedjob_client.data._split_column import given_split
+from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.limits import check_limit
 from fedjob_client.data.reading.options import FileFormat, Wanted
@@ -49,11 +51,12 @@ def naming(source: str) -> Iterator[None]:
     try:
         yield
     except DataError as error:
-        raise DataError(f"{source}: {error}") from None
+        raise DataError(f"{source}: {str(error).removeprefix(f'{source}: ')}") from None
 
 
 def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, notes: list[str]) -> Table:
     """Return the columns of some cells; raise `DataError` without the name of their source."""
+    from fedjob_client.data.reading import _roles  # noqa: PLC0415
     from fedjob_client.data.reading._identifying import refuse_identifying  # noqa: PLC0415
     from fedjob_client.data.reading._recoding import recoded  # noqa: PLC0415
     from fedjob_client.data.reading._user_ids import user_keys  # noqa: PLC0415
@@ -63,6 +66,8 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
     keys = tuple(name_key(grid.name(place)) for place in range(len(grid.columns)))
     used = _places(grid, keys, wanted)
     places = {key: place for key, place in used.items() if wanted.includes(key)}
+    identifiers = _roles.identifier_codes(grid, settings)
+    grid, patients, likely_group = _with_patients(grid, identifiers, settings, wanted, notes)
     grid = _as_offered(grid, places, settings, wanted)
     kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
     check = partial(refuse_identifying, grid, form=settings, wanted=wanted, lists=("categorical", "numeric"))
@@ -82,7 +87,16 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
             f"value labels are read as words, in the order of the alphabet: {shortened(labelled, 5)} "
             "(data.parameters.reference; for the codes, recode: {NAME: {codes: true}})"
         )
-    patients = {key: cells.patients(place) for place, key in enumerate(keys) if key not in wanted.ignored}
+    split = None
+    likely_split = None
+    if wanted.split is not None:
+        place = _roles.place_of(grid, wanted.split, "split", is_secret=wanted.released is not None)
+        split = given_split(wanted.split, cells.texts(place), source, grid.line_of)
+    elif (split_place := _roles.likely_split(grid)) is not None:
+        likely_split = keys[split_place]
+    if wanted.group is not None:
+        place = keys.index(wanted.group)
+        identifiers = {place: cells.groups(place)}
     return Table(
         source=source,
         rows=grid.rows,
@@ -92,10 +106,35 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
         notes=tuple(dict.fromkeys(notes))[:MAX_NOTES],
         line_of=grid.line_of,
         groups={key: cells.groups(place) for key, place in used.items() if key in wanted.groups},
-        identifiers={key: codes for key, codes in patients.items() if codes is not None and key != wanted.user},
+        identifiers={keys[place]: codes for place, codes in identifiers.items() if keys[place] != wanted.user},
         users=user_keys(grid, used[wanted.user], settings) if wanted.user in used else None,
         verbatim=cells.texts(used[wanted.verbatim]) if wanted.verbatim in used else None,
+        patients=patients,
+        split=split,
+        likely_group=likely_group,
+        split_column=likely_split,
     )
+
+
+def _with_patients(
+    grid: "Grid", identifiers: Mapping[int, Array], settings: FileFormat, wanted: Wanted, notes: list[str]
+) -> tuple["Grid", Array | None, str | None]:
+    """Return the grid that is judged by patient, `Table.patients` and `Table.likely_group`."""
+    from fedjob_client.data.reading import _roles  # noqa: PLC0415
+
+    is_member = wanted.released is not None or wanted.offered is not None
+    if wanted.group is not None:
+        place = _roles.place_of(grid, wanted.group, "group", is_secret=is_member)
+        if wanted.includes(wanted.group) and wanted.group in wanted.numeric | wanted.categorical:
+            raise DataError("the column of data.parameters.group can be neither an input nor the outcome; use another")
+        patients = _roles.patient_keys(grid, place, settings, notes)
+        return _roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients), patients, None
+    likely = _roles.likely_group(grid, identifiers)
+    if likely is None or not _roles.is_repeated(identifiers[likely]):
+        return grid, None, None
+    if is_member:  # even if its policy names no column, a survey must not list the names of its patients
+        grid = _roles.by_patient(grid, _roles.patient_keys(grid, likely, settings, []))
+    return grid, None, name_key(grid.name(likely))
 
 
 def _as_offered(grid: "Grid", places: Mapping[str, int], settings: FileFormat, wanted: Wanted) -> "Grid":
@@ -109,7 +148,8 @@ def _as_offered(grid: "Grid", places: Mapping[str, int], settings: FileFormat, w
     cells = Columns(grid, settings, [])
     for key, place in places.items():
         if offered[key].kind:
-            check_terms(cells, place, key, offered[key], is_released=wanted.released is None or key in wanted.released)
+            is_released = wanted.released is None or key in wanted.released
+            check_terms(cells, place, key, offered[key], grid.patients, is_released=is_released)
     return grid
 
 

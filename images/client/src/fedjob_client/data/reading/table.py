@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from fedjob_client.data._split_column import GivenSplit
 from fedjob_client.data.dataset import Array
 from fedjob_protocol.tables.summary import Kind
 
@@ -49,8 +50,16 @@ class Table:
     groups: Mapping[str, Array] = field(default_factory=dict)
     """For `Wanted.groups`: a number for each row, the same for equal cells, and -1 for a gap."""
     identifiers: Mapping[str, Array] = field(default_factory=dict)
-    """The same for columns that seem to identify patients; also outside of `Wanted.only`, but not ignored ones."""
+    """The same for columns that seem to identify patients; also for those that are not read."""
     users: Array | None = None
     """For `Wanted.user`: a hash of each row's id."""
     verbatim: list[str] | None = None
     """For `Wanted.verbatim`: the text of each cell."""
+    patients: Array | None = None
+    """For `Wanted.group`: a hash of each row's id."""
+    split: GivenSplit | None = None
+    """For `Wanted.split`."""
+    likely_group: str | None = None
+    """Without `Wanted.group`: the key of the column that seems to name the patient, if some have several rows."""
+    split_column: str | None = None
+    """Without `Wanted.split`: the key of a column that seems to state a split, even an ignored one."""

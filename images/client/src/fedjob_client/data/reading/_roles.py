@@ -1,0 +1,101 @@
+"""Find and read the columns of the patient and of a given split. Imports pyarrow, so import it only after a fork."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
+from unicodedata import normalize
+
+import numpy as np
+
+from fedjob_client.data._listing import keys_of
+from fedjob_client.data._split_column import is_split_column, side_of
+from fedjob_client.data.dataset import Array
+from fedjob_client.data.reading.columns import Columns
+from fedjob_client.data.reading.grid import Grid, distinct, is_text
+from fedjob_client.data.reading.keys import name_key
+from fedjob_client.data.reading.kinds import _NUMBERED, _PERSON, _words
+from fedjob_client.data.reading.options import FileFormat
+from fedjob_client.errors import DataError
+from fedjob_protocol._patients import has_repeats
+
+MAX_WITHOUT_ID: Final = 0.1
+"""The share of rows that may lack an id. With more, it may stand only in each patient's first row."""
+_FIRST_ROWS: Final = 20
+_PERSON_ID: Final = re.compile(rf"mrn|ssn|pseudonym|{_PERSON}|(.* )?{_PERSON}{_NUMBERED}|id {_PERSON}")
+_PERSON_NAME: Final = re.compile(r"patient|(pat|pt|patient|patienten|participant|person|full) ?name")
+_WHOLE_NUMBER: Final = re.compile(r"^0*(\d+)(\.0)?$")
+
+
+def place_of(grid: Grid, key: str, parameter: str, *, is_secret: bool = False) -> int:
+    """Return the position of the column that a parameter names; raise `DataError` unless there is exactly one."""
+    places = [place for place in range(len(grid.columns)) if name_key(grid.name(place)) == key]
+    if len(places) != 1:
+        problem = "two columns" if places else "no column"
+        name = "" if is_secret else f" {key!r}"
+        raise DataError(f"has {problem}{name} for data.parameters.{parameter}; correct the name or the file")
+    return places[0]
+
+
+def patient_keys(grid: Grid, place: int, form: FileFormat, notes: list[str]) -> Array:
+    """Return a hash of each row's id, the same in every export; raise `DataError` if many rows have none."""
+    is_gap = Columns(grid, form, []).groups(place) < 0
+    if is_gap.mean() > MAX_WITHOUT_ID:
+        raise DataError(
+            f"more than {MAX_WITHOUT_ID:.0%} of the rows have no id in the column of data.parameters.group, first in "
+            f"line {grid.line_of(int(is_gap.argmax()))}; fill them in, or name another column"
+        )
+    if is_gap.any():
+        notes.append("the rows without an id count as one patient (data.parameters.group)")
+    texts, codes = distinct(grid.columns[place])
+    # A spreadsheet turns 007 into 7, and pandas into 7.0.
+    ids = (_WHOLE_NUMBER.sub(r"\1", normalize("NFC", text).strip()) for text in texts.to_pylist())
+    return np.where(is_gap, np.uint64(0), keys_of(ids)[codes])
+
+
+def by_patient(grid: Grid, patients: Array) -> Grid:
+    """Return a grid whose columns are judged by patient, so that a name is no category for being repeated."""
+    return replace(grid, patients=patients) if has_repeats(patients) else grid
+
+
+def identifier_codes(grid: Grid, form: FileFormat) -> dict[int, Array]:
+    """Return `Columns.groups` of each column that seems to identify patients, by its position."""
+    cells = Columns(grid, form, [])
+    identifiers = {}
+    for place in range(len(grid.columns)):
+        codes = cells.patients(place)
+        if codes is None and _is_named(grid, place, _PERSON_NAME) and not grid.facts_of(place).has_uncalculated:
+            names = cells.groups(place)
+            codes = names if names.max() >= 2 else None  # two values may be patients and controls
+        if codes is not None:
+            identifiers[place] = codes
+    return identifiers
+
+
+def likely_group(grid: Grid, identifiers: Mapping[int, Array]) -> int | None:
+    """Return the position of the identifier that most likely names the patient.
+
+    A column such as ``id`` counts only if it repeats, since it may number the visits.
+    """
+    filled = [place for place, codes in identifiers.items() if (codes < 0).mean() <= MAX_WITHOUT_ID]
+    ids = [place for place in filled if _is_named(grid, place, _PERSON_ID)]
+    repeating = [place for place in filled if is_repeated(identifiers[place])]
+    return min(ids or repeating, key=lambda place: identifiers[place].max(), default=None)
+
+
+def is_repeated(codes: Array) -> bool:
+    """Return whether two rows have the same id, given `Columns.groups` of its column."""
+    return bool(codes.max() + 1 < np.count_nonzero(codes >= 0))
+
+
+def likely_split(grid: Grid) -> int | None:
+    """Return the position of the first column that seems to state a split."""
+    for place, cells in enumerate(grid.columns):
+        may_be_split = is_text(cells) and any(map(side_of, distinct(cells[:_FIRST_ROWS])[0].to_pylist()))
+        if may_be_split and is_split_column(grid.name(place), distinct(cells)[0].to_pylist()):
+            return place
+    return None
+
+
+def _is_named(grid: Grid, place: int, pattern: re.Pattern[str]) -> bool:
+    return any(pattern.fullmatch(_words(name)) for name in (grid.name(place), grid.facts_of(place).former_name))
