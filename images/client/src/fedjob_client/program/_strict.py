@@ -1,5 +1,6 @@
 """Hold a loaded job to the rules of a strict site that reach across jobs and data sets."""
 
+from collections.abc import Callable
 from pathlib import Path
 
 import numpy as np
@@ -31,13 +32,20 @@ from fedjob_protocol.tables.summary import SURVEYED, Outcome
 
 
 def guard_rows(
-    site: Site, config: ClientConfig, context: ClientContext, trainer: Trainer, folder: Path | None, *, is_trial: bool
+    site: Site,
+    config: ClientConfig,
+    context: ClientContext,
+    trainer: Trainer,
+    folder: Path | None,
+    *,
+    is_trial: bool,
+    make_history: Callable[..., RowHistory] = RowHistory,
 ) -> None:
     """Check a job's rows, and add them to the history in a state folder; raise `ClientError`."""
     offer, limits = offer_of(config.data), site.statistics or Disclosure()
     if offer is None or offer.strict is None or record_demand(config):  # a refusal would tell what the noise hides
         return
-    history = folder and RowHistory(
+    history = folder and make_history(
         folder=folder, job=config.job_name, terms=offer.strict, limits=limits, is_trial=is_trial
     )
     if isinstance(trainer, ExampleTrainer):

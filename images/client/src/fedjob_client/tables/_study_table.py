@@ -25,6 +25,9 @@ from fedjob_client.tables.site_table import Rows, SiteTable
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._formula.values import Values
+from fedjob_protocol._patients import (
+    patients_of,
+)
 from fedjob_protocol._study.frame import Consent, Family, model_frame
 from fedjob_protocol._study.parameters import Selection, StudyParameters
 from fedjob_protocol._study.table_parameters import contradictions
@@ -61,7 +64,9 @@ class StudyTable(SiteTable):
                 screen(table, selection, columns)
             frame = model_frame(selection, columns, groups, client=config.index, consent=consent, family=_family)
         is_cut = (config.data.max_train_samples or table.rows) < table.rows
-        self.frame = replace(frame, is_partial=self.holds_out or is_cut)
+        self.frame = replace(
+            frame, is_partial=self.holds_out or is_cut, offered_patients=patients_of(table.patients, rows)
+        )
         self.train = replace(self.train, numbers=rows[self.frame.rows])
         self.features = [*_surveyed(table, selection)]
         # A policy sets references for all jobs. One that the file lacks stays, so that the survey refuses it.
@@ -123,7 +128,8 @@ class StudyTable(SiteTable):
             dates=named.read,
             groups=named.grouping,
         )
-        table = read_table(path, settings, self._offer.limited(wanted) if self._offer else wanted)
+        wanted = self._offer.limited(wanted) if self._offer else wanted
+        table = read_table(path, settings, wanted.with_roles(settings.group))
         for key in sorted((listed | numeric) - {*table.keys}):
             column_of(table, key, "that categorical or numeric lists")
         reference = dict(sorted((name_key(name), value_key(level)) for name, level in settings.reference.items()))

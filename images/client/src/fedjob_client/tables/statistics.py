@@ -88,6 +88,8 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         time=None if design.time is None else told(train.table.columns[design.time]),
         columns=tuple(told(column, outcome) for column in site.features[:MAX_COLUMNS]),
         notes=tuple(dict.fromkeys([*train.table.notes, *test.table.notes]))[:MAX_NOTES],
+        warnings=tuple(dict.fromkeys([*train.table.warnings, *test.table.warnings]))[:MAX_NOTES] or None,
+        split_column=_unheeded_split(site),
         repeated=tuple(inspection.repeated())[:MAX_NOTES] or None,
         unmatched=tuple(site.unmatched[:MAX_NOTES]) or None,
         keeps_gaps=site.keeps_gaps,
@@ -97,6 +99,14 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         found = f"a survey takes {MAX_COLUMNS} columns, and {MAX_SUMMARY_BYTES} bytes of names and values"
         raise ColumnError(f"{found}; the table has {len(site.features)} columns; list some in data.parameters.ignore")
     return summary
+
+
+def _unheeded_split(site: SiteTable) -> str | None:
+    """Return the key of a column that seems to mark test rows, if the job trains on them and may learn its name."""
+    key = site.train.table.split_column
+    if key is None or site.design.data_set:
+        return key
+    return key if site.design.outcome is not Outcome.NONE and site.offers(key) else None
 
 
 def _with_held_out(label: ColumnSummary, test: Rows, question: Question, *, names_all: bool) -> ColumnSummary:

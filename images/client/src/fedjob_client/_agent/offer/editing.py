@@ -55,7 +55,8 @@ class PolicyEditor:
         names = [name for name in policy.data if any(_affects(change, name) for change in changes)]
         profiles = read_profiles(policy, names)
         for name in names:
-            _check_fit(policy, name, profiles.get(name))
+            if any(change.path[0] == "data" and _affects(change, name) for change in changes):
+                _check_fit(policy, name, profiles.get(name))
         doubts = (Doubts(policy, name, lambda words: self._folder.command(f"set {words}")) for name in names)
         lines = [printable(f"{each.name}: {line}") for each in doubts for line in each.of(profiles.get(each.name))]
         lines += _kept_units(policy, changes)

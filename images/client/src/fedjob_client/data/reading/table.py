@@ -63,3 +63,5 @@ class Table:
     """Without `Wanted.group`: the key of the column that seems to name the patient, if some have several rows."""
     split_column: str | None = None
     """Without `Wanted.split`: the key of a column that seems to state a split, even an ignored one."""
+    warnings: tuple[str, ...] = ()
+    """Doubts for the survey. Like `notes`, they quote no cell."""
