@@ -28,7 +28,7 @@ def updates(name, kind, folder, monkeypatch, lora):
     one = trainer.train(params, config)
     monkeypatch.setenv(GPUS_VARIABLE, "2")
     two = trainer.train(params, config)
-    assert (len(processes().ids), two.num_examples, trainer._idle_gpus()) == (1, 11, None)
+    assert (len(processes().ids), two.num_examples, trainer._fedjob_idle_gpus()) == (1, 11, None)
     return one, two
 
 

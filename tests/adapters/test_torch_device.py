@@ -31,8 +31,8 @@ def test_the_self_check_passes_on_a_card_with_tf32(monkeypatch):
     monkeypatch.setattr(functional, "conv2d", conv2d)
     trainer = BuiltinTrainer.from_context(a_context(model="cnn"))
     for first in range(0, 120, 4):
-        examples = Split(x=trainer._train.x[first:], y=trainer._train.y[first:])
-        GpuNetwork(trainer._model, examples, device="cpu").try_out()
+        examples = Split(x=trainer._BuiltinTrainer__train.x[first:], y=trainer._BuiltinTrainer__train.y[first:])
+        GpuNetwork(trainer._BuiltinTrainer__model, examples, device="cpu").try_out()
     assert torch.backends.cudnn.allow_tf32  # for the training
 
 

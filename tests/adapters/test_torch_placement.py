@@ -103,9 +103,9 @@ def test_stored_tensors_of_another_slot_are_loaded_to_the_own_gpu(monkeypatch):
 )
 def test_only_a_trainer_that_surely_uses_one_gpu_says_so_before_it_trains(own, monkeypatch, more, role, expected):
     trainer = own(more, role=role)
-    assert trainer._idle_gpus() is None
+    assert trainer._fedjob_idle_gpus() is None
     monkeypatch.setenv(GPUS_VARIABLE, "2")
-    assert trainer._idle_gpus() == expected
+    assert trainer._fedjob_idle_gpus() == expected
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,7 @@ def test_an_own_loop_is_measured_if_it_steps_here(own, selected, monkeypatch, st
     trainer = own(FIT)
     trainer.train(trainer.init(0), TrainConfig(round=1))
     named = "uses 1 of 2 GPUs; use the default fit with splits_batches = True in Own, or set gpus: 1"
-    assert (trainer._idle_gpus(), selected) == (named if is_named else None, [])
+    assert (trainer._fedjob_idle_gpus(), selected) == (named if is_named else None, [])
 
 
 def test_a_variable_that_is_no_number_is_refused(own, monkeypatch):

@@ -235,7 +235,7 @@ class Host:
         return config.model_copy(update={"correction": arrays})
 
     def group(self, index=0):
-        return self.trainer(index)._group(self.params, self.config(index))
+        return self.trainer(index)._fedjob_group(self.params, self.config(index))
 
     def in_turn(self, indices):
         return {index: self.trainer(index).train(self.params, self.config(index)) for index in indices}

@@ -86,7 +86,7 @@ def random_model(trainer):
 
 def together(trainers, base, places=None, **settings):
     """Train some of the trainers as one group; the seed of each is its place."""
-    group = trainers[0]._group(base, TrainConfig(round=1, **settings))
+    group = trainers[0]._fedjob_group(base, TrainConfig(round=1, **settings))
     places = range(len(trainers)) if places is None else places
     return group.train([group.lane(trainers[at], TrainConfig(round=1, seed=at, **settings)) for at in places])
 

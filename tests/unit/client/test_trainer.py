@@ -1,3 +1,4 @@
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -53,6 +54,11 @@ def test_constructors_get_the_context_if_they_take_it():
 def test_a_non_trainer_is_rejected():
     with pytest.raises(TrainerError, match="no method train"):
         make_trainer(NoTrain, a_context())
+
+
+def test_a_failed_constructor_is_named_without_its_bound_arguments():
+    with pytest.raises(TrainerError, match=r"^trainer Bare: its constructor failed: TypeError: .{,80}$"):
+        make_trainer(partial(Bare, settings="long " * 300), a_context())
 
 
 def test_a_data_error_from_a_constructor_is_preserved():

@@ -43,5 +43,5 @@ class Group(Protocol):
 class Vectorizable(Protocol):
     """A trainer that offers groups."""
 
-    def _group(self, params: Params, config: TrainConfig) -> Group:
+    def _fedjob_group(self, params: Params, config: TrainConfig) -> Group:
         """Return the group for a round's model; raise `SettingsError` with the cause if it cannot be vectorized."""

@@ -94,8 +94,8 @@ class BuiltinTrainer:
         validates: Report metrics over the held-out examples after each epoch.
     """
 
-    _preparation: Preparation | None = None
-    _min_cell = 1
+    __preparation: Preparation | None = None
+    __min_cell = 1
     """Fewest examples of a table that a metric or a bin is about."""
     evaluation_sums: Mapping[str, float] | None = None
     """The sums behind the last evaluation, see `fedjob_protocol.scores`."""
@@ -109,11 +109,11 @@ class BuiltinTrainer:
         threads: int = 1,
         validates: bool = False,
     ) -> None:
-        self._model = model
+        self.__model = model
         self.dataset = dataset
-        self._device = device
-        self._threads = threads
-        self._validates = validates
+        self.__device = device
+        self.__threads = threads
+        self.__validates = validates
 
     @classmethod
     def from_context(cls, context: ClientContext) -> "BuiltinTrainer":
@@ -127,38 +127,38 @@ class BuiltinTrainer:
         model = make_model(context.model.name, context.model.parameters)
         device = context.device if context.role is Role.TRAINER else Device.CPU
         trainer = cls(model, context.load_data(), device=device, threads=context.threads, validates=context.is_member)
-        trainer._preparation = context.preparation
+        trainer.__preparation = context.preparation
         if model_traits(context.model.name).needs_table and context.preparation is None:
             raise SettingsError(f"model {context.model.name}: needs the data set table")
         if context.role is Role.TRAINER:
-            trainer._min_cell = context.disclosure.min_cell if context.disclosure else 1
-            trainer._check_size(context.max_model_bytes)
+            trainer.__min_cell = context.disclosure.min_cell if context.disclosure else 1
+            trainer.__check_size(context.max_model_bytes)
             context.once("scales", lambda: _warn_of_scales(trainer.dataset.train))
         if device is not Device.CPU:
-            trainer._choose_once(context)  # reports errors at the start
+            trainer.__choose_once(context)  # reports errors at the start
         return trainer
 
-    def _choose_once(self, context: ClientContext) -> None:
+    def __choose_once(self, context: ClientContext) -> None:
         """Choose the device. The other clients of a host follow the first one, without its checks and log lines."""
-        problem = context.once(("built-in device", self._device), lambda: self._choice[1])
-        if "_choice" not in vars(self):
-            gpu = None if problem else checked_gpu_training(self._model, self._train, self.dataset.num_classes)
-            self._choice = gpu, problem
+        problem = context.once(("built-in device", self.__device), lambda: self.__choice[1])
+        if "_BuiltinTrainer__choice" not in vars(self):
+            gpu = None if problem else checked_gpu_training(self.__model, self.__train, self.dataset.num_classes)
+            self.__choice = gpu, problem
 
     @property
     def backend(self) -> str:
         """The device that trains: ``cpu`` or ``gpu``."""
-        return "cpu" if self._gpu is None else "gpu"
+        return "cpu" if self.__gpu is None else "gpu"
 
     @property
     def device_problem(self) -> str | None:
         """The reason why ``device: Auto`` gave the CPU."""
-        return self._choice[1]
+        return self.__choice[1]
 
     @property
     def num_examples(self) -> int:
         """Number of training examples."""
-        return len(self._train)
+        return len(self.__train)
 
     @property
     def num_test_examples(self) -> int | None:
@@ -176,11 +176,11 @@ class BuiltinTrainer:
 
     def init(self, seed: int) -> Params:
         """Create the initial parameters from a seed."""
-        return self._model.init(random_generator(seed), self._train.x.shape[1:], self.dataset.num_classes)
+        return self.__model.init(random_generator(seed), self.__train.x.shape[1:], self.dataset.num_classes)
 
-    def _check_size(self, most: int) -> None:
+    def __check_size(self, most: int) -> None:
         """Refuse a model that is too large, before allocating it."""
-        size = sum(map(math.prod, self._shapes.values())) * self._model.dtype.itemsize
+        size = sum(map(math.prod, self.__shapes.values())) * self.__model.dtype.itemsize
         if size > most:
             raise SettingsError(
                 f"model.parameters: the model would have {size} bytes, more than {most}; use smaller layers"
@@ -188,69 +188,69 @@ class BuiltinTrainer:
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train with mini-batches, or with full batches if the batch size is at least the number of examples."""
-        self._check_shapes(params)
-        sizes = None if config.correction is None else dict.fromkeys(params, self._step_size(config))
-        validate = self._validation
+        self.__check_shapes(params)
+        sizes = None if config.correction is None else dict.fromkeys(params, self._fedjob_step_size(config))
+        validate = self._fedjob_validation
         with np.errstate(over="ignore", invalid="ignore", divide="ignore"):  # the result is checked as a whole
-            if self._gpu is not None:
-                trained, metrics = self._gpu(params, config, validate)
+            if self.__gpu is not None:
+                trained, metrics = self.__gpu(params, config, validate)
             else:
-                descent = GradientDescent(params, self._model, config)
-                gradient = self._gradient(config)
-                trained, metrics = descend(self._model, gradient, descent, len(self._train), config, validate)
-        return Update(params=trained, num_examples=len(self._train), metrics=metrics, step_sizes=sizes)
+                descent = GradientDescent(params, self.__model, config)
+                gradient = self.__gradient(config)
+                trained, metrics = descend(self.__model, gradient, descent, len(self.__train), config, validate)
+        return Update(params=trained, num_examples=len(self.__train), metrics=metrics, step_sizes=sizes)
 
     def problem(self, params: Params) -> tuple[Model, Split, tuple[float, ...] | None]:
         """Return model, examples and class weights for another loop; raise `TrainerError` if ``params`` do not fit."""
-        self._check_shapes(params)
-        return self._model, self._train, self._preparation.class_weights if self._preparation else None
+        self.__check_shapes(params)
+        return self.__model, self.__train, self.__preparation.class_weights if self.__preparation else None
 
     def stay_on_cpu(self, reason: str) -> None:
         """Give up the GPU, if it was chosen."""
-        if self._gpu is not None:
-            self._choice = None, reason
+        if self.__gpu is not None:
+            self.__choice = None, reason
 
-    def _group(self, params: Params, config: TrainConfig) -> DenseGroup:
+    def _fedjob_group(self, params: Params, config: TrainConfig) -> DenseGroup:
         """Implement `fedjob_client._vectorized.Vectorizable`."""
-        return DenseGroup(self._model, params, config, descent_on_gpu(self._model) if self._gpu else None)
+        return DenseGroup(self.__model, params, config, descent_on_gpu(self.__model) if self.__gpu else None)
 
-    def _step_size(self, config: TrainConfig) -> float:
-        return _step_size(config, len(self._train))
+    def _fedjob_step_size(self, config: TrainConfig) -> float:
+        return _step_size(config, len(self.__train))
 
     @property
-    def _validation(self) -> Validate | None:
-        return self._validate if self._validates and len(self._test) >= self._min_cell else None
+    def _fedjob_validation(self) -> Validate | None:
+        return self.__validate if self.__validates and len(self.__test) >= self.__min_cell else None
 
-    def _validate(self, params: Params) -> Metrics:
+    def __validate(self, params: Params) -> Metrics:
         return {f"validation_{name}": value for name, value in self.evaluate(params, EvalConfig(round=0)).items()}
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:  # noqa: ARG002 - nothing to configure
         """Return the loss over the held-out examples, with the metrics of classes, values or survival times."""
-        test = self._test
+        test = self.__test
         if len(test) == 0:
             raise DataError("evaluation: there are no held-out examples")
-        self._check_fit(params, test.x, "evaluation: the held-out examples")
-        model = self._model_for(len(test) // EVALUATION_SHARE)
+        self.__check_fit(params, test.x, "evaluation: the held-out examples")
+        model = self.__model_for(len(test) // EVALUATION_SHARE)
         if isinstance(model, Family) and model.traits.outcome is Outcome.SURVIVAL:
-            return self._survival_metrics(params, test)
+            return self.__survival_metrics(params, test)
         loss, correct = 0.0, 0
         for begin in range(0, len(test), EVALUATION_ROWS):
             rows = slice(begin, begin + EVALUATION_ROWS)
             sums = model.score(params, test.x[rows], test.y[rows])
             loss += sums.loss
             correct += sums.correct
-        if self._model.is_classifier:
-            self.evaluation_sums = {"rows": len(test), "loss": loss, "correct": correct} if self._preparation else None
-            return {"loss": loss / len(test), "accuracy": correct / len(test)} | self._ranking(model, params, test)
+        if self.__model.is_classifier:
+            self.evaluation_sums = {"rows": len(test), "loss": loss, "correct": correct} if self.__preparation else None
+            return {"loss": loss / len(test), "accuracy": correct / len(test)} | self.__ranking(model, params, test)
         y = test.y
-        if self._preparation:  # in the units of the files, but centred
-            y, loss = y * self._preparation.scale, loss * self._preparation.scale**2
+        if self.__preparation:  # in the units of the files, but centred
+            y, loss = y * self.__preparation.scale, loss * self.__preparation.scale**2
             self.evaluation_sums = {"rows": len(y), "loss": loss, "y": float(y.sum()), "yy": float(y @ y)}
         spread = float(((y - y.mean()) ** 2).sum())
         metrics = {"loss": loss / len(test), "rmse": float(np.sqrt(loss / len(test)))}
         return metrics | ({"r2": 1 - loss / spread} if spread > 0 else {})
 
-    def _ranking(self, model: Model, params: Params, test: Split) -> Metrics:
+    def __ranking(self, model: Model, params: Params, test: Split) -> Metrics:
         """Return AUC, sensitivity and specificity: of two classes, and of more if the examples are not images."""
         if self.dataset.num_classes != 2 and (self.dataset.image or (self.dataset.num_classes or 0) > MAX_LABELS):
             return {}
@@ -259,70 +259,73 @@ class BuiltinTrainer:
         if not np.isfinite(probabilities).all():
             self.evaluation_sums = None
             return {}
-        if probabilities.shape[1] == 2 and (self._preparation or len(test) >= self._min_cell):  # tables check it
-            self.evaluation_sums = {**(self.evaluation_sums or {}), **class_sums(probabilities, test.y, self._min_cell)}
-        return class_metrics(probabilities, test.y, self._min_cell if self._preparation else 1)
+        if probabilities.shape[1] == 2 and (self.__preparation or len(test) >= self.__min_cell):  # tables check it
+            self.evaluation_sums = {
+                **(self.evaluation_sums or {}),
+                **class_sums(probabilities, test.y, self.__min_cell),
+            }
+        return class_metrics(probabilities, test.y, self.__min_cell if self.__preparation else 1)
 
-    def _survival_metrics(self, params: Params, test: Split) -> Metrics:
-        loss = self._model.score(params, test.x, test.y).loss
-        sums = concordance_sums(self._model.outputs(params, test.x), test.y)
+    def __survival_metrics(self, params: Params, test: Split) -> Metrics:
+        loss = self.__model.score(params, test.x, test.y).loss
+        sums = concordance_sums(self.__model.outputs(params, test.x), test.y)
         self.evaluation_sums = {"rows": len(test), "loss": loss, **sums}
-        is_told = sums["pairs"] > 0 and (test.y > 0).sum() >= self._min_cell
+        is_told = sums["pairs"] > 0 and (test.y > 0).sum() >= self.__min_cell
         return {"loss": loss / len(test)} | ({"concordance": sums["concordant"] / sums["pairs"]} if is_told else {})
 
     def predict(self, params: Params, inputs: Array) -> Array:
         """Return one output per row of ``inputs``. A flat list of numbers is one feature each."""
-        examples = np.ascontiguousarray(inputs, dtype=self._model.dtype)
+        examples = np.ascontiguousarray(inputs, dtype=self.__model.dtype)
         examples = examples.reshape(len(examples), -1)
-        if self._model.takes_images:
+        if self.__model.takes_images:
             image = self.dataset.image
             if image is None or examples.shape[1] != math.prod(image):
                 raise DataError(f"predict: the inputs have {examples.shape[1]} values, the model takes images {image}")
             examples = examples.reshape(-1, *image)
-        self._check_fit(params, examples, "predict: the inputs")
-        return self._model.outputs(params, examples)
+        self.__check_fit(params, examples, "predict: the inputs")
+        return self.__model.outputs(params, examples)
 
     @cached_property
-    def _train(self) -> Split:
-        return self._fitting(self.dataset.train)
+    def __train(self) -> Split:
+        return self.__fitting(self.dataset.train)
 
     @cached_property
-    def _test(self) -> Split:
-        return self._fitting(self.dataset.test)
+    def __test(self) -> Split:
+        return self.__fitting(self.dataset.test)
 
     @property
-    def _gpu(self) -> TrainOnGpu | None:
+    def __gpu(self) -> TrainOnGpu | None:
         """Training on the GPU, which keeps the examples over rounds; ``None`` to use the CPU."""
-        return self._choice[0]
+        return self.__choice[0]
 
     @cached_property
-    def _choice(self) -> tuple[TrainOnGpu | None, str | None]:
-        if self._preparation and self._preparation.class_weights:
-            if self._device is Device.GPU:
+    def __choice(self) -> tuple[TrainOnGpu | None, str | None]:
+        if self.__preparation and self.__preparation.class_weights:
+            if self.__device is Device.GPU:
                 raise SettingsError(f"device is GPU, but {WEIGHTS_NEED_CPU}")
-            return None, WEIGHTS_NEED_CPU if self._device is Device.AUTO else None
-        return choose_training(self._device, self._model, self._train, self.dataset.num_classes)
+            return None, WEIGHTS_NEED_CPU if self.__device is Device.AUTO else None
+        return choose_training(self.__device, self.__model, self.__train, self.dataset.num_classes)
 
     @cached_property
-    def _full_gradient(self) -> Gram | FusedGradient:
+    def __full_gradient(self) -> Gram | FusedGradient:
         """A faster way to compute the gradient of a regression over all examples."""
-        make = Gram if type(self._model) is LinearRegression else FusedGradient
-        return make(np.asarray(self._train.x), self._train.y)
+        make = Gram if type(self.__model) is LinearRegression else FusedGradient
+        return make(np.asarray(self.__train.x), self.__train.y)
 
-    def _gradient(self, config: TrainConfig) -> Gradient:
+    def __gradient(self, config: TrainConfig) -> Gradient:
         """Return the fastest way to compute the gradient."""
-        x, y = self._train.x, self._train.y
+        x, y = self.__train.x, self.__train.y
         if config.batch_size >= len(y):  # sums over blocks of sparse rows would round differently
             x = np.asarray(x)
         epochs = epochs_of(config, len(y))
-        model = self._model_for(min(len(y) * epochs, steps_of(config, len(y)) * config.batch_size))
-        if self._preparation and self._preparation.class_weights:
-            return weighted_gradient(model, x, y, self._preparation.class_weights)
+        model = self.__model_for(min(len(y) * epochs, steps_of(config, len(y)) * config.batch_size))
+        if self.__preparation and self.__preparation.class_weights:
+            return weighted_gradient(model, x, y, self.__preparation.class_weights)
         pays = (type(model) is LinearRegression and gram_pays(x.shape[1], epochs)) or (
             type(model) is LogisticRegression and kernel_pays(x.size, epochs)
         )
         if pays and config.batch_size >= len(y):
-            return lambda params, out, _rows: self._full_gradient(params, out)
+            return lambda params, out, _rows: self.__full_gradient(params, out)
 
         def gradient(params: Params, out: Params, rows: Array | None) -> Sums:
             if rows is None:
@@ -331,36 +334,38 @@ class BuiltinTrainer:
 
         return gradient
 
-    def _model_for(self, examples: int) -> Model:
+    def __model_for(self, examples: int) -> Model:
         """Return the implementation that is faster for a number of training steps' examples."""
-        if not isinstance(self._model, Cnn) or examples * self._convolution_work < COMPILED_CNN_WORK:
-            return self._model
-        return self._compiled_cnn
+        if not isinstance(self.__model, Cnn) or examples * self.__convolution_work < COMPILED_CNN_WORK:
+            return self.__model
+        return self.__compiled_cnn
 
     @cached_property
-    def _convolution_work(self) -> int:
+    def __convolution_work(self) -> int:
         """Multiplications of one image's forward pass in both convolutions."""
         height, width, _ = self.dataset.image or (0, 0, 0)
-        return height * width * math.prod(self._shapes["w1"]) + height * width // 4 * math.prod(self._shapes["w2"])
+        return height * width * math.prod(self.__shapes["w1"]) + height * width // 4 * math.prod(self.__shapes["w2"])
 
     @cached_property
-    def _compiled_cnn(self) -> Model:
+    def __compiled_cnn(self) -> Model:
         from fedjob_client.models.cnn_compiled import CompiledCnn  # noqa: PLC0415 - Numba takes half a second to import
 
-        assert isinstance(self._model, Cnn)
-        return CompiledCnn(self._model.settings, self._threads)
+        assert isinstance(self.__model, Cnn)
+        return CompiledCnn(self.__model.settings, self.__threads)
 
-    def _fitting(self, split: Split) -> Split:
+    def __fitting(self, split: Split) -> Split:
         """Convert examples to the model's shape and type, and check the labels."""
-        shape = split.image if self._model.takes_images and split.image is not None else (math.prod(split.x.shape[1:]),)
+        shape = (
+            split.image if self.__model.takes_images and split.image is not None else (math.prod(split.x.shape[1:]),)
+        )
         if is_sparse(split.x):
-            x = split.x.astype(self._model.dtype)
+            x = split.x.astype(self.__model.dtype)
         else:
-            x = np.ascontiguousarray(split.x.reshape(len(split.x), *shape), dtype=self._model.dtype)
-        if not self._model.is_classifier:
+            x = np.ascontiguousarray(split.x.reshape(len(split.x), *shape), dtype=self.__model.dtype)
+        if not self.__model.is_classifier:
             return Split(x=x, y=split.y.astype(np.float64))
         classes = known_classes(self.dataset.num_classes if split.y.dtype.kind == "i" else None)
-        if isinstance(self._model, Family) and self._model.traits.is_binary and classes != 2:
+        if isinstance(self.__model, Family) and self.__model.traits.is_binary and classes != 2:
             raise DataError(
                 f"model logistic: this data set has {classes} classes, expected 2; use softmax, or code its labels "
                 f"{shortened(np.unique(split.y).tolist(), 8)} as 0 and 1, or list them in data.parameters.classes"
@@ -368,11 +373,11 @@ class BuiltinTrainer:
         return Split(x=x, y=split.y)
 
     @cached_property
-    def _shapes(self) -> Shapes:
-        return self._model.shapes(self._train.x.shape[1:], self.dataset.num_classes)
+    def __shapes(self) -> Shapes:
+        return self.__model.shapes(self.__train.x.shape[1:], self.dataset.num_classes)
 
-    def _check_shapes(self, params: Params) -> None:
-        given, own = {name: array.shape for name, array in params.items()}, self._shapes
+    def __check_shapes(self, params: Params) -> None:
+        given, own = {name: array.shape for name, array in params.items()}, self.__shapes
         if given != own:
             name = next(name for name in sorted({*given, *own}) if given.get(name) != own.get(name))
             raise TrainerError(
@@ -381,8 +386,8 @@ class BuiltinTrainer:
                 "model, or the job was changed after its start"
             )
 
-    def _check_fit(self, params: Params, x: Array, what: str) -> None:
-        error = self._model.shape_error(params, x.shape[1:])
+    def __check_fit(self, params: Params, x: Array, what: str) -> None:
+        error = self.__model.shape_error(params, x.shape[1:])
         if error is not None:
             raise DataError(f"{what} {error}")
 

@@ -63,13 +63,13 @@ class SklearnTrainer:
 
     def init(self, seed: int) -> Params:
         """Return zeros for linear models, and the estimator's random parameters for perceptrons."""
-        estimator = self._fresh(TrainConfig(round=0, seed=seed))
+        estimator = self.__fresh(TrainConfig(round=0, seed=seed))
         params = _arrays(estimator)
         is_linear = hasattr(estimator, SINGLE[0])
         return {name: np.zeros_like(array) for name, array in params.items()} if is_linear else params
 
     @classmethod
-    def _check_settings(cls, config: TrainingConfig) -> None:
+    def _fedjob_check_settings(cls, config: TrainingConfig) -> None:
         """Refuse at the client's start what `train` would."""
         if cls.train is SklearnTrainer.train:
             _refuse_steps(config)
@@ -81,14 +81,14 @@ class SklearnTrainer:
         if config.correction is not None:
             raise needs_sgd("scikit-learn's estimators hide theirs", "use a built-in model or TorchTrainer")
         _refuse_steps(config)
-        estimator = self._with(params, config)
+        estimator = self.__with(params, config)
         x, y = _rows(self.data.train.x), self.data.train.y
         order = np.random.Generator(np.random.PCG64(config.seed))
         metrics: dict[str, float] = {}
         for epoch in range(1, config.epochs + 1):
             rows = order.permutation(len(y))
             estimator.partial_fit(x[rows], y[rows])
-            metrics = self._score(estimator, x, y)
+            metrics = self.__score(estimator, x, y)
             config.on_epoch(epoch, metrics)
         return Update(params=_arrays(estimator), num_examples=len(y), metrics=metrics)
 
@@ -96,24 +96,24 @@ class SklearnTrainer:
         """Return accuracy, and the loss if the estimator has probabilities; loss, rmse and r2 for regressors."""
         if len(self.data.test) == 0:
             raise DataError("evaluation: there are no held-out examples")
-        estimator = self._with(params, TrainConfig(round=config.round, parameters=config.parameters))
-        return self._score(estimator, _rows(self.data.test.x), self.data.test.y)
+        estimator = self.__with(params, TrainConfig(round=config.round, parameters=config.parameters))
+        return self.__score(estimator, _rows(self.data.test.x), self.data.test.y)
 
     def predict(self, params: Params, inputs: Array) -> Array:
         """Return class probabilities if the estimator has them, else its predictions."""
-        estimator = self._with(params, TrainConfig(round=0))
-        rows = _rows(np.asarray(inputs, dtype=self._example.dtype))
+        estimator = self.__with(params, TrainConfig(round=0))
+        rows = _rows(np.asarray(inputs, dtype=self.__example.dtype))
         answer: Array = np.asarray(getattr(estimator, "predict_proba", estimator.predict)(rows))
         return answer
 
     @property
-    def _example(self) -> Array:
+    def __example(self) -> Array:
         """One row of features, for their number and type."""
         split = self.data.train if self.context.role == "Trainer" else self.data.test
         row: Array = _rows(split.x[:1])[0]
         return row
 
-    def _fresh(self, config: TrainConfig) -> Any:
+    def __fresh(self, config: TrainConfig) -> Any:
         """Create an estimator with its arrays and all classes, including those that this client has no examples of."""
         estimator = self.make_estimator(config)
         if not hasattr(estimator, "partial_fit"):
@@ -124,7 +124,7 @@ class SklearnTrainer:
         if "random_state" in estimator.get_params(deep=False):
             estimator.set_params(random_state=config.seed % 2**32)
         classes = self.data.num_classes
-        like = self._example
+        like = self.__example
         labels = np.zeros(1) if classes is None else np.arange(classes)
         known = {} if classes is None else {"classes": labels}
         with warnings.catch_warnings():
@@ -133,16 +133,16 @@ class SklearnTrainer:
             estimator.partial_fit(np.zeros((len(labels), like.size), like.dtype), labels, **known)
         return estimator
 
-    def _with(self, params: Params, config: TrainConfig) -> Any:
+    def __with(self, params: Params, config: TrainConfig) -> Any:
         """Create an estimator with the parameters of a model."""
-        estimator = self._fresh(config)
+        estimator = self.__fresh(config)
         own = _arrays(estimator)
         check_shapes(params, own, f"the job's model does not fit {type(estimator).__name__}")
         for name, array in own.items():
             array[...] = params[name]
         return estimator
 
-    def _score(self, estimator: Any, x: Array, y: Array) -> dict[str, float]:
+    def __score(self, estimator: Any, x: Array, y: Array) -> dict[str, float]:
         if self.data.num_classes is None:
             guesses = estimator.predict(x)
             squares = float(np.mean((guesses - y) ** 2))

@@ -10,7 +10,7 @@ import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
 
@@ -234,7 +234,7 @@ def make_trainer(factory: TrainerFactory, context: ClientContext) -> Trainer:
         TrainerError: The constructor failed, or the trainer has no ``init`` or ``train``.
         ClientError: The constructor raised it, such as a `DataError` of `ClientContext.load_data`.
     """
-    name = getattr(factory, "__qualname__", repr(factory))
+    name = _name_of(factory)
     try:
         trainer = factory(context) if _takes_argument(factory) else factory()
     except ClientError:
@@ -244,8 +244,15 @@ def make_trainer(factory: TrainerFactory, context: ClientContext) -> Trainer:
     missing = [method for method in ("init", "train") if not callable(getattr(trainer, method, None))]
     if missing:
         raise TrainerError(f"trainer {name} has no method {' and no method '.join(missing)}")
-    getattr(trainer, "_end_construction", _ignore)()  # before a stored state changes a TorchTrainer's module
+    getattr(trainer, "_fedjob_end_construction", _ignore)()  # before a stored state changes a TorchTrainer's module
     return cast("Trainer", trainer)
+
+
+def _name_of(factory: TrainerFactory) -> str:
+    """Return the name of a class or function, without any arguments that are bound to it."""
+    while isinstance(factory, partial):
+        factory = factory.func
+    return str(getattr(factory, "__qualname__", type(factory).__qualname__))
 
 
 def _takes_argument(factory: TrainerFactory) -> bool:

@@ -88,10 +88,10 @@ def test_large_trainings_and_evaluations_use_the_compiled_network_and_small_ones
     trainer = BuiltinTrainer(Cnn(parameters), dataset)
     config = TrainConfig(round=1, epochs=2, batch_size=8, learning_rate=0.05)
     small = trainer.train(trainer.init(1), config).params
-    assert "_compiled_cnn" not in vars(trainer)
+    assert "_BuiltinTrainer__compiled_cnn" not in vars(trainer)
     monkeypatch.setattr("fedjob_client.builtin.COMPILED_CNN_WORK", 1)
     large = trainer.train(trainer.init(1), config).params
-    assert "_compiled_cnn" in vars(trainer)
+    assert "_BuiltinTrainer__compiled_cnn" in vars(trainer)
     assert all(np.abs(small[name] - large[name]).max() < 1e-5 for name in small)
     assert trainer.evaluate(large, EvalConfig(round=1))["loss"] == pytest.approx(
         BuiltinTrainer(Cnn(parameters), dataset).evaluate(small, EvalConfig(round=1))["loss"], rel=1e-4

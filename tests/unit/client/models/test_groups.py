@@ -51,7 +51,7 @@ def test_the_bits_of_wider_models_do_not_depend_on_the_chunks(name, monkeypatch)
 def test_class_weights_and_corrections_count(name):
     trainers = dense_trainers(name, SIZES)
     for trainer in trainers:
-        trainer._preparation = SimpleNamespace(class_weights=(0.5, 3.0, 1.5))
+        trainer._BuiltinTrainer__preparation = SimpleNamespace(class_weights=(0.5, 3.0, 1.5))
     base = random_model(trainers[0])
     assert_like_the_loop(trainers, base, **PLAIN, correction=dict([*base.items()][:1]))
 
@@ -63,7 +63,7 @@ def test_a_member_validates_after_each_epoch_with_the_same_bits(large, monkeypat
     base = random_model(trainers[0])
     plain = together(trainers, base, **PLAIN, local_steps=7)
     for trainer in trainers:
-        trainer._validates = True
+        trainer._BuiltinTrainer__validates = True
     assert_like_the_loop(trainers, base, **PLAIN, local_steps=7)
     watched = together(trainers, base, **PLAIN, local_steps=7)
     assert "validation_loss" in watched.validations[0][-1]
@@ -72,9 +72,9 @@ def test_a_member_validates_after_each_epoch_with_the_same_bits(large, monkeypat
 
 def test_sparse_rows_give_the_bits_of_dense_ones():
     dense, sparse = dense_trainers("softmax", [20]), dense_trainers("softmax", [20])
-    x = SparseRows(np.tile([0, 3], (20, 1)), dense[0]._train.x[:, :2], 5)
+    x = SparseRows(np.tile([0, 3], (20, 1)), dense[0]._BuiltinTrainer__train.x[:, :2], 5)
     for (trainer,), rows in ((dense, x[:]), (sparse, x)):
-        trainer._train = Split(x=rows, y=trainer._train.y)
+        trainer._BuiltinTrainer__train = Split(x=rows, y=trainer._BuiltinTrainer__train.y)
     base = random_model(dense[0])
     assert together(dense, base, **PLAIN).deltas["w"].tobytes() == together(sparse, base, **PLAIN).deltas["w"].tobytes()
 
@@ -82,7 +82,7 @@ def test_sparse_rows_give_the_bits_of_dense_ones():
 def test_a_client_with_nan_or_without_examples_leaves_the_others_alone():
     trainers = dense_trainers("mlp", (12, 12, 0, 12))
     base = random_model(trainers[0])
-    trainers[1]._train.x[3] = np.nan
+    trainers[1]._BuiltinTrainer__train.x[3] = np.nan
     stack, others = together(trainers, base, **PLAIN), together(trainers, base, [0, 3], **PLAIN)
     assert stack.examples == [12, 12, 0, 12]
     assert np.isnan(stack.deltas["w1"][1]).any()

@@ -52,7 +52,7 @@ def keeps_nothing(trainer: Any) -> bool:
 def stores_itself(trainer: Any) -> bool | None:
     """Return whether a Flower app has stored a ``context.state``; ``None`` for other trainers."""
     flower = sys.modules.get("fedjob_client.flower.client_app")
-    return bool(trainer._states) if flower and isinstance(trainer, flower.App) else None  # noqa: SLF001 - our own
+    return bool(trainer._fedjob_states) if flower and isinstance(trainer, flower.App) else None  # noqa: SLF001 - our own
 
 
 def seeds_each_training(trainer: Any) -> bool:

@@ -161,8 +161,8 @@ class BaseCache:
     def _admit(self, trainer: Any, template: _Template) -> None:
         """Keep a template, unless the rest of the constructor has changed the base, or a training would."""
         frozen = list(_frozen(template.values["model"]))
-        vars(trainer).pop("_fates", None)
-        trained = {item.data_ptr() for item in trainer._tensors().values()}  # noqa: SLF001 - not for subclasses
+        vars(trainer).pop("_fedjob_fates", None)
+        trained = {item.data_ptr() for item in trainer._fedjob_tensors().values()}  # noqa: SLF001 - not for subclasses
         if (
             any(item.data_ptr() in trained for item in frozen)
             or [*map(array_digest, frozen)] != template.frozen_digests

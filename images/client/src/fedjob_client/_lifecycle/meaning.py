@@ -94,7 +94,7 @@ class MeaningTracker:
             if isinstance(declared, str | bytes | int):
                 self._base = Meaning(base=hashed(declared.hex() if isinstance(declared, bytes) else str(declared), 32))
             elif _is_torch(inner) and inner.shared != "all":
-                self._base = Meaning(frozen=_frozen().sketch_of(inner.model, inner._fates))  # noqa: SLF001 - our own
+                self._base = Meaning(frozen=_frozen().sketch_of(inner.model, inner._fedjob_fates))  # noqa: SLF001 - our own
             else:
                 self._base = Meaning()
         return self._base
@@ -169,7 +169,7 @@ def _ask_for_held_out(trainer: Any) -> None:
 
 def _has_personal_classes(trainer: Any) -> bool:
     inner = _inner(trainer)
-    return _is_torch(inner) and _frozen().has_personal_output(inner.model, inner._fates)  # noqa: SLF001 - our own
+    return _is_torch(inner) and _frozen().has_personal_output(inner.model, inner._fedjob_fates)  # noqa: SLF001 - our own
 
 
 def _inner(trainer: Any) -> Any:

@@ -6,14 +6,16 @@ import pickle
 import random
 import secrets
 import sys
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import pairwise
+from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
 import numpy as np
 from numpy.lib.array_utils import byte_bounds
 from typing_extensions import override
 
+from fedjob_client._lifecycle._released_attributes import upgrade_objects
 from fedjob_client._lifecycle.fingerprints import Snapshot, is_array, without_callbacks
 from fedjob_client.errors import TrainerError, one_line
 from fedjob_client.randomness import _scrambled, privacy_source
@@ -49,7 +51,10 @@ def dumps(state: dict[str, Any], max_bytes: int | None) -> bytes:
 
 def loads(data: bytes) -> Any:
     """Undo `dumps`."""
-    return pickle.loads(data)  # noqa: S301 - written by this client, never received
+    unpickler = pickle.Unpickler(io.BytesIO(data))  # noqa: S301 - written by this client, never received
+    state = unpickler.load()
+    upgrade_objects(_created_by(unpickler))
+    return state
 
 
 def pickled(
@@ -93,10 +98,21 @@ def pickled(
     return stream.getvalue(), [item for _, item in arrays]
 
 
-def unpickled(data: bytes, names: Iterable[str], fresh: Snapshot) -> dict[str, Any]:
-    """Undo `pickled` for a new trainer. Raises any exception if the data do not fit it."""
-    unpickler = _Unpickler(io.BytesIO(data), fresh)
-    return {name: unpickler.load() for name in names}
+def unpickled(
+    data: bytes, names: Iterable[str], fresh: Snapshot, renamed: Mapping[str, str] = MappingProxyType({})
+) -> dict[str, Any]:
+    """Undo `pickled` for a new trainer. Raises any exception if the data do not fit it.
+
+    ``renamed`` has the current names of attributes to which the data refer by those of an earlier release.
+    """
+    unpickler = _Unpickler(io.BytesIO(data), fresh, renamed)
+    values = {name: unpickler.load() for name in names}
+    upgrade_objects(_created_by(unpickler))
+    return values
+
+
+def _created_by(unpickler: pickle.Unpickler) -> Iterable[Any]:
+    return unpickler.memo.copy().values()
 
 
 def _references(fresh: Snapshot, now: Snapshot, changed: list[str], unstable: Collection[str]) -> dict[int, Reference]:
@@ -222,15 +238,17 @@ class _Pickler(pickle.Pickler):
 
 
 class _Unpickler(pickle.Unpickler):
-    def __init__(self, stream: io.BytesIO, fresh: Snapshot) -> None:
+    def __init__(self, stream: io.BytesIO, fresh: Snapshot, renamed: Mapping[str, str]) -> None:
         super().__init__(stream)
         self._fresh = fresh
+        self._renamed = renamed
 
     @override
     def persistent_load(self, pid: Any) -> Any:
         if isinstance(pid, str):
             return self._fresh.attributes.named[pid]
-        name, position, kind = pid
+        stored_name, position, kind = pid
+        name = self._renamed.get(stored_name, stored_name)
         objects = self._fresh.prints[name].objects if name in self._fresh.prints else []
         if position >= len(objects) or type(objects[position]).__qualname__ != kind:
             raise pickle.UnpicklingError(f"the constructor no longer puts the same {kind} into {name}")

@@ -8,6 +8,7 @@ from typing import Any, Final
 import xxhash
 from typing_extensions import override
 
+from fedjob_client._lifecycle._released_attributes import renamed_since, with_current_names
 from fedjob_client._lifecycle.attributes import attributes_of, put_back
 from fedjob_client._lifecycle.fingerprints import Snapshot
 from fedjob_client._lifecycle.pickling import NotStorableError, dumps, loads, pickled, unpickled
@@ -98,6 +99,8 @@ class InferredState(TrainerState):
             return
         if not self._is_dropped:
             profile.find_globals(self._trainer)
+        renamed = renamed_since(kept, self._trainer)
+        kept = with_current_names(kept, renamed)
 
         def is_shared(name: str, position: int, item: Any) -> bool:
             is_fixed = name in kept.shared and name not in (profile.unstable or ())
@@ -106,7 +109,8 @@ class InferredState(TrainerState):
         self._fresh = fresh = Snapshot(attributes_of(self._trainer), is_shared)
         profile.watch(fresh)
         if kept.has_values:
-            put_back(self._trainer, fresh.attributes, unpickled(kept.values, kept.changed, fresh), kept.removed)
+            values = unpickled(kept.values, kept.changed, fresh, renamed)
+            put_back(self._trainer, fresh.attributes, values, kept.removed)
             self._is_verified = True
 
     @override

@@ -92,7 +92,7 @@ class TrainerCache:
         has_hooks = any(vars(layer).get(name) for layer in layers for name in HOOKS) or any(
             getattr(item, name, None) for item in tensors.values() for name in TENSOR_HOOKS
         )
-        if has_hooks or not trainer._is_loaded_whole():  # noqa: SLF001 - no part of the interface for subclasses
+        if has_hooks or not trainer._fedjob_is_loaded_whole():  # noqa: SLF001 - no part of the interface for subclasses
             return None
         attributes = attributes_of(trainer)
         attributes.values.pop("data", None)

@@ -63,7 +63,7 @@ def measure(question: NeedQuestion) -> Need:
         resting_bytes=int(MARGIN * (resting + held)),
         gpu_bytes=0 if config.device is Device.CPU else _gpu_bytes(trainer, unseen),
         gpus=len(processes),
-        is_spread=getattr(trainer, "_is_placed_by_us", bool)(),
+        is_spread=getattr(trainer, "_fedjob_is_placed_by_us", bool)(),
         can_share=loader.hosting_problem is None,
     )
 
@@ -75,7 +75,7 @@ def _exercise(trainer: Any, training: TrainingConfig, seed: int) -> tuple[int, b
     module = sys.modules.get("fedjob_client.torch.trainer")
     if module is None or not isinstance(trainer, module.TorchTrainer):
         return sum(array.nbytes for array in trainer.init(seed).values()), False
-    params = module._arrays(trainer._tensors())  # noqa: SLF001 - init would create a second module
+    params = module._arrays(trainer._fedjob_tensors())  # noqa: SLF001 - init would create a second module
     size, batches = sum(array.nbytes for array in params.values()), min(training.gradient_accumulation or 1, 2)
     short = {"epochs": 1, "local_steps": None, "gradient_accumulation": batches}
     config = TrainConfig(**dict(training) | short, round=1)

@@ -19,7 +19,7 @@ def lent(trainer: Trainer, params: Params, method: Literal["train", "evaluate"])
     inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
     inner = inner.inner if isinstance(inner, Personal) else inner
     # Of the class: a user's wrapper may forward attributes to a TorchTrainer, and still change the arrays.
-    only_reads = getattr(type(inner), "_only_reads_params", None)
+    only_reads = getattr(type(inner), "_fedjob_only_reads_params", None)
     if only_reads is not None and only_reads(inner, method):
         return dict(params)
     return {name: np.array(array) for name, array in params.items()}

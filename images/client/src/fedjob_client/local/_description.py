@@ -16,7 +16,9 @@ def described(trainer: Trainer, params: Params) -> ModelDescription | None:
     statistics, variances = statistics_among(params, own), []
     if (patterns := getattr(trainer, "statistic_tensors", None)) is not None:
         statistics |= _declared(patterns, params)
-    elif not (variances := _possible_variances(params, statistics.union(getattr(trainer, "_learned_tensors", ())))):
+    elif not (
+        variances := _possible_variances(params, statistics.union(getattr(trainer, "_fedjob_learned_tensors", ())))
+    ):
         return own
     fields = {"statistics": tuple(sorted(statistics)), "possible_variances": tuple(variances) or None}
     return (own or ModelDescription()).model_copy(update=fields)

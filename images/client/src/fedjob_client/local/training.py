@@ -297,7 +297,7 @@ def trained(trainer: Trainer, params: Params, config: TrainConfig) -> Update:
     """Call the trainer. If it uses a privacy library, the seed in ``config`` is replaced by a secret one."""
     try:
         with named("training on the GPU"), secret_noise(lambda seed: vars(config).update(seed=seed)):
-            getattr(trainer, "_reset_module", lambda: None)()  # a TorchTrainer may have its own train
+            getattr(trainer, "_fedjob_reset_module", lambda: None)()  # a TorchTrainer may have its own train
             return trainer.train(params, config)
     except (Cancelled, GpuFailedError):
         raise

@@ -68,8 +68,8 @@ class DenseGroup:
         """Return a client's examples and settings."""
         _, examples, class_weights = trainer.problem(self._params)
         plan = Plan(examples=examples, class_weights=class_weights, config=config)
-        size = None if config.correction is None else trainer._step_size(config)  # noqa: SLF001 - our own
-        lane = _Lane(plan=plan, step_size=size, validate=trainer._validation)  # noqa: SLF001
+        size = None if config.correction is None else trainer._fedjob_step_size(config)  # noqa: SLF001 - our own
+        lane = _Lane(plan=plan, step_size=size, validate=trainer._fedjob_validation)  # noqa: SLF001
         if not len(examples):
             return replace(lane, trained=_Trained(params=self._params, epochs=[], validations=[]))
         if min(len(examples), config.batch_size) * examples.x.shape[1] >= LARGE_BATCH:

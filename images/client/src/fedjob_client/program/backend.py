@@ -59,7 +59,7 @@ def idle_gpus(config: ClientConfig, trainer: Trainer) -> str | None:
         return f"uses 1 of {count} GPUs, as the model {config.model.name} always does; set gpus: 1"
     if differential(config.privacy, PrivacyUnit.RECORD):
         return f"uses 1 of {count} GPUs, as differential privacy for records always does; set gpus: 1"
-    found: str | None = getattr(trainer, "_idle_gpus", lambda: None)()
+    found: str | None = getattr(trainer, "_fedjob_idle_gpus", lambda: None)()
     return found
 
 

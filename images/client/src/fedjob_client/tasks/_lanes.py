@@ -31,14 +31,14 @@ def refusal(cause: str) -> SettingsError:
 
 def check_class(kind: type) -> None:
     """Refuse a class of trainers without groups. A wrapper that only forwards the attribute has its own `train`."""
-    if not hasattr(kind, "_group"):
+    if not hasattr(kind, "_fedjob_group"):
         raise refusal(f"only built-in models and a TorchTrainer can train together, and {kind.__name__} is neither")
 
 
 def group_of(trainer: Trainer, params: Params, config: TrainConfig) -> Group:
     """Return a trainer's group; raise `SettingsError` if it has none."""
     with named("training on the GPU"):
-        return _vectorizable(trainer)._group(params, config)  # noqa: SLF001 - no part of the interface for users
+        return _vectorizable(trainer)._fedjob_group(params, config)  # noqa: SLF001 - no part of the interface for users
 
 
 def lane_of(group: Group, trainer: Trainer, config: TrainConfig) -> Lane | None:

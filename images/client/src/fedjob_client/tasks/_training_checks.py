@@ -28,7 +28,7 @@ def check_training(job: Loaded) -> None:
         return
     kind = trainer_class(config)
     # Of the class, since the trainer of a table exists only after the survey.
-    if check := getattr(kind, "_check_settings", None):
+    if check := getattr(kind, "_fedjob_check_settings", None):
         check(config.training)
     if not config.training.vectorize:
         return

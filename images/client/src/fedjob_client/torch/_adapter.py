@@ -33,7 +33,7 @@ def check_loadable(trainer: Any) -> None:
     parameters = dict(trainer.model.named_parameters(remove_duplicate=False))
     frozen = {
         entry.key: parameters[entry.key]
-        for entry in trainer._fates  # noqa: SLF001 - not for subclasses
+        for entry in trainer._fedjob_fates  # noqa: SLF001 - not for subclasses
         if entry.fate is Fate.CONSTANT and is_readable(parameters.get(entry.key)) and entry.name not in carried
         if ".original_module." not in entry.key  # modules_to_save has replaced it
     }

@@ -63,7 +63,7 @@ class ScratchBuffers:
 
     def rehearse(self, twin: Any, params: Params, config: TrainConfig) -> None:
         """Train, evaluate and predict with a trainer that is thrown away."""
-        vars(twin)["_scratch_buffers"] = self
+        vars(twin)["_fedjob_scratch_buffers"] = self
         inputs: dict[str, Any] = {}
         forward = twin.model.forward
 
@@ -90,7 +90,7 @@ class ScratchBuffers:
 
     def _check_use(self, twin: Any, use: Callable[[], object]) -> bool:
         """Return whether the trainer supports a use of its model; raise `TrainerError` if that reads a buffer."""
-        vars(twin)["_buffers"] = []  # resetting them would hide that their values are needed
+        vars(twin)["_fedjob_buffers"] = []  # resetting them would hide that their values are needed
         with self._unread(twin) as taint, torch.no_grad():
             try:
                 sources = taint.sources(use())

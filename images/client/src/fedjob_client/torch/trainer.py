@@ -1,4 +1,8 @@
-"""The trainer of a PyTorch module."""
+"""The trainer of a PyTorch module.
+
+Names with one underscore belong to the user's subclass. Ours have two, or begin with ``_fedjob_`` if other modules
+use them.
+"""
 
 import logging
 import os
@@ -87,17 +91,17 @@ class TorchTrainer:
     """Number of held-out examples in the last evaluation. It is the weight of this client's metrics."""
     device_problem: str | None = None
     """The reason why the trainer uses the CPU although ``device`` allows a GPU."""
-    _stepped_on_cpu = False
-    _gpus_seen: int | None = None
+    _fedjob_stepped_on_cpu = False
+    _fedjob_gpus_seen: int | None = None
     """GPUs that the last training has used, if it stepped in this process alone."""
-    _test_loader_examples: int | None = None
-    _write_marks: Mapping[str, object] | None = None
-    _first_modes: Mapping[Any, bool] | None = None
-    """The mode of each layer after the constructor; ``None`` until `_end_construction`."""
+    _fedjob_test_loader_examples: int | None = None
+    _fedjob_write_marks: Mapping[str, object] | None = None
+    _fedjob_first_modes: Mapping[Any, bool] | None = None
+    """The mode of each layer after the constructor; ``None`` until `_fedjob_end_construction`."""
     BOOKKEEPING: Final = frozenset(
-        {"context", "device", "device_problem", "model", "lacks_tensors", "num_test_examples", "_test_loader_examples"}
-        | {"_initial", "_buffers", "_fates", "_scratch_buffers", "_stepped_on_cpu", "_first_modes", "_write_marks"}
-        | {"_gpus_seen"}
+        {"context", "device", "device_problem", "model", "lacks_tensors", "num_test_examples"}
+        | {"_fedjob_initial", "_fedjob_buffers", "_fedjob_first_modes", "_fedjob_write_marks", "_fedjob_fates"}
+        | {"_fedjob_scratch_buffers", "_fedjob_stepped_on_cpu", "_fedjob_gpus_seen", "_fedjob_test_loader_examples"}
     )
     """Attributes that fedjob manages itself. A host, which runs many clients in turn, does not store them as a client's
     state."""
@@ -105,21 +109,21 @@ class TorchTrainer:
     def __init__(self, context: ClientContext) -> None:
         self.context = context
         self.device, self.device_problem = context.once(
-            ("device", context.device), lambda: choose_device(context.device, self._slot)
+            ("device", context.device), lambda: choose_device(context.device, self.__slot)
         )
-        self._select_device()
+        self.__select_device()
         torch.set_num_threads(context.threads)
         seed_everything(context.seed)
         self.model = self.make_model().to(self.device)
         self.lacks_tensors = False
-        self._write_marks = write_marks(self.model) if self.shared == "all" else None
+        self._fedjob_write_marks = write_marks(self.model) if self.shared == "all" else None
         if self.shared != "all":
-            self._tensors()  # refuses settings that do not fit the module
+            self._fedjob_tensors()  # refuses settings that do not fit the module
 
     @property
     def backend(self) -> str:
         """The device that trains: ``cpu`` or ``gpu``."""
-        return "gpu" if self.device.type == "cuda" and not self._stepped_on_cpu else "cpu"
+        return "gpu" if self.device.type == "cuda" and not self._fedjob_stepped_on_cpu else "cpu"
 
     @property
     def num_examples(self) -> int | None:
@@ -160,7 +164,7 @@ class TorchTrainer:
         # The default loop handles this itself, for every loader.
         if split == "train" and type(self).fit is not TorchTrainer.fit and len(y) % (batch_size or 1) == 1:
             drop_last = _single_rows.is_refused(
-                self.model, self._in_own_type(tensors[0][0][None].to(self.device, copy=True))
+                self.model, self.__in_own_type(tensors[0][0][None].to(self.device, copy=True))
             )
         loader: Iterable[Any] = torch.utils.data.DataLoader(
             tensors, batch_size, shuffle=split == "train", generator=generator, drop_last=drop_last
@@ -170,7 +174,7 @@ class TorchTrainer:
     def forward(self, batch: Any) -> tuple[Any, Any]:
         """Return the outputs of `model` for a batch, and the targets. By default a batch is ``x, y``."""
         x, y = batch
-        return self.model(self._in_own_type(x)), y
+        return self.model(self.__in_own_type(x)), y
 
     def count(self, batch: Any) -> int:
         """Return the number of examples in a batch, by default the length of its first tensor."""
@@ -237,11 +241,11 @@ class TorchTrainer:
         """
         loader = self.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
         parameters = [item for item in self.model.parameters() if item.requires_grad]
-        size = self._epoch_size(loader) if config.local_steps else None
+        size = self._fedjob_epoch_size(loader) if config.local_steps else None
         loader = in_whole_batches(loader)
-        stepper = Stepper(self._new_optimizer(parameters, config), parameters, self.device, config)
+        stepper = Stepper(self.__new_optimizer(parameters, config), parameters, self.device, config)
         sums, skipped = Means(), 0
-        with self._default_loop(stepper, config) as loop:
+        with self.__default_loop(stepper, config) as loop:
             for epoch in range(1, (config.local_steps or config.epochs) + 1):  # each has a step, or more
                 batches = chain(loader)  # the loop and _count_rest share one iteration
                 before, (sums, skipped) = sums.count, loop.epoch(batches)
@@ -251,7 +255,7 @@ class TorchTrainer:
                     )
                 config.on_epoch(epoch, sums.means())
                 if config.local_steps and size is None:
-                    size = sums.count + skipped + self._count_rest(batches, config)
+                    size = sums.count + skipped + self._fedjob_count_rest(batches, config)
                 if config.local_steps and (stepper.is_done or not sums.count):
                     break
         return (size or sums.count + skipped) if sums.count else 0, sums.means()
@@ -260,22 +264,22 @@ class TorchTrainer:
 
     def init(self, seed: int) -> Params:
         """Return the initial model: new weights from the seed, unless the constructor has set or loaded some."""
-        self._ensure_constructed()
-        if self._initial is not None:
-            return {name: array.copy() for name, array in self._initial.items()}
-        with self._drawn(seed):
-            params, constants = _arrays(self._tensors()), fates.constants_of(self.model, self._fates)
+        self._fedjob_ensure_constructed()
+        if self._fedjob_initial is not None:
+            return {name: array.copy() for name, array in self._fedjob_initial.items()}
+        with self.__drawn(seed):
+            params, constants = _arrays(self._fedjob_tensors()), fates.constants_of(self.model, self._fedjob_fates)
         own_seed = self.context.seed
-        if seed == own_seed or self._draw_constants(own_seed) == constants:
+        if seed == own_seed or self.__draw_constants(own_seed) == constants:
             return params
         with reproducible():  # fills torch.empty, whose values differ without being random
-            are_random = self._draw_constants(seed) != self._draw_constants(own_seed)
+            are_random = self.__draw_constants(seed) != self.__draw_constants(own_seed)
         if not are_random:
             return params
         # All clients need the same constants. If they are random, the weights that fit them are those of the same seed.
         params.clear()
-        with self._drawn(own_seed):
-            return _arrays(self._tensors())
+        with self.__drawn(own_seed):
+            return _arrays(self._fedjob_tensors())
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Call `fit`, and return the change of the model, computed in the module's dtypes."""
@@ -284,28 +288,28 @@ class TorchTrainer:
     def train_with(self, fit: Fit, params: Params, config: TrainConfig) -> Update:
         """Do the same as `train` with another training loop, such as the loop for differential privacy."""
         with named("training on the GPU"), reproducible():
-            self._ensure_constructed()
+            self._fedjob_ensure_constructed()
             drop_gradients(self)
             self.load(params)
-            tensors = self._tensors()
+            tensors = self._fedjob_tensors()
             start = Start(tensors, params)
             seed_training(config.seed)
             self.model.train()
-            constants = fates.constants_of(self.model, self._fates)
-            count, metrics, sizes = self._hooked_fit(self._scratch_buffers.watched(self, fit), config, tensors)
-            changed = fates.changed_constants(self.model, self._fates, constants)
-            if self._only_reads_params("train"):  # no code of a subclass follows
+            constants = fates.constants_of(self.model, self._fedjob_fates)
+            count, metrics, sizes = self.__hooked_fit(self._fedjob_scratch_buffers.watched(self, fit), config, tensors)
+            changed = fates.changed_constants(self.model, self._fedjob_fates, constants)
+            if self._fedjob_only_reads_params("train"):  # no code of a subclass follows
                 torch.nn.Module.zero_grad(self.model)  # the difference takes their memory
-            delta, lost = start.changes(self._tensors())
-            if changed and len(self._rank_devices()) > 1:  # no other process could be watched for reading them
+            delta, lost = start.changes(self._fedjob_tensors())
+            if changed and len(self._fedjob_rank_devices()) > 1:  # no other process could be watched for reading them
                 raise fates.lost_error(changed)
-            self._scratch_buffers.admit(self, changed, params, config)
+            self._fedjob_scratch_buffers.admit(self, changed, params, config)
         if lost:
             self.lacks_tensors = True
             _log.info("the job's model lacks %s, which the training changes", shortened(lost, 10))
         return Update(delta=delta, num_examples=count, metrics=metrics, step_sizes=sizes)
 
-    def _group(self, params: Params, config: TrainConfig) -> "Group":
+    def _fedjob_group(self, params: Params, config: TrainConfig) -> "Group":
         """Return the group for ``training.vectorize``; raise `SettingsError` if only the loop can train this."""
         from fedjob_client.torch._vectorized.group import TorchGroup  # noqa: PLC0415 - it imports this module
 
@@ -330,28 +334,28 @@ class TorchTrainer:
         with named("predicting on the GPU"), torch.no_grad():
             self.load(params)
             self.model.eval()
-            found: Array = self.outputs(self._in_own_type(torch.as_tensor(inputs).to(self.device))).cpu().numpy()
+            found: Array = self.outputs(self.__in_own_type(torch.as_tensor(inputs).to(self.device))).cpu().numpy()
         return found
 
     @contextmanager
     def module_in_evaluation(self) -> Iterator[None]:
         """Keep `model` in evaluation mode within the block. The client wraps `evaluate` in it, even an override."""
-        self._reset_module()
-        with in_mode(self.model, training=False), self._counting_test_loaders():
+        self._fedjob_reset_module()
+        with in_mode(self.model, training=False), self.__counting_test_loaders():
             yield
 
     def tensor_fates(self) -> dict[str, str]:
         """Return for each parameter and buffer whether it is shared, local, constant or unread."""
-        return {entry.name: entry.fate.value for entry in self._fates}
+        return {entry.name: entry.fate.value for entry in self._fedjob_fates}
 
     def describe_tensors(self) -> ModelDescription:
         """Describe the job's model. An external client omits its constant tensors, since they may hold its data."""
         is_partial, is_member = self.shared == "trainable", self.context.is_member
-        return state_dict.describe(self.model, self._fates, is_partial=is_partial, with_constants=not is_member)
+        return state_dict.describe(self.model, self._fedjob_fates, is_partial=is_partial, with_constants=not is_member)
 
     def convert_state_dict(self, saved: Params) -> Params:
         """Return the tensors of the job's model, selected from the file that ``model.initFrom`` names."""
-        return state_dict.converted(self.model, self._fates, saved)
+        return state_dict.converted(self.model, self._fedjob_fates, saved)
 
     @cached_property
     def data(self) -> Dataset:
@@ -359,9 +363,9 @@ class TorchTrainer:
         return self.context.load_data()
 
     @contextmanager
-    def _counting_test_loaders(self) -> Iterator[None]:
+    def __counting_test_loaders(self) -> Iterator[None]:
         """Note the size of the test loader that an own `evaluate` asks for."""
-        make_loader, self._test_loader_examples = self.make_loader, None
+        make_loader, self._fedjob_test_loader_examples = self.make_loader, None
         if "make_loader" in vars(self):  # an attribute of the user's
             yield
             return
@@ -370,7 +374,7 @@ class TorchTrainer:
             loader: Any = make_loader(*arguments, **named)
             is_test = (arguments[0] if arguments else named.get("split")) == "test"
             if is_test and isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size:
-                self._test_loader_examples = len(loader.sampler) if isinstance(loader.sampler, Sized) else None
+                self._fedjob_test_loader_examples = len(loader.sampler) if isinstance(loader.sampler, Sized) else None
             return cast("Iterable[Any]", loader)
 
         vars(self)["make_loader"] = counting
@@ -380,22 +384,24 @@ class TorchTrainer:
             del vars(self)["make_loader"]
 
     @property
-    def _learned_tensors(self) -> list[str]:
-        return [name for name, value in self._tensors().items() if value.requires_grad]
+    def _fedjob_learned_tensors(self) -> list[str]:
+        return [name for name, value in self._fedjob_tensors().items() if value.requires_grad]
 
-    def _in_own_type(self, x: Any) -> Any:
+    def __in_own_type(self, x: Any) -> Any:
         """Convert floating-point inputs to the type of the parameters; integers are indices of embeddings."""
         kind = next((item.dtype for item in self.model.parameters() if item.is_floating_point()), torch.float32)
         return x.to(kind) if x.is_floating_point() else x
 
-    def _epoch_size(self, loader: Any) -> int | None:
+    def _fedjob_epoch_size(self, loader: Any) -> int | None:
         """Return the weight that a whole epoch would give, if the loader tells it."""
-        is_usual = isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size and not self._has_own("count")
+        is_usual = (
+            isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size and not self._fedjob_has_own("count")
+        )
         if not (is_usual and isinstance(loader.sampler, Sized)):
             return None
         return len(loader.sampler) - (len(loader.sampler) % loader.batch_size if loader.drop_last else 0)
 
-    def _count_rest(self, batches: Iterable[Any], config: TrainConfig) -> int:
+    def _fedjob_count_rest(self, batches: Iterable[Any], config: TrainConfig) -> int:
         """Count the examples that ``training.localSteps`` has not reached, since they belong to the weight."""
         total = 0
         for batch in batches:
@@ -403,7 +409,7 @@ class TorchTrainer:
             total += self.count(batch)
         return total
 
-    def _new_optimizer(self, parameters: Sequence[Any], config: TrainConfig) -> Any:
+    def __new_optimizer(self, parameters: Sequence[Any], config: TrainConfig) -> Any:
         is_own = getattr(self.make_optimizer, "__func__", None) is not TorchTrainer.make_optimizer
         is_plain = not is_own and config.optimizer.name == "SGD" and not config.optimizer.parameters
         is_plain &= config.mixed_precision is not Precision.FLOAT16  # its scaler needs a real optimizer
@@ -411,42 +417,46 @@ class TorchTrainer:
             return PlainSgd(parameters, config.learning_rate, config.check_cancelled)
         return self.make_optimizer(parameters, config)
 
-    def _default_loop(self, stepper: Stepper, config: TrainConfig) -> AbstractContextManager[Loop]:
-        if len(devices := self._rank_devices()) < 2:
+    def __default_loop(self, stepper: Stepper, config: TrainConfig) -> AbstractContextManager[Loop]:
+        if len(devices := self._fedjob_rank_devices()) < 2:
             return nullcontext(Loop(self, stepper))
         from fedjob_client.torch._ranks.leader import on_ranks  # noqa: PLC0415 - not every build has torch.distributed
 
         return on_ranks(self, stepper, devices, config)
 
-    def _rank_devices(self) -> list[Any]:
+    def _fedjob_rank_devices(self) -> list[Any]:
         return rank_devices(self.device) if self.splits_batches else [self.device]
 
-    def _has_own(self, *methods: str) -> bool:
+    def _fedjob_has_own(self, *methods: str) -> bool:
         return any(getattr(type(self), name) is not getattr(TorchTrainer, name) for name in methods)
 
-    def _is_placed_by_us(self) -> bool:
+    def _fedjob_is_placed_by_us(self) -> bool:
         """Return whether the trainer computes where `device` says, as far as its source tells."""
-        has_own_loop = self._has_own("fit", "train")
+        has_own_loop = self._fedjob_has_own("fit", "train")
         return (self.splits_batches and not has_own_loop) or not chooses_gpus(type(self), has_own_loop=has_own_loop)
 
-    def _slot(self) -> int | None:
-        return gpu_slot() if self._is_placed_by_us() else None
+    def __slot(self) -> int | None:
+        return gpu_slot() if self._fedjob_is_placed_by_us() else None
 
-    def _select_device(self) -> None:
+    def __select_device(self) -> None:
         """Let ``"cuda"`` mean the trainer's GPU. Each thread has its own current one."""
-        if gpu_slot() is not None and getattr(self.device, "index", None) is not None and self._is_placed_by_us():
+        if (
+            gpu_slot() is not None
+            and getattr(self.device, "index", None) is not None
+            and self._fedjob_is_placed_by_us()
+        ):
             torch.cuda.set_device(self.device)
 
-    def _idle_gpus(self) -> str | None:
+    def _fedjob_idle_gpus(self) -> str | None:
         """Say which share of several requested GPUs it uses, and the remedy; ``None`` if it may use them all."""
-        usable, used = usable_gpus(self.device), self._gpus_seen
+        usable, used = usable_gpus(self.device), self._fedjob_gpus_seen
         if usable < 2:
             return None
         if self.context.role != "Trainer":
-            is_known = not self._has_own("evaluate") and self._is_placed_by_us()
+            is_known = not self._fedjob_has_own("evaluate") and self._fedjob_is_placed_by_us()
             return f"uses 1 of {usable} GPUs; set evaluation.gpus: 1" if is_known else None
-        has_own_loop = self._has_own("fit", "train")
-        if used is None and not (self.splits_batches or has_own_loop) and self._is_placed_by_us():
+        has_own_loop = self._fedjob_has_own("fit", "train")
+        if used is None and not (self.splits_batches or has_own_loop) and self._fedjob_is_placed_by_us():
             used = 1
         if not used or used >= usable:
             return None
@@ -455,13 +465,13 @@ class TorchTrainer:
 
     def load(self, params: Params) -> None:
         """Copy the job's model into `model`. Use it in your own `evaluate`."""
-        self._ensure_constructed()
+        self._fedjob_ensure_constructed()
         with torch.no_grad():
-            absent = {entry.name for entry in self._fates if not entry.is_required} - params.keys()
-            state = {name: value for name, value in self._tensors().items() if name not in absent}
+            absent = {entry.name for entry in self._fedjob_fates if not entry.is_required} - params.keys()
+            state = {name: value for name, value in self._fedjob_tensors().items() if name not in absent}
             shapes = {name: stored_view(value) for name, value in state.items()}
             check_shapes(params, shapes, "the job's model does not fit the module")
-            for item, value in self._buffers:
+            for item, value in self._fedjob_buffers:
                 item.copy_(value)
             for name, value in state.items():
                 value.copy_(_borrowed(params[name], value))
@@ -469,91 +479,91 @@ class TorchTrainer:
                 self.model.load_state_dict(extra, strict=False)  # get_extra_state may have returned a copy
 
     @cached_property
-    def _fates(self) -> list[fates.Entry]:
+    def _fedjob_fates(self) -> list[fates.Entry]:
         exclude = self.context.model.exclude
         return fates.assign(self.model, shared=self.shared, also_shared=self.also_shared, exclude=exclude)
 
     @cached_property
-    def _scratch_buffers(self) -> ScratchBuffers:
+    def _fedjob_scratch_buffers(self) -> ScratchBuffers:
         return self.context.once(("scratch buffers", type(self)), ScratchBuffers)
 
-    def _is_loaded_whole(self) -> bool:
+    def _fedjob_is_loaded_whole(self) -> bool:
         """Return whether the job's model replaces every tensor of the module."""
-        return all(entry.fate is fates.Fate.SHARED and entry.is_required for entry in self._fates)
+        return all(entry.fate is fates.Fate.SHARED and entry.is_required for entry in self._fedjob_fates)
 
-    def _tensors(self) -> dict[str, Any]:
+    def _fedjob_tensors(self) -> dict[str, Any]:
         """Return the shared and local tensors, by their names in the job."""
         tensors = tensors_of(self.model)
-        return {entry.name: tensors[entry.key] for entry in self._fates if entry.is_trained}
+        return {entry.name: tensors[entry.key] for entry in self._fedjob_fates if entry.is_trained}
 
-    def _end_construction(self) -> None:
+    def _fedjob_end_construction(self) -> None:
         """Note the module as the constructors of all subclasses have left it."""
-        vars(self).pop("_fates", None)
+        vars(self).pop("_fedjob_fates", None)
         is_partial = self.shared != "all"
-        is_given = is_partial or write_marks(self.model) != self._write_marks
-        self._initial = _arrays(self._tensors()) if is_given else None
-        self._buffers = [(item, item.clone()) for item in self.model.buffers()] if is_partial else []
-        self._first_modes = {layer: layer.training for layer in self.model.modules()}
+        is_given = is_partial or write_marks(self.model) != self._fedjob_write_marks
+        self._fedjob_initial = _arrays(self._fedjob_tensors()) if is_given else None
+        self._fedjob_buffers = [(item, item.clone()) for item in self.model.buffers()] if is_partial else []
+        self._fedjob_first_modes = {layer: layer.training for layer in self.model.modules()}
 
-    def _ensure_constructed(self) -> None:
-        self._select_device()
-        if self._first_modes is None:  # it was created without make_trainer
-            self._end_construction()
+    def _fedjob_ensure_constructed(self) -> None:
+        self.__select_device()
+        if self._fedjob_first_modes is None:  # it was created without make_trainer
+            self._fedjob_end_construction()
 
-    def _reset_module(self) -> None:
+    def _fedjob_reset_module(self) -> None:
         """Start a call as a new process would: without gradients, and in the constructor's mode."""
-        self._ensure_constructed()
+        self._fedjob_ensure_constructed()
         drop_gradients(self)
-        modes = self._first_modes or {}
+        modes = self._fedjob_first_modes or {}
         if any(layer.training != mode for layer, mode in modes.items()):
             _set_modes(self.model, modes)
 
-    def _only_reads_params(self, method: str) -> bool:
+    def _fedjob_only_reads_params(self, method: str) -> bool:
         """Return whether `train` or `evaluate` passes its arrays to no code of the user, so that they need no copy."""
         names = (method, "load", "train_with")
         return all(getattr(getattr(self, name), "__func__", None) is getattr(TorchTrainer, name) for name in names)
 
-    def _draw_constants(self, seed: int) -> Mapping[str, object]:
-        with self._drawn(seed):
-            return fates.constants_of(self.model, self._fates)
+    def __draw_constants(self, seed: int) -> Mapping[str, object]:
+        with self.__drawn(seed):
+            return fates.constants_of(self.model, self._fedjob_fates)
 
     @contextmanager
-    def _drawn(self, seed: int) -> Iterator[None]:
+    def __drawn(self, seed: int) -> Iterator[None]:
         """Replace `model` with a new module for a while."""
         seed_everything(seed)
         with attributes_restored(self):
             self.model = self.make_model()
-            vars(self).pop("_fates", None)
+            vars(self).pop("_fedjob_fates", None)
             yield
 
-    def _hooked_fit(
+    def __hooked_fit(
         self, fit: Fit, config: TrainConfig, tensors: Mapping[str, Any]
     ) -> tuple[int, dict[str, Any], dict[str, float] | None]:
         """Call a loop with the hook on gradients; return its examples, metrics and step sizes."""
-        shared = {entry.name: tensors[entry.name] for entry in self._fates if entry.fate is fates.Fate.SHARED}
+        shared = {entry.name: tensors[entry.name] for entry in self._fedjob_fates if entry.fate is fates.Fate.SHARED}
         needs_term = config.proximal_mu and not self.adds_proximal_term
         watched = config if isinstance(config, WatchedConfig) else WatchedConfig.of(config, set())
         with each_step(watched, self.model.parameters() if needs_term else (), shared) as term:
             reads_of(watched).discard("proximal_mu")  # only the loop's own reading counts
-            count, metrics = self._checked_fit(fit, watched)
+            count, metrics = self.__checked_fit(fit, watched)
         if needs_term and count:
             check_term(was_added=term.was_added, was_read=watched.has_told_mu)
             reads_of(watched).add("proximal_mu")
         return count, metrics, term.corrected.sizes() if term.corrected and count else None
 
-    def _observed_fit(self, fit: Fit, config: TrainConfig) -> tuple[int, Mapping[str, Any]]:
+    def __observed_fit(self, fit: Fit, config: TrainConfig) -> tuple[int, Mapping[str, Any]]:
         """Call `fit`, and note if it leaves the GPU idle."""
         with devices_of_steps(self.model) as devices:
             answer = fit(config)
-        self._stepped_on_cpu = devices == {"cpu"}
+        self._fedjob_stepped_on_cpu = devices == {"cpu"}
         is_seen = "cuda" in devices and ELSEWHERE not in devices and usable_gpus(self.device) > 1
-        self._gpus_seen = gpus_with_memory() if is_seen else None
+        self._fedjob_gpus_seen = gpus_with_memory() if is_seen else None
         self.device_problem = "fit moves the module to the CPU: keep it on self.device" if devices == {"cpu"} else None
         return answer
 
-    def _checked_fit(self, fit: Fit, config: TrainConfig) -> tuple[int, dict[str, Any]]:
+    def __checked_fit(self, fit: Fit, config: TrainConfig) -> tuple[int, dict[str, Any]]:
         try:
-            answer = self._observed_fit(fit, config) if self.device.type == "cuda" else fit(config)
+            answer = self.__observed_fit(fit, config) if self.device.type == "cuda" else fit(config)
         except ValueError as error:
             if not str(error).endswith(_NOTHING_TO_SHUFFLE) or self.num_examples:
                 raise

@@ -34,7 +34,7 @@ class Layout:
         """Load a model into a trainer, and describe it."""
         trainer.load(params)
         tensors = tensors_of(trainer.model)
-        keys = {entry.name: entry.key for entry in trainer._fates}  # noqa: SLF001 - this package is a part of the trainer
+        keys = {entry.name: entry.key for entry in trainer._fedjob_fates}  # noqa: SLF001 - this package is a part of the trainer
         first = {id(tensors[keys[name]]): keys[name] for name in sorted(params)}  # recordings outlast a round
         own = [tensors[key] for key in first.values()]
         refs = [Ref.of(slot, tensor) for slot, tensor in enumerate(own)]

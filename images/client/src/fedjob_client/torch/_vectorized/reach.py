@@ -31,9 +31,7 @@ from fedjob_client.torch._vectorized.refusals import check_layer, refusal
 from fedjob_client.torch.trainer import MODULE_BOOKKEEPING, TorchTrainer
 from fedjob_client.trainer import ClientContext, Stateful
 
-_FIRST_NAMES: Final = frozenset(
-    {"forward", "loss", "metrics", "model", "task", "_in_own_type", "backward", "setup_context"}
-)
+_FIRST_NAMES: Final = frozenset({"forward", "loss", "metrics", "model", "task", "backward", "setup_context"})
 """The names that the loop and autograd look up."""
 _UNCALLED: Final = frozenset({"__init__", "__new__", "__post_init__", "__setstate__", "__repr__", "__init_subclass__"})
 _LIBRARIES: Final = tuple({sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib")})

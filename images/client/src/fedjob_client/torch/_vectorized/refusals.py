@@ -32,7 +32,7 @@ def check_trainer(trainer: Any, config: TrainConfig) -> None:
             raise refusal(f"{type(trainer).__name__} has its own {name}, and only the default loop is vectorized")
     if config.mixed_precision:
         raise refusal("it cannot be combined with training.mixedPrecision", "remove that")
-    if len(trainer._rank_devices()) > 1:  # noqa: SLF001 - this package is a part of the trainer
+    if len(trainer._fedjob_rank_devices()) > 1:  # noqa: SLF001 - this package is a part of the trainer
         raise refusal("splits_batches trains on several GPUs, and a group on one", "set gpus: 1")
     if config.proximal_mu and trainer.adds_proximal_term:
         raise refusal("adds_proximal_term is set, but only the default term of FedProx is vectorized")

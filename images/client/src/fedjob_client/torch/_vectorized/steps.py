@@ -62,14 +62,14 @@ class Steps:
 
     def _fit(self) -> Iterator[Batch | Flush]:
         trainer, config = self._trainer, self._config
-        trainer._ensure_constructed()  # noqa: SLF001 - this package is a part of the trainer
+        trainer._fedjob_ensure_constructed()  # noqa: SLF001 - this package is a part of the trainer
         state = self._layout.load(trainer.model)  # make_loader may use it
         check_parameters(state)
         seed_training(config.seed)
         _to_training(trainer.model)
         versions = [item._version for item in state]  # noqa: SLF001 - has no public name
         loader = trainer.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
-        size = trainer._epoch_size(loader) if config.local_steps else None  # noqa: SLF001 - as in fit
+        size = trainer._fedjob_epoch_size(loader) if config.local_steps else None  # noqa: SLF001 - as in fit
         self._is_indexed = is_indexed(loader)
         for epoch in range(config.local_steps or config.epochs):
             before = self._count
@@ -81,7 +81,7 @@ class Steps:
                 )
             self.epochs += 1
             if config.local_steps and size is None:
-                size = self._count + self._skipped + trainer._count_rest(batches, config)  # noqa: SLF001
+                size = self._count + self._skipped + trainer._fedjob_count_rest(batches, config)  # noqa: SLF001
             if config.local_steps and (self.steps == config.local_steps or not self._count):
                 break
         if versions != [item._version for item in state]:  # noqa: SLF001 - also after a recording, which undoes its writes
@@ -94,7 +94,7 @@ class Steps:
         self._count = self._skipped = 0
         sizes: list[int] = []
         # The user's code between two steps may change what they read.
-        runs_own_code = not self._is_indexed or self._trainer._has_own("count")  # noqa: SLF001
+        runs_own_code = not self._is_indexed or self._trainer._fedjob_has_own("count")  # noqa: SLF001
         for number, batch in enumerate(batches):
             step = self._batch(batch, epoch, looks_again=runs_own_code or not number)
             if step.program.is_skipped:
