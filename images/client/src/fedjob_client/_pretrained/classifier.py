@@ -79,8 +79,8 @@ class Classifier(PretrainedTrainer, ABC):
         if self.data.num_classes != 2:
             return metrics
         min_cell = disclosure.min_cell if disclosure and self.context.role is Role.TRAINER else 1
-        self.evaluation_sums = {**self.evaluation_sums, **class_sums(np.exp(logs), test.y, min_cell)}
-        return metrics | class_metrics(np.exp(logs), test.y, min_cell)
+        self.evaluation_sums = {**self.evaluation_sums, **class_sums(np.exp(logs), test.y, min_cell, test.patients)}
+        return metrics | class_metrics(np.exp(logs), test.y, min_cell, test.patients)
 
     @override
     def predict(self, params: Params, inputs: Iterable[Any]) -> Array:

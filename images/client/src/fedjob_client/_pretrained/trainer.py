@@ -78,6 +78,9 @@ class PretrainedTrainer(TorchTrainer, ABC):
         """Initialise the layers that are specific to the job's classes, and return the names of all new layers."""
         return []
 
+    def _prepare_export(self, model: Any) -> None:
+        """Add the settings that predictions need to the module that is about to be saved."""
+
     def _rows(self, split: SplitName) -> Sequence[int]:
         """Return the positions of the examples that can be used."""
         return range(len(getattr(self.data, split)))
@@ -141,11 +144,11 @@ class PretrainedTrainer(TorchTrainer, ABC):
         return optimizer
 
     @override
-    def _epoch_size(self, loader: Any) -> int:
+    def _fedjob_epoch_size(self, loader: Any) -> int:
         return len(loader.dataset)  # also if `count` gives tokens
 
     @override
-    def _only_reads_params(self, method: str) -> bool:
+    def _fedjob_only_reads_params(self, method: str) -> bool:
         return True  # no subclass is a user's
 
     @override
@@ -164,6 +167,7 @@ class PretrainedTrainer(TorchTrainer, ABC):
         model = copy.deepcopy(self.model).merge_and_unload() if self._lora else self.model
         if class_names is not None and self.data.num_classes is not None:
             name_classes(model.config, class_names)
+        self._prepare_export(model)
         with self._reading() as source:  # some tokenizers copy a file of the base
             processor = self._load_processor(source, model.config)
             with _unexplained():

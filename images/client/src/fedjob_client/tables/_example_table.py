@@ -117,7 +117,7 @@ class ExampleTable(SiteTable):
         """Return some examples, with the model's numbers for their classes."""
         assert isinstance(rows, ExampleRows)
         x = cast("Array", LazyExamples(rows.listing.read, rows.numbers))
-        return Split(x=x, y=examples(rows, preparation, np.float32).y.astype(np.int64))
+        return Split(x=x, y=examples(rows, preparation, np.float32).y.astype(np.int64), patients=rows.patients)
 
     @override
     def check_classes(self, *parts: Rows) -> None:
@@ -248,7 +248,8 @@ def _for_survey(listing: Listing, user: str | None) -> Table:
     """Return the table without columns. Patients that are kept together need no warning, nor do users."""
     identifiers = {} if listing.has_patients else listing.table.identifiers
     identifiers = {key: codes for key, codes in identifiers.items() if key != user}
-    return replace(listing.table, columns={}, has_header=True, identifiers=identifiers)
+    patients = listing.groups if listing.has_patients else None
+    return replace(listing.table, columns={}, has_header=True, identifiers=identifiers, patients=patients)
 
 
 def _refuse_parted_patients(train: ExampleRows, test: ExampleRows) -> None:
