@@ -1,10 +1,10 @@
 """Predictions as CSV, which `fedjob predict` and `fedjob-client predict` both print."""
 
-import csv
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import IO, Any
 
+from fedjob_protocol._csv_output import write_rows
 from fedjob_protocol.wire import printable
 
 
@@ -34,6 +34,11 @@ def prediction_table(
 
 
 def write_csv(rows: Iterable[Sequence[Any]], stream: IO[str]) -> None:
-    """Write a table without control characters."""
-    texts = ([json.dumps(cell) if isinstance(cell, list | dict) else str(cell) for cell in row] for row in rows)
-    csv.writer(stream, lineterminator="\n").writerows(map(printable, row) for row in texts)
+    """Write a table without control characters and formulas."""
+    write_rows((map(_cell, row) for row in rows), stream)
+
+
+def _cell(value: object) -> str | float:
+    if isinstance(value, int | float):
+        return value
+    return printable(json.dumps(value) if isinstance(value, list | dict) else str(value))

@@ -1,27 +1,23 @@
 """A report as CSV, with one figure in each line."""
 
-import csv
 import io
-import re
 from collections.abc import Iterator, Sequence
 from typing import Final, TypeAlias
 
 from fedjob_operator._report.document import ArmRow, ArmTable, LocalBaseline, Report, Row, SiteBaseline
+from fedjob_protocol._csv_output import write_rows
 from fedjob_protocol.algorithms import Curve, Table, Text
 from fedjob_protocol.wire import Answer
 
 Line: TypeAlias = tuple[str, str, str, str, str, str | float]
 HEADER: Final = ("section", "name", "level", "site", "measure", "value")
-_FORMULA: Final = re.compile(r"""(^|[;\t\r\n])(?=[\s"]*[-=+@\uff0b\uff0d\uff1d\uff20])""")
-"""The start of a formula, also after a semicolon: in many countries, a spreadsheet divides the line there."""
 
 
 def as_csv(report: Report) -> str:
     """Format a report. An apostrophe keeps text from being read as a formula; totals have no site."""
     text = io.StringIO()
-    writer = csv.writer(text, quoting=csv.QUOTE_NONNUMERIC, lineterminator="\n")
-    for line in (HEADER, *_results(report), *_figures(report), *_formula(report), *_survival(report), *_words(report)):
-        writer.writerow(_FORMULA.sub(r"\1'", cell) if isinstance(cell, str) else cell for cell in line)
+    lines = (HEADER, *_results(report), *_figures(report), *_formula(report), *_survival(report), *_words(report))
+    write_rows(lines, text, quotes_text=True)
     return text.getvalue()
 
 
