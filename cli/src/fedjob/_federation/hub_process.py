@@ -146,7 +146,14 @@ def _chosen_folder(name: str, url: str | None) -> FederationFolder:
     here = FederationFolder(candidates(name)[0])
     with suppress(UsageError):
         found = find_folder(name)
-        return found if url is None or url == _remembered(found).url else here
+        if url is None or url == _remembered(found).url:
+            return found
+        if found.path != here.path:
+            warn(
+                f"warning: this creates a second federation {name} in {here.path}, without the sites of {found.path}; "
+                "to change the address of that one, stop this command, delete the new folder, and run the command in "
+                f"{found.path.parents[1]}"
+            )
     return here
 
 

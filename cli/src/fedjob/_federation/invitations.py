@@ -16,6 +16,7 @@ from fedjob._observer import option
 from fedjob_protocol._durable import write_durably
 from fedjob_protocol._federation.admin_api import FederationView, SiteState
 from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol._federation.names import MAX_SITES
 from fedjob_protocol._federation.site_api import Invitation
 from fedjob_protocol.errors import shortened
 
@@ -40,6 +41,7 @@ def write_invitations(hub: Hub, sites: Sequence[str], folder: Path) -> Iterator[
         if sites.count(site) > 1:
             raise UsageError(f"{site} is named twice; each site needs a name of its own")
     view, files = hub.view(), {site: folder / f"{site}.invitation" for site in sites}
+    _check_number(view, sites)
     _check_folder(folder)
     for file in files.values():
         _check_replaceable(file, view.id)
@@ -64,6 +66,13 @@ def write_invitations(hub: Hub, sites: Sequence[str], folder: Path) -> Iterator[
 def _waiting_without(view: FederationView, site: str) -> list[str]:
     waiting = (job for job in view.jobs if job.state is JobState.ACTIVE and not job.is_admitted)
     return [job.name for job in waiting if all(each.name != site for each in job.sites)]
+
+
+def _check_number(view: FederationView, sites: Sequence[str]) -> None:
+    total = len({*sites, *(site.name for site in view.sites)})
+    if total > MAX_SITES:
+        problem = f"{view.name} would have {total:,} sites, but a federation has at most {MAX_SITES:,}"
+        raise UsageError(f"{problem}; invite fewer, or remove some first")
 
 
 def _check_folder(folder: Path) -> None:
