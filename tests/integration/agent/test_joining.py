@@ -216,3 +216,14 @@ def test_a_site_behind_a_proxy_follows_the_hubs_new_authority(tmp_path, proxy, m
         authority = [hub.ask("POST", routes.AUTHORITY_PATH)["authority"] for _ in range(2)][-1]
         assert site.keys()["current"]
         assert site.folder.hub.authority == authority
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_site_that_has_lost_its_folder_hears_that_its_history_is_gone(hub, is_removed):
+    warning = "no history of used rows"
+    site = Site(hub, "north")
+    assert warning not in site.join(hub.invite("north"))
+    assert warning not in site.join(hub.invite("north"))
+    if is_removed:
+        hub.ask("DELETE", "/v1/sites/north")
+    assert warning in Site(hub, "new-disk").join(hub.invite("north"))

@@ -31,4 +31,6 @@ def test_the_sites_get_the_best_trees_with_their_report(heart):
         results = agent.results("study")
         assert sha256_of((results / "model.safetensors").read_bytes()) == status.best.digest
         assert json.loads((results / "report.json").read_bytes()) == report
+        unmasked = [line for line in agent.audit() if line["sent_bytes"] and "masked" not in line.get("privacy", {})]
+        assert {line["task"] for line in unmasked} <= {"init"}, "the manual's rule for auditors"
     assert "yes" in agent.command("predict", "study", agent.file).stdout

@@ -68,6 +68,7 @@ class Fit:
         refused, errors = [*self._refusals(sent)], [*column_errors(self.config, self.offers)]
         errors += example_errors(self.config, self.offers)
         doubts = [*column_warnings(self.config, self.offers), *example_warnings(self.config, self.offers)]
+        doubts += self._unavailable_data()
         (doubts if is_draft else refused).extend(self._roster_refusals())
         can_do_without = len(sites_of(spec)) - len(dict(refused)) >= min_sites(spec)
         self._refuse(errors if can_do_without else [*refused, *errors])
@@ -91,6 +92,12 @@ class Fit:
         if is_secure(spec) and len({*map(tuple, rules.values())}) > 1:
             problem = "require.secureAggregation has `allow: [{}]`; ask the sites to agree on one list"
             yield from ((site, problem.format(", ".join(allowed))) for site, allowed in rules.items())
+
+    def _unavailable_data(self) -> Findings:
+        name = self.config.data.name
+        for site, offer in self.offers.items():
+            if name in offer.data and offer.data[name].is_unavailable:
+                yield site, f"the data {name!r} are unavailable; ask the site to restore or repair its file"
 
     def _roster_refusals(self) -> Findings:
         offers = self.offers if is_secure(self.job.spec) else {}

@@ -51,6 +51,8 @@ def site_rows(view: FederationView, catalogue: Catalogue) -> list[dict[str, Any]
 
 
 def _sized(name: str, data: OfferedDataSet) -> str:
+    if data.is_unavailable:
+        return f"{name} (unavailable)"
     if data.format in (IMAGES, TEXTS):
         return f"{name} (about {data.rows} {data.format})" if data.rows else f"{name} ({data.format})"
     return f"{name} (about {data.rows} rows)" if data.rows else name
@@ -97,14 +99,13 @@ def _terms(offer: SiteOffer | None) -> Iterator[str]:
 
 
 def job_lines(view: FederationView) -> Iterator[str]:
-    """Yield each job, with the verdicts of its sites; of a failed one, only those against it."""
+    """Yield each job, with the verdicts of its sites; of one that has ended, only those against it."""
     for job in view.jobs:
         yield f"{job.name} ({job.uid[:8]}): {job.state}, announced {job.announced_at:%Y-%m-%d %H:%M} UTC"
-        if job.state is not JobState.COMPLETE:
-            against = (Verdict.REJECTED, Verdict.REFUSED)
-            told = [site for site in job.sites if job.state is not JobState.FAILED or site.verdict in against]
-            verdicts = by_finding((site.name, obstacle_of(site) or "approved") for site in told)
-            yield from (f"  {sites}: {verdict}" for verdict, sites in verdicts.items())
+        is_open = job.state in (JobState.ACTIVE, JobState.PAUSED)
+        told = [site for site in job.sites if is_open or site.verdict in (Verdict.REJECTED, Verdict.REFUSED)]
+        verdicts = by_finding((site.name, obstacle_of(site) or "approved") for site in told)
+        yield from (f"  {sites}: {verdict}" for verdict, sites in verdicts.items())
 
 
 def changes(before: FederationView, now: FederationView) -> Iterator[str]:

@@ -38,7 +38,8 @@ from fedjob_client.settings import (
 from fedjob_client.site import NO_SITE, Site, SiteData, decisions, read_site
 from fedjob_client.site._algorithms import with_algorithms
 from fedjob_client.site._job_policy import mandate_of, need_of_agent
-from fedjob_client.site.policy_file import check_record_rules
+from fedjob_client.site._mandate import MANDATE_VARIABLE
+from fedjob_client.site.policy_file import _read_rules, check_record_rules
 from fedjob_client.site.proxies import proxies_for
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_protocol._user import keep_files_private
@@ -82,7 +83,12 @@ class SiteOptions:
 
     def read(self) -> Site:
         """Return the policy from its file and the other options."""
-        site = NO_SITE if self.file is None else read_site(self.file)
+        if self.file is None:
+            site = NO_SITE
+        elif MANDATE_VARIABLE in os.environ:  # an agent's member needs only the files of its one job
+            site = _read_rules(self.file)
+        else:
+            site = read_site(self.file)
         named = {name: SiteData(path=path) for name, path in map(named_path, self.data)}
         for name in named.keys() & site.data.keys():
             _log.warning("--data %s replaces the entry of that name in %s, with all its settings", name, self.file)

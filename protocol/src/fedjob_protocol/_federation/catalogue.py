@@ -1,4 +1,4 @@
-"""What the sites offer. Apart from a rounded number of rows, all of it comes from their policies, not their files."""
+"""What the sites offer. It comes from their policies; the files give only their availability and a rounded size."""
 
 from enum import StrEnum
 from typing import Annotated, TypeAlias
@@ -41,6 +41,8 @@ class OfferedDataSet(Answer):
     columns: tuple[OfferedColumn, ...] | None = Field(default=None, max_length=MAX_COLUMNS)
     """``None`` if the policy lists none."""
     requires_record_privacy: bool = False
+    is_unavailable: bool = Field(default=False, exclude_if=is_absent)
+    """True while the site's file is absent or cannot be read."""
     label: Name | None = Field(default=None, exclude_if=is_absent)
     """Of pictures or texts: the column with their classes. Folders and texts for a language model have none."""
     classes: _Names | None = Field(default=None, exclude_if=is_absent)

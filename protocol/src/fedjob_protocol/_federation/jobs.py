@@ -28,7 +28,7 @@ class Verdict(StrEnum):
     REJECTED = "Rejected"
     """By a person."""
     REFUSED = "Refused"
-    """By the policy, or for a missing library; the site may still change that."""
+    """By the policy, also for the rows, or for a missing library or file; the site may still change that."""
     # The hub adds these.
     NOT_JOINED = "NotJoined"
     UNANSWERED = "Unanswered"
@@ -38,7 +38,7 @@ class Verdict(StrEnum):
 
 
 class Decision(Answer):
-    """A site's answer to a job. It never depends on the rows."""
+    """A site's answer to a job. It depends on the rows only after the site has approved the job."""
 
     verdict: Verdict
     analysis: Sha256Digest

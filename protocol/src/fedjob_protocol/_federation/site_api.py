@@ -9,7 +9,7 @@ from fedjob_protocol._federation.jobs import Decision, FileInfo, JobState
 from fedjob_protocol._federation.keys import HubIdentity
 from fedjob_protocol._federation.names import Label, Secret, Signature
 from fedjob_protocol.privacy.secure_api import Identity
-from fedjob_protocol.wire import Answer, Identifier, Name, Sha256Digest, ShortText
+from fedjob_protocol.wire import Answer, Identifier, Name, Sha256Digest, ShortText, is_absent
 
 INVITATION_TIME: Final = timedelta(days=14)
 MAX_JOBS: Final = 200
@@ -24,6 +24,8 @@ class Invitation(Answer):
     site: Label
     secret: Secret = Field(repr=False)
     expires_at: AwareDatetime
+    has_joined_before: bool = Field(default=False, exclude_if=is_absent)
+    """True if a site of this name has been a member, so that a new state directory lacks its history."""
 
 
 class ChallengeRequest(Answer):

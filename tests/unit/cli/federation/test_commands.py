@@ -11,16 +11,21 @@ from fedjob.__main__ import cli
 from fedjob._cli import federation
 from fedjob._engine.submitted import SubmittedJobs, Ticket
 from fedjob._federation import hub_process
+from fedjob._federation.checks import Fit
 from fedjob._federation.folder import PARENT_VARIABLE, FederationFolder, find_folder
 from fedjob._federation.hub import Hub
-from fedjob._federation.overview import changes
+from fedjob._federation.invitations import write_invitations
+from fedjob._federation.overview import changes, site_rows
 from fedjob._manifest.trial import Hosting, trial_settings
+from fedjob._page.federation import page_of
 from fedjob._results.progress import notices
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_protocol._federation.admin_api import FederationView
+from fedjob_protocol._federation.catalogue import Catalogue
+from fedjob_protocol._federation.names import MAX_SITES
 from fedjob_protocol.system import IS_UNIX
 from tests.support.runs import write_manifest
-from tests.unit.cli.federation.test_catalogue import FORMULA, a_job, drafted
+from tests.unit.cli.federation.test_catalogue import FORMULA, OFFERS, a_job, drafted, offer
 from tests.unit.controller.test_federation_decisions import federated, listed
 
 KEY, DIGEST = f"ed25519:{'1' * 64}", f"sha256:{'1' * 64}"
@@ -144,3 +149,33 @@ def test_a_submitted_job_keeps_its_ticket_until_the_hub_has_its_results(tmp_path
     ticket.save(file := folder.ticket_file("a"))
     SubmittedJobs(folder)._work(file, ticket, None)
     assert file.exists() == bool(warnings) == (not is_published)
+
+
+def test_too_many_sites_are_refused_before_the_first_invitation(tmp_path):
+    hub = Mock(view=lambda: FederationView(**VIEW, sites=[{"name": "north", "state": "Left"}]))
+    with pytest.raises(UsageError, match="would have 1,001 sites"):
+        next(write_invitations(hub, [f"site-{number}" for number in range(MAX_SITES)], tmp_path))
+    assert not hub.mock_calls
+
+
+def test_a_second_federation_below_the_first_is_announced(tmp_path, monkeypatch):
+    warnings = []
+    monkeypatch.setattr(hub_process, "warn", warnings.append)
+    (tmp_path / "federations/heart").mkdir(parents=True)
+    hub_process._chosen_folder("heart", "https://localhost:2")
+    (tmp_path / "paper").mkdir()
+    monkeypatch.chdir("paper")
+    hub_process._chosen_folder("heart", None)
+    assert not warnings
+    hub_process._chosen_folder("heart", "https://localhost:2")
+    assert f"a second federation heart in {tmp_path / 'paper'}" in warnings[0]
+
+
+def test_the_coordinator_sees_which_data_are_unavailable():
+    data = offer().data["patients"].model_copy(update={"is_unavailable": True, "rows": None})
+    offers = OFFERS | {"north": offer().model_copy(update={"data": {"patients": data}})}
+    view = FederationView(**VIEW, sites=[{"name": "north", "state": "Connected"}])
+    catalogue = Catalogue(federation="heart", sites=offers)
+    assert site_rows(view, catalogue)[0]["data"] == "patients (unavailable)"
+    assert page_of(view, catalogue).count("unavailable") == 1
+    assert Fit(a_job(), offers).check()[0].startswith("north: the data 'patients' are unavailable")

@@ -248,7 +248,7 @@ def test_a_job_that_continues_a_failed_one_finds_its_last_update(site):
 
     def end(state):
         ended = site.notice.model_copy(update={"state": state})
-        SiteJobs(site.folder, Desk(site.folder), lambda *_: False).tidy([ended], [])
+        SiteJobs(site.folder, Desk(site.folder)).tidy([ended], [])
 
     party_folder("first").keep_update(sealed := an_input(0))
     end(JobState.FAILED)

@@ -76,7 +76,15 @@ class AdminService:
         state.save_members(state.members.invite(site, secret, now))
         state.log("site invited", site=site)
         state.settle()
-        return Invitation(hub=state.keyring.identity, site=site, secret=secret, expires_at=now + INVITATION_TIME)
+        # Only the log remembers a site that was removed.
+        has_joined = site in state.members.joined or state.folder.has_logged("site joined", site)
+        return Invitation(
+            hub=state.keyring.identity,
+            site=site,
+            secret=secret,
+            expires_at=now + INVITATION_TIME,
+            has_joined_before=has_joined,
+        )
 
     def rotate(self) -> None:
         """Replace the hub's key and authority."""

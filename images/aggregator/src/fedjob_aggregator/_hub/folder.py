@@ -166,6 +166,15 @@ class HubFolder:
         """Return the path of a job's file. New content gets a new path, so it only counts with the job's record."""
         return self.path / JOBS_FOLDER / uid / f"{info.digest[-16:]}-{info.name}"
 
+    def has_logged(self, change: str, site: str) -> bool:
+        """Return whether the log has a change of a site; false if it cannot be read."""
+        fields = json.dumps({"change": change, "site": site}).strip("{}").encode()
+        try:
+            with (self.path / LOG_FILE).open("rb") as stream:
+                return any(fields in line for line in stream)
+        except OSError:
+            return False
+
     def log(self, at: datetime, change: str, **facts: object) -> None:
         """Append a stored change to the log. The change holds even if this fails."""
         _log.info("%s: %s", change, ", ".join(f"{name} {value}" for name, value in facts.items()))

@@ -15,8 +15,8 @@ from pydantic import BaseModel
 
 from fedjob_client._agent.trust import KeyRecord, KeyTrust
 from fedjob_client.errors import SettingsError
-from fedjob_client.site import AuditLog, Entry, Site, TaskKind, read_site
-from fedjob_client.site.policy_file import check_record_rules
+from fedjob_client.site import AuditLog, Entry, Site, TaskKind
+from fedjob_client.site.policy_file import _read_rules, check_record_rules
 from fedjob_protocol._durable import write_durably
 from fedjob_protocol._federation.keys import HubIdentity
 from fedjob_protocol._federation.names import Label
@@ -103,10 +103,10 @@ class AgentFolder:
         return enrolment.policy_file or self.state_dir / "site.yaml"
 
     def policy(self, enrolment: Enrolment | None = None) -> Site:
-        """Read the policy, by default that of the stored enrolment."""
+        """Read the policy, by default that of the stored enrolment. Its files may be absent."""
         enrolment = enrolment or self.enrolment()
         file, federation = self.policy_file_of(enrolment), enrolment.hub.federation
-        policy = read_site(file)
+        policy = _read_rules(file)
         check_record_rules(policy)
         if (rule := policy.require.federation_rule) and rule.federation != federation:
             raise SettingsError(f"{file}: require.secureAggregation names {rule.federation}; write {federation}")
@@ -126,10 +126,11 @@ class AgentFolder:
             raise SettingsError(f"{quote(uid)} is not the unique id of a job")
         return self.jobs / uid
 
-    def results_folder(self, notice: JobNotice) -> Path:
-        """Return the folder for a job's model and report, without creating it."""
+    def results_folder(self, notice: JobNotice, run: int = 1) -> Path:
+        """Return the folder for the model and the report of one run of a job, without creating it."""
         name = re.sub(r"[^A-Za-z0-9]+", "-", notice.name)[:63].strip("-") or "job"
-        return self.state_dir / "results" / f"{name}-{notice.uid[:8]}"
+        suffix = f"+{run}" if run > 1 else ""  # no name or id has a plus sign
+        return self.state_dir / "results" / f"{name}-{notice.uid[:8]}{suffix}"
 
     def audit(self, task: TaskKind, **fields: Any) -> None:
         """Write a line of the audit log, with further fields of an `Entry`."""

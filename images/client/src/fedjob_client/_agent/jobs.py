@@ -2,17 +2,17 @@
 
 import logging
 import shutil
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
 from fedjob_client._agent.approval.desk import Desk
+from fedjob_client._agent.approval.records import DECISION_FILE
 from fedjob_client._agent.folder import AgentFolder, read_record, write_record
 from fedjob_client._agent.members import LOG_FILE, MANDATE_FILE, Launch
 from fedjob_client._agent.own_key import OwnKey
-from fedjob_client._agent.results import has_results
 from fedjob_client._agent.status_log import StatusLog
 from fedjob_client._agent.transport import route_of
 from fedjob_client._agent.trust import KeyTrust
@@ -26,10 +26,7 @@ from fedjob_protocol.process import utc_now
 ENDED: Final = frozenset({JobState.COMPLETE, JobState.FAILED})
 UNLISTED_TIME: Final = timedelta(days=90)
 """A hub lists only the latest jobs, so one that it does not list may be paused for so long."""
-DECISION_FILE: Final = "decision.json"
-"""The last decision that has its line in the audit log."""
 INVALID_POLICY: Final = "the site's policy is not valid; the log of its agent has the cause"
-CANNOT_START: Final = "the site's member cannot start; the log of its agent has the cause"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,15 +35,16 @@ class JobsReview:
 
     decisions: dict[str, Decision] = field(default_factory=dict)
     launches: dict[str, Launch] = field(default_factory=dict)
-    uncollected: list[JobNotice] = field(default_factory=list)
-    """Complete jobs whose results it lacks."""
+    uncollected: list[tuple[JobNotice, Path]] = field(default_factory=list)
+    """Complete jobs whose results it lacks, each with the folder for them."""
 
 
 class SiteJobs:
-    """The jobs at one site. ``cannot_start`` tells whether a job's member has failed under the same terms."""
+    """The jobs at one site."""
 
-    def __init__(self, folder: AgentFolder, desk: Desk, cannot_start: Callable[[str, Mandate, Site], bool]) -> None:
-        self._folder, self._desk, self._cannot_start = folder, desk, cannot_start
+    def __init__(self, folder: AgentFolder, desk: Desk) -> None:
+        self._folder = folder
+        self._desk = desk
         self._status = StatusLog()
 
     def review(self, jobs: Sequence[JobNotice], policy: Site | None) -> JobsReview:
@@ -83,8 +81,6 @@ class SiteJobs:
 
     def _review_open(self, job: JobNotice, policy: Site | None, trust: KeyTrust, review: JobsReview) -> None:
         decision, mandate = self._desk.decide(job, policy, trust) if policy else (_refusal(job, INVALID_POLICY), None)
-        if policy and mandate and self._cannot_start(job.uid, mandate, policy):
-            decision, mandate = _refusal(job, CANNOT_START), None
         review.decisions[job.uid] = self._audited(job, decision)
         level = logging.WARNING if decision.verdict is Verdict.REFUSED else logging.INFO
         self._status.tell(job.uid, f"job {job.name} {self._standing(job, decision)}", level)
@@ -98,13 +94,12 @@ class SiteJobs:
             end = "is complete" if job.state is JobState.COMPLETE else "has failed"
             end += f"; the hub says: {job.message}" if job.state is JobState.FAILED and job.message else ""
             self._status.tell(job.uid, f"job {job.name} {end}")
-        if job.state is not JobState.COMPLETE or not self._desk.was_approved(job):
+        if (decision := self._desk.conclude(job)) is None:
             return
-        if has_results(job, self._folder.results_folder(job)):
-            decision = Decision(verdict=Verdict.APPROVED, analysis=job.analysis, keys=job.keys, has_results=True)
+        if decision.has_results or decision.verdict is Verdict.REFUSED:
             review.decisions[job.uid] = self._audited(job, decision)
-        else:
-            review.uncollected.append(job)
+        if job.state is JobState.COMPLETE and not decision.has_results:
+            review.uncollected.append((job, self._desk.results_folder(job)))
 
     def _audited(self, job: JobNotice, decision: Decision) -> Decision:
         file = self._folder.job_folder(job.uid) / DECISION_FILE

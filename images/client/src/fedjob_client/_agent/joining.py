@@ -7,6 +7,7 @@ import asyncio
 import logging
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 from pydantic import Field
 
@@ -15,8 +16,8 @@ from fedjob_client._agent.invitation import fingerprint, read_invitation
 from fedjob_client._agent.key_lists import fetch_keys
 from fedjob_client._agent.link import NOT_ACCEPTED, check_membership, greet, log_in, open_link
 from fedjob_client._agent.loop import publish_offer
-from fedjob_client._agent.offer.catalogue import site_offer
 from fedjob_client._agent.offer.draft import consent_lines
+from fedjob_client._agent.offer.snapshot import OfferSnapshot, take_snapshot
 from fedjob_client._agent.options import AgentOptions, DraftOptions
 from fedjob_client._agent.own_key import OwnKey, identity_of, new_secret
 from fedjob_client._agent.policy_options import check_options, drafted
@@ -24,7 +25,7 @@ from fedjob_client._agent.terminal import require_consent, say
 from fedjob_client._agent.transport import HubError, open_session, request, route_of
 from fedjob_client._agent.trust import KeyRecord
 from fedjob_client.errors import SettingsError
-from fedjob_client.site import Site
+from fedjob_client.site import read_site
 from fedjob_protocol._durable import write_durably
 from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.catalogue import SiteOffer
@@ -33,6 +34,13 @@ from fedjob_protocol._federation.site_api import Invitation, Join
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.process import utc_now
 from fedjob_protocol.wire import Answer
+
+LOST_FOLDER: Final = (
+    "Warning: {site} has joined this federation before, but {folder} has no record of that. Without its earlier "
+    "state directory, the site has no history of used rows, so it accepts a job that shows single patients when an "
+    "earlier one is subtracted. Its spent privacy budgets and its audit log are missing too. If you can, restore "
+    "that directory or name it with --state-dir, and join then."
+)
 
 _log = logging.getLogger("fedjob_client.agent")
 
@@ -47,8 +55,8 @@ class _Joining(Answer):
 
 def join_federation(
     folder: AgentFolder, file: Path | None, draft: DraftOptions, options: AgentOptions, *, has_consent: bool
-) -> tuple[bool, Site | None]:
-    """Join unless that is done; return whether an invitation was used, and the policy that was published."""
+) -> tuple[bool, OfferSnapshot | None]:
+    """Join unless that is done; return whether an invitation was used, and the offer that was published."""
     invitation = read_invitation(file) if file else None
     if invitation is None and not folder.joining_file.exists():
         folder.enrolment()
@@ -68,12 +76,12 @@ def join_federation(
             return False, None
         # Made first, so that the catalogue is whole as soon as the last site has joined.
         policy = folder.policy(joining.enrolment)
-        offer = site_offer(policy, folder.state_dir)
+        snapshot = take_snapshot(policy, folder.state_dir)
         write_record(folder.joining_file, joining)
         asyncio.run(_finish(folder, joining))
-    is_published = asyncio.run(_introduce(folder, offer))
+    is_published = asyncio.run(_introduce(folder, snapshot.offer))
     say(f"{folder.site} has joined the federation {folder.hub.federation}.")
-    return True, policy if is_published else None
+    return True, snapshot if is_published else None
 
 
 def _with_options(
@@ -112,6 +120,8 @@ def _begin(
     say(f"This invitation lets the site {enrolment.site} join the federation {hub.federation} at {hub.url}.")
     if known:
         say("The site has joined before. It gets a new key, so all sites have to confirm a new code.")
+    elif invitation.has_joined_before:
+        say(LOST_FOLDER.format(site=enrolment.site, folder=folder.state_dir))
     if known and (known.hub.id, known.hub.key) != (hub.id, hub.key):
         say("The hub has another key than before. Go on only if your coordinator has told you so, as by phone.")
     _agree(folder, enrolment, draft, "Join on these terms?", has_consent=has_consent)
@@ -144,6 +154,9 @@ def _agree(folder: AgentFolder, enrolment: Enrolment, draft: DraftOptions, quest
     """Show what the policy offers, and ask; then store it if it is new."""
     file, text = folder.policy_file_of(enrolment), None
     if file.exists():
+        is_in_use = folder.enrolment_file.exists() and file == folder.policy_file
+        if not is_in_use:
+            read_site(file)  # refuses a mistyped path
         check_options(draft, policy := folder.policy(enrolment), file)
         lines = consent_lines(policy, folder.state_dir)
     else:

@@ -7,7 +7,6 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from fedjob_client._agent.approval.desk import Desk
@@ -16,12 +15,14 @@ from fedjob_client._agent.jobs import ENDED, JobsReview, SiteJobs, close_jobs
 from fedjob_client._agent.key_lists import ALARM, fetch_keys, keep_invited
 from fedjob_client._agent.link import DismissedError, HubLink, open_link
 from fedjob_client._agent.members import Members
-from fedjob_client._agent.offer.catalogue import site_offer
+from fedjob_client._agent.offer.snapshot import OfferSnapshot, data_versions, take_snapshot
 from fedjob_client._agent.results import fetch_results
 from fedjob_client._agent.status_log import StatusLog
 from fedjob_client._agent.transport import HubError, parsed
 from fedjob_client.errors import ClientError
 from fedjob_client.site import Site
+from fedjob_client.site._data_files import file_version
+from fedjob_client.site.policy_file import _absent_paths
 from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.jobs import JobFile, Verdict
@@ -36,6 +37,8 @@ from fedjob_protocol.routes import __version__
 WATCH_SECONDS: Final = 0.25
 SAVING_SECONDS: Final = 0.05
 """An editor empties or removes a file for a moment when it saves."""
+DATA_SECONDS: Final = 3.0
+"""Time between two looks at the data's files. A changed file is read once it has stayed the same for as long."""
 FIRST_PAUSE_SECONDS: Final = 0.1
 LONGEST_PAUSE_SECONDS: Final = 15.0
 FAREWELL_SECONDS: Final = 1.0
@@ -48,17 +51,17 @@ _log = logging.getLogger("fedjob_client.agent")
 
 
 class Agent:
-    """The agent of a site. ``published`` is the policy whose offer the hub has, if that is known."""
+    """The agent of a site. ``published`` is the offer that the hub has, if that is known."""
 
-    def __init__(self, link: HubLink, published: Site | None = None) -> None:
+    def __init__(self, link: HubLink, published: OfferSnapshot | None = None) -> None:
         self._link, self._folder, self._desk = link, link.folder, Desk(link.folder)
         self._wake, self._changed, self._reviewing = asyncio.Event(), asyncio.Condition(), asyncio.Lock()
         self._members, self._status = Members(self._wake.set), StatusLog()
-        self._jobs = SiteJobs(self._folder, self._desk, self._members.cannot_start)
+        self._jobs = SiteJobs(self._folder, self._desk)
         self._boot_id, self._enrolment = secrets.token_hex(8), self._folder.enrolment()
         self._published, self._review, self._next_poll = published, JobsReview(), 0.0
         self._policy: Site | None = None
-        self._offer: tuple[Site, SiteOffer] | None = None
+        self._snapshot = published
         self._notice: Notice | None = None
         self._seen: str | None = None
         self._confirmed: str | None = None
@@ -110,7 +113,7 @@ class Agent:
 
     def _state(self) -> AgentPoll:
         """Return the next poll. Approvals wait for the offer, by which the hub compares the units of columns."""
-        is_published = self._policy in (None, self._published)
+        is_published = not self._has_unpublished_policy()
         decisions = self._review.decisions.items()
         return AgentPoll(
             boot_id=self._boot_id,
@@ -120,6 +123,11 @@ class Agent:
             max_jobs=self._policy.limits.jobs if self._policy else None,
             decisions={uid: each for uid, each in decisions if is_published or each.verdict is not Verdict.APPROVED},
         )
+
+    def _has_unpublished_policy(self) -> bool:
+        if self._policy is None:
+            return False
+        return self._published is None or self._published.policy != self._policy
 
     async def _exchange(self) -> None:
         """Poll once, until the hub or the site has news."""
@@ -200,7 +208,7 @@ class Agent:
         folder, jobs = self._folder, self._notice.jobs if self._notice else ()
         files = [folder.enrolment_file, folder.keys_file, folder.policy_file_of(self._enrolment)]
         files += [file for job in jobs if job.state not in ENDED for file in folder.job_folder(job.uid).glob("*.json")]
-        return {file: _version(file) for file in files}, folder.has_room()
+        return {file: file_version(file) for file in files}, folder.has_room()
 
     async def _reconsider(self) -> None:
         """Decide anew from the last notice and the site's files, also while the hub is away."""
@@ -229,6 +237,8 @@ class Agent:
             policy = self._folder.policy()
         if policy is not None and policy != self._policy:
             _log.info("applying the policy in %s", self._folder.policy_file)
+        if policy is not None:
+            self._log_absent_files(policy)
         self._policy, record = policy, self._folder.key_record()
         self._confirmed = record.accepted[-1].keys.digest if record.accepted else None
         if record.alarm:
@@ -238,24 +248,36 @@ class Agent:
             names = shortened([*record.newest.parties], 10)
             self._status.tell("keys", f"the keys of {names} are {'confirmed' if record.is_confirmed else step}")
 
+    def _log_absent_files(self, policy: Site) -> None:
+        with self._status.attempt("jobs that need an absent file are refused"):
+            if problems := _absent_paths(policy):
+                raise ClientError("; ".join(problems.values()))
+
     async def _publish(self) -> None:
-        await self._until(lambda: self._policy not in (None, self._published))
+        """Send the offer after a change of the policy, and after a change of the files if that changes the offer."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DATA_SECONDS):
+                await self._until(self._has_unpublished_policy)
         if (policy := self._policy) is None:
             return
-        if self._offer is None or self._offer[0] != policy:
-            self._offer = policy, await asyncio.to_thread(site_offer, policy, self._folder.state_dir)
+        if self._snapshot is None or await _is_outdated(self._snapshot, policy):
+            self._snapshot = await asyncio.to_thread(take_snapshot, policy, self._folder.state_dir)
+            self._wake.set()  # verdicts depend on the files too
         await self._until(lambda: self._notice is not None)
-        if policy == self._policy:
+        if policy != self._policy:
+            return
+        sent = self._published
+        if sent is None or (sent.policy, sent.offer) != (policy, self._snapshot.offer):
             self._published = None  # the hub may take the offer although its answer is lost
-            await publish_offer(self._link, self._offer[1])
-            self._published = policy
+            await publish_offer(self._link, self._snapshot.offer)
+            self._published = self._snapshot
             await self._announce_change()
 
     async def _collect(self) -> None:
         """Fetch the results of complete jobs. One that fails does not hold up the others."""
         wanted, policy, errors = self._review.uncollected, self._policy, []
-        for job in wanted:
-            target, get = self._folder.results_folder(job), partial(self._piece, job)
+        for job, target in wanted:
+            get = partial(self._piece, job)
             try:
                 if policy and await fetch_results(job, target, get, policy.limits.max_model_bytes):
                     self._status.tell(job.uid, f"the results of job {job.name} are in {target}")
@@ -272,6 +294,18 @@ class Agent:
         return await self._link.send("GET", path, headers={"Range": f"bytes={start}-{end - 1}"}, most=end - start)
 
 
+async def _is_outdated(snapshot: OfferSnapshot, policy: Site) -> bool:
+    """Return whether to make the offer anew. An export that is still being written is not counted."""
+    if snapshot.policy != policy:
+        return True
+    versions = await asyncio.to_thread(data_versions, policy)
+    if versions == snapshot.versions:
+        return time.monotonic() >= snapshot.expires_at
+    await asyncio.sleep(DATA_SECONDS)
+    later = await asyncio.to_thread(data_versions, policy)
+    return any(later[name] == version != snapshot.versions[name] for name, version in versions.items())
+
+
 async def publish_offer(link: HubLink, offer: SiteOffer) -> None:
     """Send the site's part of the catalogue, after its line in the audit log."""
     await link.connect()  # so that an absent hub costs no lines
@@ -280,7 +314,7 @@ async def publish_offer(link: HubLink, offer: SiteOffer) -> None:
     await link.send("PUT", routes.OFFER_PATH, offer)
 
 
-async def run_agent(folder: AgentFolder, published: Site | None) -> None:
+async def run_agent(folder: AgentFolder, published: OfferSnapshot | None) -> None:
     """Run the agent until SIGTERM or SIGINT."""
     async with open_link(folder) as link:
         agent, loop = Agent(link, published), asyncio.get_running_loop()
@@ -290,10 +324,3 @@ async def run_agent(folder: AgentFolder, published: Site | None) -> None:
 
         with stop_on_signals(stop):
             await agent.run()
-
-
-def _version(file: Path) -> tuple[int, ...] | None:
-    with suppress(OSError):
-        found = file.stat()
-        return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
-    return None

@@ -18,7 +18,9 @@ from typing_extensions import override
 
 from fedjob_client.settings import INDEX_VARIABLE
 from fedjob_client.site import Site
+from fedjob_client.site._data_files import data_version
 from fedjob_client.site._mandate import MANDATE_VARIABLE, Mandate
+from fedjob_client.site._member_refusal import RETRY_TIME, MemberRefusal, refusal_basis, write_refusal
 from fedjob_protocol._durable import write_durably
 from fedjob_protocol._environment import FIXED_HASH_SEED
 from fedjob_protocol._federation.routes import PASS_VARIABLE
@@ -27,6 +29,7 @@ from fedjob_protocol.config import CONFIG_VARIABLE, LOG_FORMAT_VARIABLE, TERMINA
 from fedjob_protocol.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.errors import backoff_seconds
 from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
+from fedjob_protocol.process import utc_now
 from fedjob_protocol.registration import REGISTRATION_TOKEN_VARIABLE
 from fedjob_protocol.system import DETACHED, IS_UNIX, UTF8_STREAMS
 from fedjob_protocol.wire import printable
@@ -43,8 +46,7 @@ LONGEST_PAUSE_SECONDS: Final = 60.0
 SETTLED_SECONDS: Final = 60.0
 """A member that has run so long has started."""
 MAX_FAILED_STARTS: Final = 3
-GIVE_UP_SECONDS: Final = 300.0
-"""Time until a member that cannot start is tried again, unless its terms change."""
+CANNOT_START: Final = "the site's member cannot start; the log of its agent has the cause"
 
 _NOT_INHERITED: Final = frozenset(
     {ARCHIVE_VARIABLE, DIGEST_VARIABLE, CONFIG_VARIABLE, INDEX_VARIABLE, LOG_FORMAT_VARIABLE, TERMINATION_LOG_VARIABLE}
@@ -84,31 +86,23 @@ class Members:
     def __init__(self, changed: Callable[[], None]) -> None:
         self._changed = changed
         self._running: dict[str, _Running] = {}
-        self._given_up: dict[str, tuple[Launch, float]] = {}
 
     @property
     def running(self) -> frozenset[str]:
         """The jobs with a member, also one that is stopping."""
         return frozenset(uid for uid, each in self._running.items() if not each.task.done())
 
-    def cannot_start(self, uid: str, mandate: Mandate, policy: Site) -> bool:
-        """Return whether a member has lately failed to start under these terms."""
-        launch, until = self._given_up.get(uid, (None, 0.0))
-        return launch is not None and (launch.mandate, launch.policy) == (mandate, policy) and time.monotonic() < until
-
     def keep(self, wanted: Mapping[str, Launch], most: int | None = None) -> None:
         """Stop other members, and start missing ones once they have a place. Running ones keep theirs."""
         self._running = {uid: self._running[uid] for uid in self.running}
-        self._given_up = {uid: each for uid, each in self._given_up.items() if time.monotonic() < each[1]}
-        able = (uid for uid, each in wanted.items() if not self.cannot_start(uid, each.mandate, each.policy))
-        chosen = {uid: wanted[uid] for uid in sorted(able, key=lambda uid: uid not in self._running)[:most]}
+        chosen = {uid: wanted[uid] for uid in sorted(wanted, key=lambda uid: uid not in self._running)[:most]}
         for uid, member in self._running.items():
             if chosen.get(uid) != member.launch:
                 member.stop.set()
         for uid, launch in chosen.items():
             if uid not in self._running and (most is None or len(self._running) < most):
                 stop = asyncio.Event()
-                task = asyncio.create_task(self._supervise(uid, launch, stop))
+                task = asyncio.create_task(self._supervise(launch, stop))
                 task.add_done_callback(lambda _: self._changed())
                 self._running[uid] = _Running(launch, stop, task)
 
@@ -117,7 +111,7 @@ class Members:
         self.keep({})
         await asyncio.gather(*(each.task for each in self._running.values()))
 
-    async def _supervise(self, uid: str, launch: Launch, stop: asyncio.Event) -> None:
+    async def _supervise(self, launch: Launch, stop: asyncio.Event) -> None:
         log = _MemberLog(launch.mandate.folder / LOG_FILE, launch.name)
         _log.info("job %s: starting its member, which logs to %s", launch.name, log.file)
         crashes = failed_starts = 0
@@ -134,13 +128,21 @@ class Members:
             failed_starts = failed_starts + 1 if is_early and code > 0 else 0
             if failed_starts >= MAX_FAILED_STARTS:
                 _log.error("job %s: its member cannot start (see %s): %s", launch.name, log.file, log.last)
-                self._given_up[uid] = launch, time.monotonic() + GIVE_UP_SECONDS
-                return
+                with suppress(OSError):  # without a refusal, it is tried again after the pause
+                    await asyncio.to_thread(_give_up, launch)
+                    return
             pause = backoff_seconds(crashes, FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS)
             how = f"signal {-code}" if code < 0 else f"exit code {code}"
             _log.warning("job %s: its member has ended with %s, and starts again in %g s", launch.name, how, pause)
             with suppress(TimeoutError):
                 await asyncio.wait_for(stop.wait(), pause)
+
+
+def _give_up(launch: Launch) -> None:
+    """Refuse a job in the place of its member, which cannot start; raise `OSError`."""
+    mandate = launch.mandate
+    basis = refusal_basis(mandate, data_version(launch.policy, mandate.config.data.name))
+    write_refusal(mandate.folder, MemberRefusal(message=CANNOT_START, basis=basis, expires_at=utc_now() + RETRY_TIME))
 
 
 class _MemberLog:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedjob_client._agent.approval.records import JobStore
+from fedjob_client._agent.approval.records import JobRecord, JobStore
 from fedjob_client._agent.folder import AgentFolder, read_record
 from fedjob_client.errors import SettingsError
 from fedjob_client.local._final_model import FINAL_CONFIG, FINAL_MODEL
@@ -66,16 +66,28 @@ def received_by_agent(folder: AgentFolder, job: str) -> Received:
     """Return the job of a federation with a name, or with an id that begins so; raise `SettingsError`."""
     store = JobStore(folder)
     record = store.find(job)
-    file = folder.results_folder(record.notice) / JobFile.MODEL.value
-    analysis = store.analysis(record.notice.uid, record.notice.analysis) if record.approval else None
+    run, digest = _latest_run(store, record)
+    file = folder.results_folder(record.notice, run) / JobFile.MODEL.value
+    analysis = store.analysis(record.notice.uid, digest) if digest else None
     if analysis is None or folder.site not in analysis.sites or not file.is_file():
         remedy = f"give the id of a job for which `{folder.command('jobs')}` lists results"
         raise SettingsError(f"this site has no model of job {record.notice.name}; {remedy}")
     if study_in(analysis.config):
         report = file.with_name(JobFile.REPORT.value)
         raise SettingsError(f"a formula gives estimates, which are in {report}; to predict, ask for a job with --label")
-    state = folder.state_dir / state_name(analysis.config)
+    if run == record.run:
+        state = folder.state_dir / state_name(analysis.config)
+    else:
+        state = store.earlier_state(record.notice.uid, run)
     return Received(config=analysis.config_of(folder.site), model_file=file, state=state)
+
+
+def _latest_run(store: JobStore, record: JobRecord) -> tuple[int, str | None]:
+    """Return the number of a job's latest run with results, and its analysis if the site has approved that."""
+    has_model = (store.results_folder(record) / JobFile.MODEL.value).is_file()
+    if record.earlier_runs and not has_model:
+        return record.run - 1, record.earlier_runs[-1]
+    return record.run, record.notice.analysis if record.approval else None
 
 
 def received_by_member(state_dir: Path, job: str) -> Received:

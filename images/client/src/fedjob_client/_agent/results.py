@@ -1,6 +1,7 @@
 """Fetch the model and the report of a complete job, in pieces, and store them for the site's people."""
 
 import asyncio
+import filecmp
 import hashlib
 import json
 import os
@@ -37,11 +38,16 @@ def has_results(notice: JobNotice, target: Path) -> bool:
     return notice.state is JobState.COMPLETE and has_model and not _lacking(notice, target)
 
 
+def has_any_result(target: Path) -> bool:
+    """Return whether a folder has a result, or has had one."""
+    return any((target / name).exists() for name in (RECEIPT, *RESULTS))
+
+
 async def fetch_results(notice: JobNotice, target: Path, get: Get, max_model_bytes: int) -> bool:
     """Store the files that the site lacks, and return `has_results`. After an error, the next call continues.
 
     Raises:
-        RefusedError: A file is too large, or not the one that the hub has listed.
+        RefusedError: A file is too large, is not the one that the hub has listed, or would replace another.
         OSError: It cannot be stored.
     """
     for name, file in _lacking(notice, target).items():
@@ -64,7 +70,7 @@ async def fetch_results(notice: JobNotice, target: Path, get: Get, max_model_byt
 def _lacking(notice: JobNotice, target: Path) -> dict[JobFile, FileInfo]:
     listed = {file.name: file for file in notice.files if notice.state is JobState.COMPLETE}
     stored = _receipt(target)
-    return {name: listed[name] for name in RESULTS if name in listed and stored.get(name) != listed[name].digest}
+    return {name: listed[name] for name in RESULTS if name in listed and name not in stored}
 
 
 def _receipt(target: Path) -> dict[str, str]:
@@ -84,5 +90,9 @@ def _keep(part: Path, name: JobFile, digest: str) -> None:
         raise RefusedError(f"{name} has the digest {found}, but the hub lists {digest}; it is fetched again")
     if name is JobFile.REPORT:
         write_durably(part, [PAGE_HEAD, _PRAGMA.sub(b"data-equiv", part.read_bytes())])
-    part.replace(part.with_name(name.value))
+    file = part.with_name(name.value)
+    if file.exists() and not filecmp.cmp(part, file, shallow=False):  # an equal one lacks only its receipt
+        part.unlink()
+        raise RefusedError(f"{file} differs from the hub's, and is never overwritten; move it away to get that one")
+    part.replace(file)
     write_durably(part.with_name(RECEIPT), [json.dumps(_receipt(part.parent) | {name: digest}).encode()])

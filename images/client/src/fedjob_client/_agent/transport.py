@@ -16,9 +16,11 @@ from fedjob_client.data.parameters import first_error
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_client.site._authority import server_context
+from fedjob_client.site._certificate_dates import remedy_for_dates
 from fedjob_client.site.proxies import Proxy, proxies_for
 from fedjob_protocol import routes
 from fedjob_protocol.errors import ProblemDetails, quote
+from fedjob_protocol.process import utc_now
 from fedjob_protocol.wire import MAX_MESSAGE, printable
 
 MAX_ANSWER_BYTES: Final = 4 << 20
@@ -27,6 +29,9 @@ CONNECT_SECONDS: Final = 10.0
 SILENCE_SECONDS: Final = 45.0
 TRY_SECONDS: Final = 600.0
 """Long enough for a piece of a model on a slow line."""
+
+_OTHER_HOST: Final = (62, 64)
+"""OpenSSL's ``X509_V_ERR_HOSTNAME_MISMATCH`` and ``X509_V_ERR_IP_ADDRESS_MISMATCH``."""
 
 Reply = TypeVar("Reply", bound=BaseModel)
 
@@ -135,10 +140,18 @@ def _refusal(route: Route, status: int, body: bytes) -> HubError:
 def _cause(error: Exception, route: Route) -> str:
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         found = getattr(error.certificate_error, "verify_message", error.certificate_error)
-        remedy = "if your proxy or another authority signs it, name that authority's file with `join --server-ca`"
+        remedy = _certificate_remedy(error.certificate_error)
         return f"its certificate is not trusted ({found}); {remedy}"
     if getattr(error, "status", None) == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
         return "check user and password in HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT"
     found = error.strerror if isinstance(error, aiohttp.ClientConnectorError) else str(error)
     hint = "; check HTTPS_PROXY, or add the hub to NO_PROXY to connect directly"
     return (found or "no answer") + (hint if route.proxy else "; if this lasts, ask the coordinator whether it runs")
+
+
+def _certificate_remedy(error: Exception) -> str:
+    if remedy := remedy_for_dates(error, utc_now()):
+        return remedy
+    if getattr(error, "verify_code", None) in _OTHER_HOST:
+        return "ask the coordinator for a certificate that names the hub's address"
+    return "if your proxy or another authority signs it, name that authority's file with `join --server-ca`"

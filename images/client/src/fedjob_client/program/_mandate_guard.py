@@ -13,6 +13,8 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.errors import RefusedError
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.program._approved_tasks import preparation_problems, roster_problems, setting_problems, task_problems
+from fedjob_client.program._pending_rows import PendingRows
+from fedjob_client.program._refusal_reporter import JobInUseError
 from fedjob_client.program._task_history import TaskHistory
 from fedjob_client.site import Site, permitted
 from fedjob_client.site._job_code import code_files, write_files
@@ -42,6 +44,7 @@ class MandateGuard:
         self._history = TaskHistory(mandate.folder / f"tasks-{mandate.analysis.digest[-32:]}")
         # Two members with one id would each keep their own copy of its seals, and could reveal two sums of a round.
         self._lock = FileLock(state_dir / "_running" / f"job-{mandate.config.job_uid}.lock", thread_local=False)
+        self.pending_rows = PendingRows()
         self._code: str | None = None
         self._refusal: str | None = None
 
@@ -54,7 +57,9 @@ class MandateGuard:
         try:
             self._lock.acquire(blocking=False)
         except Timeout:
-            raise RefusedError(f"approval: another job runs here with the id {asked.job_uid}; end that first") from None
+            raise JobInUseError(
+                f"approval: another job runs here with the id {asked.job_uid}; end that first"
+            ) from None
         except OSError as error:
             raise RefusedError(_unusable(error)) from error
         if (digest := self._mandate.analysis.code) and self._code is None:
@@ -105,7 +110,7 @@ class MandateGuard:
 
 
 class GuardedWork(Work):
-    """Shows the guard the model of a step, which is fetched after the task was accepted."""
+    """Shows the guard the model of a step, which is fetched after the task was accepted, and stores the rows."""
 
     def __init__(self, work: Work, guard: MandateGuard) -> None:
         self._work, self._guard = work, guard
@@ -114,12 +119,14 @@ class GuardedWork(Work):
     @override
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Any:
         self._guard.check_model(job.trainer, task, model)
+        self._guard.pending_rows.commit()
         self._work.progress = self.progress
         return self._work.compute(job, task, model)
 
     @override
     def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:
         self._guard.check_model(job.trainer, task, model)
+        self._guard.pending_rows.commit()
         return self._work.respondent(job, task, model)
 
 

@@ -19,6 +19,7 @@ from fedjob_client.program._strict import guard_rows
 from fedjob_client.program.backend import job_placement
 from fedjob_client.settings import Settings
 from fedjob_client.site._examples import ExampleOffer
+from fedjob_client.tables._strict.history import RowHistory
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.transfer import Transfer, TransferError, open_session
 from fedjob_client.trainer import ClientContext, Trainer
@@ -32,7 +33,15 @@ MODEL_SECONDS: Final = 300.0
 class JobLoader(TrainerLoader):
     """The loader of a program that serves one client, or a model that it has to fetch."""
 
-    def __init__(self, config: ClientConfig, settings: Settings, shared_data: SharedData | None = None) -> None:
+    def __init__(
+        self,
+        config: ClientConfig,
+        settings: Settings,
+        shared_data: SharedData | None = None,
+        *,
+        _make_history: Callable[..., RowHistory] = RowHistory,
+    ) -> None:
+        self._make_history = _make_history
         super().__init__(config, settings, shared_data)
         if config.model_file is None and config.role is Role.SERVER:
             self._model = asyncio.run(_model_to_serve(config, settings))
@@ -44,7 +53,9 @@ class JobLoader(TrainerLoader):
         if isinstance(offer := offer_of(config.data), ExampleOffer) and offer.objection:
             make_for = partial(_without_data_set, make_for, offer.objection)
         trainer = super()._make(config, context, make_for)
-        guard_rows(self._settings.site, config, context, trainer, self._settings.state_dir, is_trial=False)
+        site = self._settings.site
+        folder = self._settings.state_dir
+        guard_rows(site, config, context, trainer, folder, is_trial=False, make_history=self._make_history)
         if isinstance(trainer, TableTrainer):
             job_placement(config, trainer)  # tries the GPU, which takes too long for the first request
         return trainer

@@ -20,6 +20,7 @@ from fedjob_client.program._answers import described
 from fedjob_client.program._auditor import Auditor
 from fedjob_client.program._hosted import LoadedHost
 from fedjob_client.program._mandate_guard import MandateGuard
+from fedjob_client.program._refusal_reporter import RefusalReporter
 from fedjob_client.program._steps import Steps
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.secure._handshake import Handshake
@@ -80,16 +81,18 @@ class Service:
         self.worker = Worker(hides_details=self._hides_errors)
         folder = settings.state_dir if self.is_outside else None
         self.guard: MandateGuard | None = None
+        self._reporter: RefusalReporter | None = None
         if mandate := mandate_of(settings.site):
             assert folder is not None
             self.guard = MandateGuard(mandate, folder)
+            self._reporter = RefusalReporter(mandate, settings.site)
         self._auditor = Auditor(folder / AUDIT_FILE if folder else None, mandate.analysis if mandate else None)
         self._refusal: tuple[str, str] | None = None
         self.transfer = Transfer(session, job_uid="none", roots=settings.server_urls, recorder=recorder)
         if self.is_outside:
             self.transfer.max_model_bytes = self.settings.site.limits.max_model_bytes
             self.transfer.proxies = settings.proxies or {}
-            self.transfer.audit_with(self._auditor.write, requires_tls=settings.tls is not None)
+            self.transfer.audit_with(self._audit, requires_tls=settings.tls is not None)
         self.loaded: Loaded | None = None
         self.last_info: ClientInfo | None = None
         """The last answer of ``/v1/info``, which stays valid while a new trainer is created."""
@@ -151,6 +154,11 @@ class Service:
             )
         self._steps = Steps(config, turns, self.transfer, self.recorder, site, handshake, guard=self.guard)
 
+    def _audit(self, about: Outgoing, server: str, size: int | None = None, digest: str | None = None) -> None:
+        self._auditor.write(about, server, size, digest)
+        if self._reporter is not None:
+            self._reporter.observe(about)
+
     def _note(
         self, task: TaskKind, number: int | None, refused: str | None, sent: int, privacy: Proof | None = None
     ) -> None:
@@ -179,6 +187,8 @@ class Service:
         if not self.is_outside:
             raise Refusal(ErrorCode.FORBIDDEN, "this client got its job when it was started")
         asked = config
+        if self._reporter is not None:
+            self._reporter.begin_loading()
         try:
             config = (self.guard.permitted if self.guard else permitted)(self.settings.site, config)
             party = party_of(config, self.settings)
@@ -187,22 +197,24 @@ class Service:
             if self._refusal != (config.job_uid, why):  # the operator asks every few seconds
                 self._refusal = config.job_uid, why
                 _log.error("job %s is refused: %s: %s", config.job_name, error.reason, why)
-            raise Refusal(ErrorCode.BAD_REQUEST, f"{error.reason}: {why}") from error
+            raise self._refused(error, why) from error
         async with self._taking:
             if self.loaded is not None and self.loaded.config == config:
                 return
             if config.data.name in {"csv", *SURVEYED}:
                 load_libraries()
             try:
-                loaded = await asyncio.to_thread(load_job, config, self.settings)
+                loaded = await asyncio.to_thread(self._load, config)
                 await asyncio.to_thread(admit, loaded, may_create_ledger=True)
             except ClientError as error:
                 _log.error("job %s cannot be loaded: %s: %s", config.job_name, error.reason, error)
                 # The message may quote the client's files.
                 why = (public_message(error) or "the client's log has the details")[:MAX_REFUSAL]
-                raise Refusal(ErrorCode.BAD_REQUEST, f"{error.reason}: {why}") from error
+                raise self._refused(error, why) from error
             await self._end_job()
             self._begin(loaded, asked, party)
+            if self._reporter is not None:
+                self._reporter.job_accepted()
         if study := study_in(config):
             _log.info("job %s: the study %s", config.job_name, in_words(study))
         examples = announced_examples(loaded.trainer)
@@ -215,6 +227,17 @@ class Service:
             config.data.name,
             "an unknown number of" if examples is None else examples,
         )
+
+    def _load(self, config: ClientConfig) -> Loaded:
+        if self.guard is None:
+            return load_job(config, self.settings)
+        return JobLoader(config, self.settings, _make_history=self.guard.pending_rows.history).load(config)
+
+    def _refused(self, error: ClientError, why: str) -> Refusal:
+        """Tell the agent, if there is one, that the job is refused; return the answer for the server."""
+        if self._reporter is not None:
+            self._reporter.job_refused(error, why)
+        return Refusal(ErrorCode.BAD_REQUEST, f"{error.reason}: {why}")
 
     async def _end_job(self) -> None:
         """End the current job. It takes no task meanwhile, whose result the audit log would give to the next job."""

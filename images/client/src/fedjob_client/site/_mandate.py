@@ -4,12 +4,14 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from pydantic import Field
+
 from fedjob_client.site.policy import SecureRule
 from fedjob_protocol._federation.analysis import Analysis
 from fedjob_protocol._federation.names import Label
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.privacy.secure_api import digest_of
-from fedjob_protocol.wire import Message
+from fedjob_protocol.wire import Message, Sha256Digest, is_absent
 
 MANDATE_VARIABLE: Final = "FEDJOB_MANDATE"
 """Environment variable of a member with the file of its `Mandate`."""
@@ -31,6 +33,8 @@ class Mandate(Message):
     """Keys of those that the policy offered at the approval. Others do not exist for this job."""
     waives_secure_sums: bool = False
     """True if the site has agreed to plain jobs, since its federation has only two sites."""
+    policy: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
+    """The digest of the policy that allows the job."""
 
     @property
     def config(self) -> ClientConfig:

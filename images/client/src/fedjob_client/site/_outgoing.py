@@ -22,12 +22,20 @@ class Outgoing:
     sent_bytes: int = 0
     privacy: Proof | None = None
     told: Mapping[str, Any] | None = None
+    reason: str | None = None
+    """Of a refused task. It is not in the line."""
     subject: Mapping[str, Any] | None = None
     """The fields that name job, data and model; ``None``: those of the current job."""
 
     def failing(self, reason: str, message: str) -> Self:
         """Return the description of a failure of this task."""
-        return replace(self, refused=message) if reason in _RULES else replace(self, error=f"{reason}: {message}")
+        if reason in _RULES:
+            return replace(self, refused=message, reason=reason)
+        return replace(self, error=f"{reason}: {message}")
+
+    def with_body(self, size: int) -> Self:
+        """Return the description of an upload of so many bytes. A status has no figures, so they do not count."""
+        return self if self.task == "status" else replace(self, sent_bytes=size)
 
 
 OTHER: Final = Outgoing(task="other")

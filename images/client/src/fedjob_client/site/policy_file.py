@@ -1,6 +1,8 @@
 """Read the file with a site's policy."""
 
 import logging
+import os
+from collections.abc import Collection
 from itertools import product
 from pathlib import Path
 from typing import Any
@@ -13,6 +15,7 @@ from fedjob_client.data.parameters import describe, read_parameters
 from fedjob_client.errors import SettingsError
 from fedjob_client.site._base_list import ListedBase
 from fedjob_client.site._columns import offered_columns, settled
+from fedjob_client.site._data_files import is_absent_path
 from fedjob_client.site.offers import EXAMPLES, declared_format, is_built_in
 from fedjob_client.site.policy import BUILT_IN, Site, SiteData, SiteFile, _StrictFile
 from fedjob_protocol._study.parameters import ORDINAL
@@ -48,9 +51,16 @@ def read_site(file: Path) -> Site:
     """Read a policy.
 
     Raises:
-        SettingsError: It cannot be read, or has an unknown or repeated field.
+        SettingsError: It cannot be read, has an unknown or repeated field, or names an absent file.
     """
-    return _site_of(_read_document(file)[1], file)
+    site = _read_rules(file)
+    _check_paths(site, file)
+    return site
+
+
+def _read_rules(file: Path) -> Site:
+    """Read a policy whose files may be absent, as an agent does, which goes on with the others."""
+    return _rules_of(_read_document(file)[1], file)
 
 
 def _read_document(file: Path) -> tuple[str, Any]:
@@ -81,7 +91,43 @@ def _validated(document: Any, file: Path) -> Site:
 
 
 def _site_of(document: Any, file: Path) -> Site:
-    """Return the policy that a file with this content would have; raise `SettingsError`."""
+    """Return the policy that a file with this content would have; raise `SettingsError`.
+
+    A new path has to exist, since it may be mistyped. One that the file names already may be absent.
+    """
+    site = _rules_of(document, file)
+    if _absent_paths(site):
+        _check_paths(site, file, tolerated=_stored_paths(file))
+    return site
+
+
+def _stored_paths(file: Path) -> set[str]:
+    """Return the absent paths of the policy in a file; none if there is no valid policy."""
+    try:
+        return set(_absent_paths(_read_rules(file)))
+    except SettingsError:
+        return set()
+
+
+def _check_paths(site: Site, file: Path, tolerated: Collection[str] = ()) -> None:
+    for path, problem in _absent_paths(site).items():
+        if path not in tolerated:
+            raise SettingsError(f"{file}: {problem}")
+
+
+def _absent_paths(site: Site) -> dict[str, str]:
+    """Return a message for each path of a policy that does not exist."""
+    problems = {}
+    for entry in site.data.values():
+        if entry.path and is_absent_path(entry.path):
+            problems[entry.path] = f"data: there is no file or folder {entry.path}"
+    for base in site.bases:
+        if base.folder and not os.path.isdir(base.folder):  # noqa: PTH112 - never raises
+            problems[base.folder] = f"bases: there is no folder {base.folder} for {base.name}; correct the path"
+    return problems
+
+
+def _rules_of(document: Any, file: Path) -> Site:
     site = _validated(document, file)
     if not document:
         _log.warning("%s is empty: it offers no data and demands no privacy", file)
@@ -96,8 +142,7 @@ def _site_of(document: Any, file: Path) -> Site:
 def _with_folder(base: ListedBase, file: Path) -> ListedBase:
     if base.folder is None:
         return base
-    if not (folder := (file.parent / base.folder).resolve()).is_dir():
-        raise SettingsError(f"{file}: bases: there is no folder {folder} for {base.name}; correct the path")
+    folder = (file.parent / base.folder).resolve()
     return base.model_copy(update={"folder": str(folder)})
 
 
@@ -142,10 +187,7 @@ def _resolved(site: Site, name: str, file: Path) -> SiteData:
         read_parameters(DATA_SETS[reader], own, where=f"{file}: data.{name}", error=SettingsError)
     paths = {key: _test_path(own[key], file) for key in TEST_PATHS if isinstance(own.get(key), str)}
     if entry.path is not None and not is_object_url(entry.path):
-        path = (file.parent / entry.path).resolve()
-        if not path.exists():
-            raise SettingsError(f"{file}: data: there is no file or folder {path}")
-        paths["path"] = str(path)
+        paths["path"] = str((file.parent / entry.path).resolve())
     try:
         return settled(entry).model_copy(update=paths)
     except ValueError as error:
@@ -154,8 +196,8 @@ def _resolved(site: Site, name: str, file: Path) -> SiteData:
 
 def _test_path(given: str, file: Path) -> str:
     """Return the file beside the policy; if there is none, the path stays relative to the current folder."""
-    if url_parts(given) or not (beside := (file.parent / given).resolve()).exists():
+    if url_parts(given) or is_absent_path(str(beside := (file.parent / given).resolve())):
         return given
-    if Path(given).exists() and not beside.samefile(given):
+    if not is_absent_path(given) and not beside.samefile(given):
         _log.warning("%s: testPath is %s, not the file of that name in the current folder", file, beside)
     return str(beside)

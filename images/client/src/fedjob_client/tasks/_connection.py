@@ -5,7 +5,6 @@ import re
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from http import HTTPStatus
 from typing import Final
 from urllib.parse import urlsplit
@@ -14,6 +13,7 @@ import aiohttp
 from pydantic import ValidationError
 
 from fedjob_client.local.encoding import EncodedUpdate, encoded_bytes
+from fedjob_client.site._certificate_dates import remedy_for_dates
 from fedjob_client.site._outgoing import OTHER, Outgoing
 from fedjob_client.site.proxies import Proxy
 from fedjob_client.tasks._pieces import PieceRequests, PieceSender
@@ -24,6 +24,7 @@ from fedjob_protocol._federation.routes import SITE_HEADER
 from fedjob_protocol._pieces import LENGTH_HEADER, PIECE_HEADER, PIECE_SECONDS, PiecesView
 from fedjob_protocol.client_api import ModelOrigin
 from fedjob_protocol.privacy.tls import TlsError, verified
+from fedjob_protocol.process import utc_now
 
 EXPECT_BYTES: Final = 1 << 20
 """Larger updates are sent with ``Expect: 100-continue``, so that a refused one costs nothing."""
@@ -108,7 +109,7 @@ class Connection:
 
         async def audit() -> None:
             if self._write_line is not None:
-                line = replace(about, sent_bytes=body.size)
+                line = about.with_body(body.size)
                 await asyncio.to_thread(self._write_line, line, server, body.size, body.digest)
 
         async def ask() -> PiecesView | None:
@@ -179,7 +180,7 @@ class Connection:
         if (write_line := self._write_line) is None:
             return {}
         if isinstance(body, EncodedUpdate):
-            about = replace(about, sent_bytes=body.size)
+            about = about.with_body(body.size)
         server, sent = self.server_url, encoded_bytes(memoryview(body)) if isinstance(body, bytes) else body
 
         async def write(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
@@ -190,8 +191,11 @@ class Connection:
 
     def _hint(self, error: Exception, url: str, proxy: Proxy | None) -> str:
         is_unknown = re.search("issuer|self.signed", str(error)) is not None
-        if isinstance(error, aiohttp.ClientConnectorCertificateError) and is_unknown and self._roots:
-            return "; if another authority signed the certificate, name its file with --server-ca"
+        if isinstance(error, aiohttp.ClientConnectorCertificateError) and self._roots:
+            if remedy := remedy_for_dates(error.certificate_error, utc_now()):
+                return f"; {remedy}"
+            if is_unknown:
+                return "; if another authority signed the certificate, name its file with --server-ca"
         if isinstance(error, aiohttp.ServerDisconnectedError) and url.startswith("http://"):
             return "; perhaps the server needs https://"
         if getattr(error, "status", None) == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:

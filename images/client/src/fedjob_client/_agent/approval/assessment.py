@@ -1,4 +1,4 @@
-"""Find where a site stands on a job, from its policy, keys and approvals. No row is read, and nothing is stored."""
+"""Find a site's verdict on a job, from its policy, keys, approvals and member. It reads no row, and stores nothing."""
 
 from dataclasses import dataclass, replace
 
@@ -7,13 +7,17 @@ from fedjob_client._agent.approval.records import JobRecord, JobStore, Scope
 from fedjob_client._agent.trust import KeyTrust
 from fedjob_client.errors import ClientError, RefusedError
 from fedjob_client.site import Site, check_epochs, check_steps, permitted
+from fedjob_client.site._bases import base_in_words, listed_base, tuned_data_set
+from fedjob_client.site._data_files import data_version, is_absent_path
 from fedjob_client.site._job_columns import visible_columns
 from fedjob_client.site._job_policy import check_takes_code, under_mandate
 from fedjob_client.site._mandate import Mandate
+from fedjob_client.site._member_refusal import read_refusal, refusal_basis
 from fedjob_protocol._federation.analysis import Analysis
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol.privacy.secure_api import digest_of
+from fedjob_protocol.process import utc_now
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,17 +40,66 @@ def assess(store: JobStore, record: JobRecord, policy: Site, trust: KeyTrust) ->
     """Return the site's present answer."""
     if record.rejection is not None:
         return Assessment(Verdict.REJECTED, record.rejection)
+    if not record.is_open:
+        return final_verdict(store, record)
+    consent = _consent(store, record, policy, trust)
+    if consent.verdict is not Verdict.APPROVED or consent.terms is None:
+        return consent
+    obstacle = _absent_file(policy, consent.terms) or _member_refusal(policy, consent.terms)
+    return Assessment(Verdict.REFUSED, obstacle) if obstacle else consent
+
+
+def final_verdict(store: JobStore, record: JobRecord) -> Assessment:
+    """Return the answer to a job that has ended. Later policies and keys do not change it."""
+    notice = record.notice
+    if record.rejection is not None:
+        return Assessment(Verdict.REJECTED, record.rejection)
+    folder = store.folder.job_folder(notice.uid)
+    if record.approval and (refusal := read_refusal(folder)):
+        return Assessment(Verdict.REFUSED, refusal.message)
+    last = store.last_decision(notice.uid)
+    if last and last.verdict is Verdict.REFUSED and last.analysis == notice.analysis:
+        return Assessment(Verdict.REFUSED, last.message)
+    return Assessment(Verdict.APPROVED if record.approval else Verdict.AWAITING_APPROVAL)
+
+
+def _absent_file(policy: Site, terms: Mandate) -> str | None:
+    """Return which of a job's files is absent, without its path."""
+    config = terms.config
+    remedy = "the site has to restore it, or correct the path in its policy"
+    entry = policy.data.get(config.data.name)
+    if entry and is_absent_path(entry.path):
+        return f"data: {config.data.name} is unavailable, since its file is absent; {remedy}"
+    if tuned_data_set(config) and is_absent_path(listed_base(policy, config.model).folder):
+        return f"bases: the site's copy of {base_in_words(config.model)} is absent; {remedy}"
+    return None
+
+
+def _member_refusal(policy: Site, terms: Mandate) -> str | None:
+    """Return why a job's member has refused it, unless it is to be tried again."""
+    if (refusal := read_refusal(terms.folder)) is None:
+        return None
+    basis = refusal_basis(terms, data_version(policy, terms.config.data.name))
+    return refusal.message if refusal.holds(basis, utc_now()) else None
+
+
+def _consent(store: JobStore, record: JobRecord, policy: Site, trust: KeyTrust) -> Assessment:
+    """Return the answer of the policy and the site's people to an open job."""
     approval = record.approval
-    if not record.is_open:  # later policies and keys do not take its results from a site
-        return Assessment(Verdict.APPROVED if approval else Verdict.AWAITING_APPROVAL)
     by_person = approval is not None and approval.by_person
     found = if_approved(store, record, policy, trust, approval if by_person or record.start else None)
     if found.terms is None or by_person:
         return found
     if found.terms.analysis.code is None and policy.approval is ApprovalMode.POLICY:
         return found
-    why = "a person has to approve its code" if found.terms.analysis.code else ""
-    why = "the analysis has changed since its approval" if record.approvals and not approval else why
+    if record.approvals and not approval:
+        why = "the analysis has changed since its approval"
+    elif record.expired:
+        why = "the job has ended at this site before, and its approval with it"
+    elif found.terms.analysis.code:
+        why = "a person has to approve its code"
+    else:
+        why = ""
     return replace(found, verdict=Verdict.AWAITING_APPROVAL, message=why)
 
 
@@ -70,6 +123,7 @@ def if_approved(
         rule=keys.rule,
         columns=scope.columns if scope else None,
         waives_secure_sums=keys.waives_secure_sums,
+        policy=digest_of("policy", policy),
     )
     try:
         check_epochs(policy, analysis.training.epochs)

@@ -110,6 +110,8 @@ def _table(entries: list[dict[str, Any]]) -> Iterator[str]:
         yield f"{entry['uid'][:8]:10}{entry['state']:10}{entry['verdict']:18}{entry['name']}"
         if note := (f"results: {entry['results']}" if entry["results"] else entry["message"]):
             yield f"  {note}"
+        for folder in entry.get("earlierResults", ()):
+            yield f"  results of an earlier run: {folder}"
         if "comparison" in entry:
             yield f"  against training alone: {entry['comparison']}"
 

@@ -2,12 +2,13 @@
 
 import shutil
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
-from fedjob_client._agent.approval.assessment import assess, subject_of
+from fedjob_client._agent.approval.assessment import Assessment, assess, final_verdict, subject_of
 from fedjob_client._agent.approval.records import Approval, JobRecord, JobStore, Start
 from fedjob_client._agent.folder import AgentFolder
-from fedjob_client._agent.results import has_results
+from fedjob_client._agent.results import has_any_result, has_results
 from fedjob_client._agent.trust import KeyTrust
 from fedjob_client.errors import RefusedError
 from fedjob_client.site import Site
@@ -45,6 +46,8 @@ class Desk:
             if old and old.notice.uid != notice.uid:
                 return
             record = self._updated(old, notice)
+            if record.is_open and old and self._has_ended(old):
+                record = self._updated(self._next_run(old), notice)
             if analysis is not None:
                 self._store.keep_analysis(record, analysis)
                 self._mismatched.pop(notice.uid, None)
@@ -71,18 +74,27 @@ class Desk:
         """Return the site's answer, and for an approved job that has not ended the terms of its member."""
         with self._store.changing(notice.uid) as old:
             record = self._updated(old, notice)
-            found = assess(self._store, record, policy, trust)
+            if record.is_open and old and not record.clash and self._has_ended(old):
+                # Only `receive` reopens a job: this notice may be older than the stored end.
+                found = final_verdict(self._store, old)
+            else:
+                found = assess(self._store, record, policy, trust)
             terms, approval = found.terms if found.verdict is Verdict.APPROVED else None, record.approval
             if terms and (approval is None or approval.columns != terms.columns):
                 by_policy = Approval(analysis=notice.analysis, columns=terms.columns, at=utc_now(), by_person=False)
                 self._store.write(record.with_approval(by_policy))
-        return Decision(
-            verdict=found.verdict,
-            analysis=notice.analysis,
-            keys=notice.keys,
-            message=found.message[:MAX_MESSAGE],
-            has_results=not record.clash and has_results(notice, self._folder.results_folder(notice)),
-        ), terms
+        return self._decision(record, found), terms
+
+    def conclude(self, notice: JobNotice) -> Decision | None:
+        """Return the site's answer to a job that has ended; ``None`` unless the site had approved it."""
+        if not self.was_approved(notice):
+            return None
+        record = self._updated(self._store.read(notice.uid), notice)
+        return self._decision(record, final_verdict(self._store, record))
+
+    def results_folder(self, notice: JobNotice) -> Path:
+        """Return the folder for the results of a job's current run."""
+        return self._store.results_folder(self._updated(self._store.read(notice.uid), notice))
 
     def started(self, notice: JobNotice) -> None:
         """Pin the list of keys of an approved job, before its member starts."""
@@ -103,6 +115,41 @@ class Desk:
         record = self._store.read(uid)
         return record is not None and (record.shown is not None or record.rejection is not None)
 
+    def _decision(self, record: JobRecord, assessment: Assessment) -> Decision:
+        notice = record.notice
+        return Decision(
+            verdict=assessment.verdict,
+            analysis=notice.analysis,
+            keys=notice.keys,
+            message=assessment.message[:MAX_MESSAGE],
+            has_results=not record.clash and has_results(notice, self._store.results_folder(record)),
+        )
+
+    def _has_ended(self, record: JobRecord) -> bool:
+        """Return whether a job's current run has ended. After version 0.3.0, only its results may show that."""
+        return not record.is_open or self._has_any_result(record)
+
+    def _has_any_result(self, record: JobRecord) -> bool:
+        return not record.clash and has_any_result(self._store.results_folder(record))
+
+    def _next_run(self, ended: JobRecord) -> JobRecord:
+        """Return the record of a job that is announced after its end: without approvals, and without results."""
+        earlier_runs = ended.earlier_runs
+        if self._has_any_result(ended):
+            self._keep_own_models(ended)
+            earlier_runs += (ended.notice.analysis,)
+        expired = ended.approval or ended.expired
+        return ended.model_copy(update={"approvals": (), "expired": expired, "earlier_runs": earlier_runs})
+
+    def _keep_own_models(self, ended: JobRecord) -> None:
+        """Copy the personal layers and the model that the site has trained alone, which the next run replaces."""
+        analysis = self._analysis(ended.notice)
+        if analysis is None or not (analysis.config.model.exclude or analysis.config.baseline):
+            return
+        target = self._store.earlier_state(ended.notice.uid, ended.run)
+        for client in (self._folder.state_dir / state_name(analysis.config)).glob("client-*/"):
+            shutil.copytree(client, target / client.name, dirs_exist_ok=True)
+
     def _analysis(self, notice: JobNotice) -> Analysis | None:
         with suppress(RefusedError):
             return self._store.analysis(notice.uid, notice.analysis)
@@ -117,8 +164,9 @@ class Desk:
         others = (each.notice for each in self._store.all()[0] if each.notice.uid != notice.uid and not each.clash)
         places = {self._folder.results_folder(each).name.lower(): each.uid for each in others}
         clash = places.get(self._folder.results_folder(notice).name.lower())
-        rejection, shown = (old.rejection, old.shown) if old else (None, None)
-        return JobRecord(notice=notice, clash=clash, rejection=rejection, shown=shown)
+        if old is None:
+            return JobRecord(notice=notice, clash=clash)
+        return old.model_copy(update={"notice": notice, "clash": clash, "approvals": (), "start": None})
 
     def _tidy(self, ended: JobRecord) -> None:
         """Delete the states of old jobs, so that a hub cannot fill the disk with them."""

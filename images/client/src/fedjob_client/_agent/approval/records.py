@@ -1,7 +1,7 @@
 """The stored jobs of a site, with their analyses and approvals. Raises `SettingsError` if a file cannot be used."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import lru_cache
 from pathlib import Path
 from typing import Final, Self
@@ -14,7 +14,7 @@ from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.site._mandate import STATE_PREFIX
 from fedjob_protocol._durable import write_durably
 from fedjob_protocol._federation.analysis import Analysis
-from fedjob_protocol._federation.jobs import JobFile, JobState
+from fedjob_protocol._federation.jobs import Decision, JobFile, JobState
 from fedjob_protocol._federation.site_api import JobNotice
 from fedjob_protocol.code_archive import digest_of
 from fedjob_protocol.errors import quote, shortened
@@ -23,6 +23,8 @@ from fedjob_protocol.system import retry_while_busy
 from fedjob_protocol.wire import Answer, Sha256Digest
 
 RECORD_FILE: Final = "job.json"
+DECISION_FILE: Final = "decision.json"
+"""The last decision that has its line in the audit log."""
 KEPT_APPROVALS: Final = 20
 
 
@@ -71,6 +73,15 @@ class JobRecord(Answer):
     """A person's reason, which may be empty. It holds for every later analysis of the job too."""
     shown: Reading | None = None
     start: Start | None = None
+    expired: Approval | None = None
+    """The last approval before the job ended, if the hub has announced the job again since."""
+    earlier_runs: tuple[Sha256Digest, ...] = ()
+    """The analysis of each earlier run of the job that has left results here, oldest first."""
+
+    @property
+    def run(self) -> int:
+        """The number of the current run, from 1."""
+        return len(self.earlier_runs) + 1
 
     @property
     def is_open(self) -> bool:
@@ -134,6 +145,20 @@ class JobStore:
             raise SettingsError("; ".join([f"this site has no job {quote(typed)}", *problems[:1], remedy]))
         return next(iter(found.values()))
 
+    def last_decision(self, uid: str) -> Decision | None:
+        """Return the last decision for the hub; ``None`` also if it is damaged, since the next one replaces it."""
+        with suppress(SettingsError):
+            return read_record(self.folder.job_folder(uid) / DECISION_FILE, Decision)
+        return None
+
+    def results_folder(self, record: JobRecord) -> Path:
+        """Return the folder for the results of a job's current run."""
+        return self.folder.results_folder(record.notice, record.run)
+
+    def earlier_state(self, uid: str, run: int) -> Path:
+        """Return the folder with the site's own models as an earlier run of a job has left them."""
+        return self.folder.job_folder(uid) / f"state-{run}"
+
     def analysis(self, uid: str, digest: str) -> Analysis | None:
         """Return the analysis if it is stored with this digest; raise `RefusedError` if this version cannot read it."""
         if (content := _content(self._analysis_file(uid, digest))) is None:
@@ -145,7 +170,8 @@ class JobStore:
         """Store the current analysis as it was sent, for a later version may read it. Drop unapproved earlier ones."""
         uid, digest = record.notice.uid, record.notice.analysis
         _store(self._analysis_file(uid, digest), content)
-        kept = {self._analysis_file(uid, each) for each in (digest, *(each.analysis for each in record.approvals))}
+        approved = [each.analysis for each in (*record.approvals, record.expired) if each]
+        kept = {self._analysis_file(uid, each) for each in (digest, *approved, *record.earlier_runs)}
         for file in {*self.folder.job_folder(uid).glob("analysis-*.json")} - kept:
             file.unlink(missing_ok=True)
 

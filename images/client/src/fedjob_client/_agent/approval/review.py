@@ -13,11 +13,12 @@ from fedjob_client._agent.approval.records import Approval, JobRecord, JobStore,
 from fedjob_client._agent.approval.rosters import other_rosters
 from fedjob_client._agent.approval.trial import findings
 from fedjob_client._agent.comparison import kept_comparison
-from fedjob_client._agent.folder import AgentFolder
+from fedjob_client._agent.folder import AgentFolder, _writing
 from fedjob_client._agent.results import has_results
 from fedjob_client.errors import DataError, RefusedError, SettingsError
 from fedjob_client.site import Site
 from fedjob_client.site._mandate import Mandate
+from fedjob_client.site._member_refusal import remove_refusal
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol.errors import quote
 from fedjob_protocol.process import utc_now
@@ -33,7 +34,9 @@ class Review:
     def jobs(self) -> tuple[list[dict[str, Any]], list[str]]:
         """Return an entry for each job, oldest first, and the errors of those that cannot be read."""
         (records, problems), policy = self._store.all(), self._folder.policy()
-        return [self._entry(record, policy) | self._comparison(record) for record in records], problems
+        return [
+            self._entry(record, policy) | self._earlier_results(record) | self._comparison(record) for record in records
+        ], problems
 
     def show(self, job: str) -> list[str]:
         """Describe a job, and remember which analysis the person has seen."""
@@ -62,6 +65,8 @@ class Review:
             self._audit(record, Verdict.APPROVED, approved=notice.analysis, code=code, columns=columns)
             approval = Approval(analysis=notice.analysis, columns=columns, at=utc_now(), by_person=True)
             self._store.write(_as_shown(record.with_approval(approval), new.terms))
+            with _writing(new.terms.folder):
+                remove_refusal(new.terms.folder)  # so the member tries again
         then = f"It waits: {new.message}" if new.message else "The agent runs it once enough sites have approved."
         return [_title(record), *lines, "", f"You have approved this analysis: {notice.analysis}", then]
 
@@ -119,7 +124,7 @@ class Review:
         self._folder.audit("decision", job=notice.name, job_uid=notice.uid, analysis=decided, **fields)
 
     def _entry(self, record: JobRecord, policy: Site) -> dict[str, Any]:
-        notice, results = record.notice, self._folder.results_folder(record.notice)
+        notice, results = record.notice, self._store.results_folder(record)
         found = assess(self._store, record, policy, self._folder.trust())
         is_void = not record.is_open and found.verdict is Verdict.AWAITING_APPROVAL
         return {
@@ -131,6 +136,10 @@ class Review:
             "analysis": notice.analysis,
             "results": str(results) if not record.clash and has_results(notice, results) else None,
         }
+
+    def _earlier_results(self, record: JobRecord) -> dict[str, list[str]]:
+        folders = [str(self._folder.results_folder(record.notice, run)) for run in range(1, record.run)]
+        return {"earlierResults": folders} if folders else {}
 
     def _comparison(self, record: JobRecord) -> dict[str, str]:
         try:
@@ -152,6 +161,10 @@ class Review:
             yield f"  Approved by {approver}: {approval.at:%Y-%m-%d %H:%M} UTC"
         if entry["results"]:
             yield f"  Results: {entry['results']}"
+        for folders in self._earlier_results(record).values():
+            yield f"  Results of earlier runs: {', '.join(folders)}"
+        if record.expired and record.is_open:
+            yield "  This job has ended here before. A new run reads your rows as they are today."
         yield from (f"  Against training alone: {line}" for line in self._comparison(record).values())
         yield f"  Digest of the analysis: {entry['analysis']}"
 
@@ -170,9 +183,12 @@ class Review:
             yield from section("What it reveals together with earlier jobs", lines)
 
     def _differences(self, record: JobRecord, new: Assessment) -> list[str]:
-        if not record.approvals or not record.is_open:
+        latest = record.approvals[-1] if record.approvals else record.expired
+        last = record.approval or latest
+        if last is None or not record.is_open:
             return []
-        notice, last, lines = record.notice, record.approval or record.approvals[-1], list[str]()
+        notice = record.notice
+        lines: list[str] = []
         with suppress(RefusedError):
             old, current = (self._store.analysis(notice.uid, each) for each in (last.analysis, notice.analysis))
             lines += changes(old, current) if old and current else ()
@@ -188,6 +204,9 @@ class Review:
         yield ""
         if new.terms is None:
             yield f"It cannot be approved: {new.message}"
+        elif now.verdict is Verdict.REFUSED:
+            yield "The agent tries it again when you change the policy or the data."
+            yield f"To try it again as it is: {self._folder.command(f'approve {uid}')}"
         elif now != new:
             yield f"To approve it: {self._folder.command(f'approve {uid}')}"
         if record.rejection is None:

@@ -2,18 +2,19 @@
 
 import logging
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
 
 from pydantic import ValidationError
 
-from fedjob_client._agent.offer.profiles import read_profiles
+from fedjob_client._agent.offer.profiles import NPZ, FileProfile, read_profiles
 from fedjob_client._agent.offer.row_counts import published_rows
 from fedjob_client.data.parameters import first_error
 from fedjob_client.errors import SettingsError
-from fedjob_client.site import Site
+from fedjob_client.site import BUILT_IN, Site
 from fedjob_client.site._columns import column_terms, offered_columns
+from fedjob_client.site._data_files import is_absent_path
 from fedjob_client.site._examples import class_names
 from fedjob_client.site._studies import allows_site_estimates
 from fedjob_client.site._trees import implied_algorithms
@@ -29,21 +30,46 @@ _log = logging.getLogger(__name__)
 
 def site_offer(policy: Site, state_dir: Path, *, is_sent: bool = True) -> SiteOffer:
     """Return the offer to send. It blocks while the rows are counted; raises `SettingsError`."""
-    profiles = read_profiles(policy, policy.data.keys() - policy.require.record_privacy.keys(), only_counts=True)
+    profiles = _counted(policy)
     for name, profile in profiles.items():
         if profile.problem:
             _log.warning("cannot count the rows of %s: %s", name, profile.problem)
-    return stated_offer(policy, published_rows(policy, profiles, state_dir, remembers=is_sent))
+    rows = published_rows(policy, profiles, state_dir, remembers=is_sent)
+    return stated_offer(policy, rows, unavailable=unavailable_data(policy, profiles))
 
 
-def stated_offer(policy: Site, rows: Mapping[str, int]) -> SiteOffer:
+def _counted(policy: Site) -> dict[str, FileProfile]:
+    profiles = read_profiles(policy, policy.data.keys() - policy.require.record_privacy.keys(), only_counts=True)
+    if len(profiles) > 1 and all(profile.problem for profile in profiles.values()):
+        # One file may have ended the process that read them all.
+        return {name: read_profiles(policy, [name], only_counts=True)[name] for name in profiles}
+    return profiles
+
+
+def unavailable_data(policy: Site, profiles: Mapping[str, FileProfile]) -> set[str]:
+    """Return the names of the data sets whose files are absent or cannot be read."""
+    names = {name for name, entry in policy.data.items() if is_absent_path(entry.path)}
+    has_own_trainer = policy.code == "Ask" or not all(name.startswith(BUILT_IN) for name in policy.trainers)
+    for name, profile in profiles.items():
+        may_have_other_arrays = has_own_trainer and declared_format(policy, name) == NPZ
+        is_private = name in policy.require.record_privacy  # one row can make a file unreadable
+        if profile.problem and not may_have_other_arrays and not is_private:
+            names.add(name)
+    return names
+
+
+def stated_offer(policy: Site, rows: Mapping[str, int], *, unavailable: Collection[str] = ()) -> SiteOffer:
     """Return the offer of a policy with these numbers of rows; raise `SettingsError` if it is too large."""
     rule = policy.require.federation_rule or policy.require.secure_aggregation
     limits = policy.statistics.model_dump(by_alias=True) if policy.statistics else {}
     limits["allowSiteEstimates"] = allows_site_estimates(policy)
     try:
         offer = SiteOffer(
-            data={name: _data_set(policy, name, rows.get(name)) for name in policy.data if is_data_name(name)},
+            data={
+                name: _data_set(policy, name, rows.get(name), is_unavailable=name in unavailable)
+                for name in policy.data
+                if is_data_name(name)
+            },
             trainers=policy.trainers,
             bases=tuple(base.stated for base in policy.bases) or None,
             algorithms=(
@@ -68,7 +94,7 @@ def is_data_name(name: str) -> bool:
     return len(name) < 64 and bool(re.fullmatch(WORD_PATTERN, name))
 
 
-def _data_set(policy: Site, name: str, rows: int | None) -> OfferedDataSet:
+def _data_set(policy: Site, name: str, rows: int | None, *, is_unavailable: bool) -> OfferedDataSet:
     reader = declared_format(policy, name)
     columns = tuple(
         OfferedColumn(name=column, kind=terms.kind, unit=terms.unit, categories=terms.categories)
@@ -80,7 +106,8 @@ def _data_set(policy: Site, name: str, rows: int | None) -> OfferedDataSet:
         format=reader if is_ours else None,
         label=None if own.get("label") is None else str(own["label"]),
         classes=class_names(own.get("classes")),
-        rows=rows,
+        rows=None if is_unavailable else rows,
+        is_unavailable=is_unavailable,
         columns=columns or None,
         requires_record_privacy=name in policy.require.record_privacy,
     )
