@@ -9,6 +9,8 @@ from xml.parsers import expat
 
 from fedjob_client.data.reading._markup import DENSE_CELLS, Markup, Position, check_cells
 
+WORKBOOK: Final = "xl/workbook.xml"
+WORKBOOK_LINKS: Final = "xl/_rels/workbook.xml.rels"
 _FILLED_CELL: Final = re.compile(rb"""r\s*=\s*["']([A-Za-z]{1,7})([0-9]{1,10})["'](?=[^<>/]*>)""")
 _UNPLACED_CELL: Final = re.compile(rb"<(?:\w+:)?c(?=[\s>])(?![^<>]*\br\s*=)")
 _HIDDEN_ROW: Final = re.compile(rb"""<(?:\w+:)?row(?=[^<>]*\shidden=["'][1t])[^<>]*\sr=["'](\d{1,10})""")
@@ -20,7 +22,7 @@ _BLOCK: Final = 1 << 22
 
 def scan_xlsx(archive: zipfile.ZipFile, most_cells: int) -> tuple[dict[str, Markup], dict[str, bytes]]:
     """Return the markup by sheet, and the parts to replace; raise `DataError` if a sheet is too large."""
-    book, links = (_attributes(archive.read(name)) for name in ("xl/workbook.xml", "xl/_rels/workbook.xml.rels"))
+    book, links = (element_attributes(archive.read(name)) for name in (WORKBOOK, WORKBOOK_LINKS))
     targets = {link.get("Id"): posixpath.join("/xl", link.get("Target", ""))[1:].lower() for link in links}
     sheets = {targets.get(each["id"]): each["name"] for each in book if {"id", "name"} <= each.keys()}
     is_stale = any(each.get("fullCalcOnLoad") in {"1", "true"} for each in book)
@@ -40,8 +42,8 @@ def scan_xlsx(archive: zipfile.ZipFile, most_cells: int) -> tuple[dict[str, Mark
     return markups, changed
 
 
-def _attributes(xml: bytes) -> list[dict[str, str]]:
-    """Return those of each element, without their prefixes."""
+def element_attributes(xml: bytes) -> list[dict[str, str]]:
+    """Return the attributes of each element, without their prefixes."""
     found: list[dict[str, str]] = []
     parser = expat.ParserCreate()
     parser.StartElementHandler = lambda _, given: found.append({key.split(":")[-1]: given[key] for key in given})

@@ -14,7 +14,8 @@ from python_calamine import CalamineError, CalamineSheet, CalamineWorkbook, Shee
 
 from fedjob_client.data.reading._markup import Markup, check_cells, repacked
 from fedjob_client.data.reading._ods import scan_ods
-from fedjob_client.data.reading._xlsx import scan_xlsx
+from fedjob_client.data.reading._xlsx import WORKBOOK, scan_xlsx
+from fedjob_client.data.reading._xlsx_layout import in_excel_layout
 from fedjob_client.data.reading.encoding import NO_TABLE
 from fedjob_client.data.reading.grid import _DURATIONS, _NO_FACTS, _UNCALCULATED, Arrow, Grid, _Facts
 from fedjob_client.data.reading.header import SAMPLE_ROWS, Row, find_layout
@@ -47,7 +48,7 @@ def read_workbook(
     most_cells = min(most_bytes // 8, MAX_SHEET_CELLS)
     try:
         content, markups = _scanned(content, min(most_bytes, MAX_WORKBOOK_BYTES), most_cells)
-        with CalamineWorkbook.from_filelike(io.BytesIO(content)) as workbook:
+        with _opened(content) as workbook:
             sheet = _sheet(workbook, settings.sheet)
             markup = markups.get(sheet.name) or Markup()
             markup.merged += sheet.merged_cell_ranges or ()
@@ -82,12 +83,26 @@ def _scanned(content: bytes, most_bytes: int, most_cells: int) -> tuple[bytes, d
     if not content.startswith(b"PK"):
         return content, {}
     with zipfile.ZipFile(io.BytesIO(content)) as archive:
-        is_xlsx, is_ods = (name in archive.namelist() for name in ("xl/workbook.xml", "content.xml"))
+        check_limit(sum(part.file_size for part in archive.infolist()), most_bytes, "bytes unpacked", "save it as CSV")
+        is_xlsx = WORKBOOK in archive.namelist()
+        is_ods = "content.xml" in archive.namelist()
+        if not is_xlsx and not is_ods and (moved := in_excel_layout(archive)):
+            return _scanned(moved, most_bytes, most_cells)
         if is_xlsx == is_ods:
             raise DataError(f"{NO_TABLE}, and not in a zip archive")
-        check_limit(sum(part.file_size for part in archive.infolist()), most_bytes, "bytes unpacked", "save it as CSV")
         markups, changed = (scan_xlsx if is_xlsx else scan_ods)(archive, most_cells)
         return repacked(archive, changed) if changed else content, markups
+
+
+def _opened(content: bytes) -> CalamineWorkbook:
+    try:
+        return CalamineWorkbook.from_filelike(io.BytesIO(content))
+    except CalamineError:
+        if not content.startswith(b"PK"):
+            raise
+        # Some programs give a part two headers that differ, as in its time. Repacking still verifies each checksum.
+        with zipfile.ZipFile(io.BytesIO(content)) as archive:
+            return CalamineWorkbook.from_filelike(io.BytesIO(repacked(archive, {})))
 
 
 def _rows(sheet: CalamineSheet, markup: Markup) -> _Rows:
