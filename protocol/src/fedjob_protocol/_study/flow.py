@@ -11,6 +11,7 @@ from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._study.design import Factor
 from fedjob_protocol._study.plan import Section
 from fedjob_protocol._study.result import Flow, site_level
+from fedjob_protocol._study.survival.doubts import survival_doubts
 from fedjob_protocol._study.task import Task
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables._events import event_doubts
@@ -46,6 +47,7 @@ class FlowSection(Section):
         plan, flow = self.plan, self._flow
         yield from self._unknown_words()
         yield from self._event_doubts()
+        yield from survival_doubts(plan)
         if empty := [site_level(int(client)) for client in plan.counts["clients"] if client not in plan.sites]:
             yield f"{shortened(empty, 5)}: no complete row is in the subset; check the codes, units and gaps there"
         if plan.counts["partial"]:

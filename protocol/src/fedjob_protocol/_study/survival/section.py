@@ -14,6 +14,7 @@ from fedjob_protocol._study.regression import MAIN
 from fedjob_protocol._study.result import HypothesisTest, Survival, SurvivalCurve
 from fedjob_protocol._study.survival.consent import ALLOW, USE_GRID
 from fedjob_protocol._study.survival.cox import MAX_OVERFLOWS, CoxModel
+from fedjob_protocol._study.survival.doubts import SEPARATE_PERIODS
 from fedjob_protocol._study.survival.event_times import EVENT_TIMES
 from fedjob_protocol._study.survival.follow_up import FOLLOW_UP
 from fedjob_protocol._study.survival.kaplan_meier import curve, log_rank, plain_time
@@ -72,7 +73,8 @@ class SurvivalSection(Section):
         names = [name for name, test in terms if test and test.p * len(terms) < CLEARLY_VIOLATED]
         if names or (overall and overall.p < CLEARLY_VIOLATED):
             problem = f"the hazards are not proportional for {shortened(names or ['the terms together'], 4)}"
-            yield f"{problem}, so a hazard ratio is an average over time; consider strata(), or separate periods"
+            remedy = f"move a category whose effect you do not need into strata(), or {SEPARATE_PERIODS}"
+            yield f"{problem}, so a hazard ratio is an average over time; {remedy}"
         if self._flag("seems-to-recur"):
             yield "events seem to recur, which the curves and the standard errors do not allow for; add cluster(id)"
         if any(point.survival == 0 for each in self._curves for point in each.points[:-1]):
