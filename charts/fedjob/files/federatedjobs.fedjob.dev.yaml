@@ -3367,6 +3367,8 @@ spec:
                     - Update
                     - Evaluation
                     - Comparison
+                    - InputSurvey
+                    - InputComparison
                   round:
                     description: Number of its round.
                     type: integer
@@ -3410,7 +3412,7 @@ spec:
                     description: The other sealed statistics of this round. After a crash, they are repeated under the same
                       seals.
                     type: array
-                    maxItems: 4
+                    maxItems: 6
                     items:
                       description: A sealed sum of secure aggregation, whose total may have been read.
                       type: object
@@ -3423,6 +3425,8 @@ spec:
                           - Update
                           - Evaluation
                           - Comparison
+                          - InputSurvey
+                          - InputComparison
                         clients:
                           description: Indices of its clients, ascending.
                           type: array

@@ -68,12 +68,21 @@ def study(folder: Path) -> JobBuilder:
     return JOB.rounds(1).having(model={"name": "logistic"}, data=data, clientGroups=groups)
 
 
+def with_subset(folder: Path) -> JobBuilder:
+    """Return a formula for the same sites, in which only the subset reads the dose."""
+    strategy = {"name": "Study", "parameters": {"formula": "cured ~ 1", "subset": "dose > 5"}}
+    return study(folder).rounds(20).having(model={"name": "none"}, data={"name": "table"}, strategy=strategy)
+
+
 JOBS: Final[dict[str, Callable[[Path], JobBuilder]]] = {
     "hosts": lambda _: counted(5, 3),
     "masks": lambda _: counted(3).having(privacy=MASKS),
     "masked hosts": lambda _: counted(5, 2).having(privacy=MASKS),
     "survey": lambda folder: study(folder).having(minClients=2).policy(minReports=2),
     "masked survey": lambda folder: study(folder).having(privacy=MASKS | {"columns": COLUMNS}),
+    "subset": with_subset,
+    "masked subset": lambda folder: with_subset(folder).having(privacy=MASKS | {"columns": [{"name": "cured"}]}),
+    "subset in turns": lambda folder: with_subset(folder).having(clientPods="PerRound"),
     "memory": lambda _: remembered(5, 2, clientsPerRound=2, overSelect=3, minReports=2),
     "masked memory": lambda _: remembered(7, 2, minReports=6).rounds(2).having(privacy=MASKS),
     "hosts at their deadline": lambda _: remembered(6, 3, minReports=2, deadlineSeconds=3),
@@ -153,8 +162,9 @@ def test_hosts_masks_and_turns_give_the_result_of_plain_processes(name, prepared
 
 
 def test_the_jobs_reach_what_they_are_to_check(prepared):
-    assert {name.purpose for name in prepared("masked survey")[1].revealed} == set(Purpose)
-    for name in ("survey in turns", "masked survey"):
+    revealed = [*prepared("masked survey")[1].revealed, *prepared("masked subset")[1].revealed]
+    assert {name.purpose for name in revealed} == set(Purpose)
+    for name in ("survey in turns", "masked survey", "subset", "masked subset", "subset in turns"):
         assert any("'dose'" in warning for warning in prepared(name)[1].status.survey.warnings)
     assert all(record.metrics for record in prepared("hosts")[1].records[1:])
     memory = prepared("memory")[1]

@@ -31,6 +31,8 @@ def _hint(line: str, known: Collection[str]) -> str:
         advice, rule, unnamed = "with your factor for FACTOR", "factor: FACTOR", "SITE:"
     elif "such as 9, 999" in text:
         advice, rule, unnamed = "if the code is 999", "missing: [999]", ""
+    elif "such as 1900-01-01" in text:
+        advice, rule, unnamed = "with that date as the file writes it", 'missing: ["1900-01-01"]', ""
     elif "under missing" in text:
         advice, rule, unnamed = "with that value for VALUE", "missing: [VALUE]", "SITE:"
     else:

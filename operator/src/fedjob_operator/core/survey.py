@@ -16,6 +16,7 @@ from fedjob_operator.api.resolve import (
     has_on_demand_pods,
     is_surveyed,
     min_clients,
+    study_parameters,
     traits,
 )
 from fedjob_operator.api.status import CurrentRound, SurveyStatus
@@ -33,7 +34,8 @@ from fedjob_operator.core.secure_sums import Refused
 from fedjob_operator.core.secure_totals import described
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.algorithms._known_statistics import STATISTICS
-from fedjob_protocol.algorithms._statistic import Inquiry, QuestionT, ResultT, Statistic, SurveyCheck
+from fedjob_protocol.algorithms._statistic import Inquiry, QuestionT, ResultT, Statistic, SurveyCheck, with_findings
+from fedjob_protocol.algorithms._study_inputs import InputSurvey
 from fedjob_protocol.algorithms._survey import PooledSurvey, Survey
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.privacy.secure_api import Purpose
@@ -42,8 +44,8 @@ from fedjob_protocol.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol.routes import MAX_JSON_BODY_BYTES
 from fedjob_protocol.tables.mismatches import Findings
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import MAX_NOTES, Question, TableSurvey
-from fedjob_protocol.wire import MAX_MESSAGE, Message
+from fedjob_protocol.tables.summary import Question, TableSurvey
+from fedjob_protocol.wire import Message
 
 MAX_SURVEY_BYTES: Final = MAX_JSON_BODY_BYTES // 2
 MAX_MEMBER_BYTES: Final = MAX_REQUEST_CHARACTERS - 4096
@@ -111,13 +113,17 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
     if isinstance(outcome, Step):
         return outcome
     survey, preparation = outcome
-    for check in STATISTICS.values():
+    input_survey = InputSurvey(study=study_parameters(spec), site_names=algorithm.site_names)
+    waiting = [*(STATISTICS | {input_survey.purpose: input_survey}).values()]
+    while waiting:
+        check = waiting.pop(0)
         if isinstance(check, SurveyCheck) and preparation and (question := check.question_after(survey, preparation)):
             if (findings := _omitted(context, intent, check, question)) is None:
                 if isinstance(checked := _inquire(context, current, intent, check, question), Step):
                     return checked
                 findings = checked
-            survey = _with_findings(survey, check.purpose, findings)
+            survey = with_findings(survey, check.purpose, findings)
+            waiting += check.further_checks(findings)
     if absent := sorted(set(context.pods.wanted) - set(intent.clients)):
         warning = f"{_named(context, absent)}: absent during the survey, so in no pooled figure and not compared"
         survey = survey.model_copy(update={"warnings": (warning, *survey.warnings)})
@@ -142,18 +148,6 @@ def _omitted(
     else:
         return None
     return Findings(warnings=[warning])
-
-
-def _with_findings(survey: TableSurvey, purpose: Purpose, findings: Findings) -> TableSurvey:
-    def joined(*lines: str) -> tuple[str, ...]:
-        return tuple(dict.fromkeys(line[:MAX_MESSAGE] for line in lines))
-
-    warnings, errors = joined(*survey.warnings, *findings.warnings), joined(*survey.errors, *findings.errors)
-    if len(warnings) > MAX_NOTES:
-        warnings = (*warnings[: MAX_NOTES - 1], f"and {len(warnings) - MAX_NOTES + 1} more")
-    checks = (*(survey.checks or ()), purpose.value)
-    notes = (*survey.notes, *joined(*findings.notes))
-    return survey.model_copy(update={"notes": notes, "warnings": warnings, "errors": errors, "checks": checks})
 
 
 def _present(context: Context) -> set[int]:

@@ -3,8 +3,10 @@
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import ClassVar, Final, Generic, Literal, Protocol, TypeVar
+from typing import Any, ClassVar, Final, Generic, Literal, Protocol, TypeVar
 
+from fedjob_protocol._study.inputs.listing import StudyInput
+from fedjob_protocol._study.inputs.outline import SiteOutline
 from fedjob_protocol.aggregator_api import ModelReference
 from fedjob_protocol.algorithms import Algorithm, Sum
 from fedjob_protocol.client_api import EvaluationView
@@ -12,8 +14,8 @@ from fedjob_protocol.privacy.secure_api import Purpose, Ready
 from fedjob_protocol.privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol.tables.mismatches import Findings
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import Question, SiteSummary, TableSurvey
-from fedjob_protocol.wire import Answer, Message
+from fedjob_protocol.tables.summary import MAX_NOTES, Question, SiteSummary, TableSurvey
+from fedjob_protocol.wire import MAX_MESSAGE, Answer, Message
 
 EXAMPLES: Final = "examples"
 """The channel of a masked answer with the client's number of examples, which is not masked."""
@@ -55,6 +57,9 @@ class StatisticSite(Protocol):
 
     def summary_sums(self) -> tuple[SiteSummary, Mapping[str, int]]:
         """Return the declared columns of its table, and its summary as integers by name."""
+
+    def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
+        """Describe the subset, dates and computed terms of its study."""
 
     def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
         """Write the result of a check to the client's own log."""
@@ -113,3 +118,21 @@ class SurveyCheck(Statistic[QuestionT, Findings]):
     @abstractmethod
     def question_after(self, survey: TableSurvey, preparation: Preparation) -> QuestionT | None:
         """Return the question to the sites; ``None`` if this survey needs no such check."""
+
+    def further_checks(self, findings: Findings) -> Sequence["SurveyCheck[Any]"]:  # noqa: ARG002 - for those that have any
+        """Return the checks whose questions follow from the result of this one."""
+        return ()
+
+
+def with_findings(survey: TableSurvey, purpose: Purpose, findings: Findings) -> TableSurvey:
+    """Add the findings of a check to a survey."""
+
+    def joined(*lines: str) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(line[:MAX_MESSAGE] for line in lines))
+
+    warnings, errors = joined(*survey.warnings, *findings.warnings), joined(*survey.errors, *findings.errors)
+    if len(warnings) > MAX_NOTES:
+        warnings = (*warnings[: MAX_NOTES - 1], f"and {len(warnings) - MAX_NOTES + 1} more")
+    checks = (*(survey.checks or ()), purpose.value)
+    notes = (*survey.notes, *joined(*findings.notes))
+    return survey.model_copy(update={"notes": notes, "warnings": warnings, "errors": errors, "checks": checks})

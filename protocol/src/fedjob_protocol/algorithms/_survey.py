@@ -1,6 +1,6 @@
 """The survey of tables: sites summarise their columns, and the pooled summaries say how rows become examples."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeAlias
 
@@ -85,14 +85,20 @@ class Survey(Statistic[Question, PooledSurvey]):
         return first
 
     def _sites(self, summaries: Mapping[int, SiteSummary | None]) -> list[SurveyedSite]:
-        names = {index: self.site_names.get(index, f"client {index}") for index in sorted(summaries)}
-        if len(set(names.values())) < len(names):
-            names = {index: f"{name} ({index})" for index, name in names.items()}
+        names = distinct_names(self.site_names, summaries)
         return [
             SurveyedSite(client=index, name=name, summary=_comparable(summary))
             for index, name in names.items()
             if (summary := summaries[index])
         ]
+
+
+def distinct_names(site_names: Mapping[int, str], clients: Iterable[int]) -> dict[int, str]:
+    """Return a different name for each client, in their order."""
+    names = {index: site_names.get(index, f"client {index}") for index in sorted(clients)}
+    if len(set(names.values())) < len(names):
+        return {index: f"{name} ({index})" for index, name in names.items()}
+    return names
 
 
 def shared_schema(schemas: Mapping[int, SiteSummary | None]) -> SiteSummary | None:

@@ -38,6 +38,10 @@ class Purpose(StrEnum):
     EVALUATION = "Evaluation"
     COMPARISON = "Comparison"
     """Flags of the sites whose tables differ from the totals of the survey."""
+    INPUT_SURVEY = "InputSurvey"
+    """Rounded figures of a study's subset and computed terms."""
+    INPUT_COMPARISON = "InputComparison"
+    """Flags of the sites that differ from the totals of these figures."""
 
 
 class Ready(Message):

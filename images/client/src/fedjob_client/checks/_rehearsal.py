@@ -15,15 +15,20 @@ from fedjob_client.local._simulation import run_rounds
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
+from fedjob_client.tables._outline import site_outline
+from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._models import model_traits
 from fedjob_protocol._study.census import Census
 from fedjob_protocol._study.flow import FlowSection
+from fedjob_protocol._study.inputs.findings import plain_findings
 from fedjob_protocol._study.plan import CENSUS, Plan
 from fedjob_protocol._study.result import StudyResult, with_site_names
 from fedjob_protocol._study.task import within
 from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_protocol.algorithms._statistic import with_findings
+from fedjob_protocol.algorithms._study_inputs import InputSurvey
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.routes import __version__
 from fedjob_protocol.strategies._study import Study
@@ -88,7 +93,22 @@ def survey_here(trainers: Mapping[str, TableTrainer]) -> tuple[TableSurvey, Prep
             trainer.prepare(preparation)
             assert trainer.dataset is not None
             trainer.dataset.test  # noqa: B018 - reports errors in the held-out rows
+        survey = _with_compared_inputs(survey, preparation, trainers)
     return survey, preparation
+
+
+def _with_compared_inputs(
+    survey: TableSurvey, preparation: Preparation, trainers: Mapping[str, TableTrainer]
+) -> TableSurvey:
+    """Add the findings about the subset, dates and computed terms of a study."""
+    first = next(iter(trainers.values())).site
+    if not isinstance(first, StudyTable):
+        return survey
+    question = InputSurvey(study=first.frame.selection.parameters).question_after(survey, preparation)
+    if question is None:
+        return survey
+    outlines = {name: site_outline(each.site, question.inputs, each.limits) for name, each in trainers.items()}
+    return with_findings(survey, InputSurvey.purpose, plain_findings(question.inputs, outlines))
 
 
 def fit_here(trainers: Mapping[str, TableTrainer], preparation: Preparation, strategy: Newton) -> Fit:

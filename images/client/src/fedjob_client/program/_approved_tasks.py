@@ -8,6 +8,7 @@ from typing import Final
 
 from fedjob_client.site._job_columns import column_filter
 from fedjob_client.site._mandate import Mandate, differences
+from fedjob_client.site._studies import study_in
 from fedjob_protocol._step_api import StepTask
 from fedjob_protocol.algorithms._evaluation import EvaluationSettings
 from fedjob_protocol.errors import quote
@@ -82,6 +83,9 @@ def _statistic_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
     elif task.purpose is Purpose.EVALUATION and analysis.evaluates:
         approved = EvaluationSettings(batch_size=analysis.training.batch_size)
         yield from setting_problems(approved, task.question, "evaluation.")
+    elif task.purpose in (Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON):
+        if study_in(analysis.config) is None:  # a site describes only the inputs of the approved study
+            yield "the analysis has no formula whose inputs could be compared"
     elif task.purpose is not Purpose.COMPARISON or not secure_aggregation(analysis.config.privacy):
         yield f"the analysis has no {task.purpose.lower()} at the sites"
 

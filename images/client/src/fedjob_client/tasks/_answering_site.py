@@ -12,10 +12,13 @@ from fedjob_client.differential.evaluation import check_evaluation
 from fedjob_client.errors import ColumnError
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.site import Site
+from fedjob_client.tables._outline import site_outline
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.evaluations import evaluation_of
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_protocol._step_api import StepTask
+from fedjob_protocol._study.inputs.listing import StudyInput
+from fedjob_protocol._study.inputs.outline import SiteOutline
 from fedjob_protocol.client_api import EvaluateTask, EvaluationView
 from fedjob_protocol.tables.summary import Question, SiteSummary
 
@@ -48,6 +51,11 @@ class AnsweringSite:
         """Return the declared columns, and the summary as integers by name."""
         blank, sums = self._table().figures()
         return self._with_provenance(blank), sums
+
+    def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
+        """Describe the subset, dates and computed terms of the study."""
+        table = self._table()
+        return site_outline(table.site, inputs, table.limits)
 
     def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
         """Log the result of a check."""

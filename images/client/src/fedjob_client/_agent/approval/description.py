@@ -23,6 +23,7 @@ from fedjob_protocol._baseline import CONFUSION, ROC
 from fedjob_protocol._federation.analysis import Analysis
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.inputs.outline import outline_in_words
 from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.builtin import STRATEGIES
@@ -251,6 +252,7 @@ def _of_examples(config: ClientConfig, limits: Disclosure) -> Iterator[str]:
 
 def _of_study(study: StudyParameters, policy: Site) -> Iterator[str]:
     limits = policy.statistics or Disclosure()
+    yield from outline_in_words(study.selection(), allows_quantiles=limits.allow_quantiles)
     yield "counts and sums for Table 1" + (", and counts that give the quartiles" if limits.allow_quantiles else "")
     yield "for each step of the regression: a sum for each coefficient, and for each pair of them"
     if study.time_grid:
