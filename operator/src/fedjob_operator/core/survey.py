@@ -22,6 +22,7 @@ from fedjob_operator.api.resolve import (
 from fedjob_operator.api.status import CurrentRound, SurveyStatus
 from fedjob_operator.api.types import OnQuorumLoss
 from fedjob_operator.core._collector import Collected, Collector
+from fedjob_operator.core._member_advice import with_member_advice
 from fedjob_operator.core._regression import excess_parameters
 from fedjob_operator.core._transfers import with_remedy
 from fedjob_operator.core.clients import has_external, site_name
@@ -127,7 +128,7 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
     if absent := sorted(set(context.pods.wanted) - set(intent.clients)):
         warning = f"{_named(context, absent)}: absent during the survey, so in no pooled figure and not compared"
         survey = survey.model_copy(update={"warnings": (warning, *survey.warnings)})
-    return survey, None if survey.errors else preparation
+    return with_member_advice(spec, survey), None if survey.errors else preparation
 
 
 def _omitted(
