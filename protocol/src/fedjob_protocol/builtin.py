@@ -291,12 +291,14 @@ class ExampleParameters(FileFormat):
     """Name of the column with the class."""
     group: ColumnName = None
     """Name of the column with the patient, whose examples are all trained on or all held out."""
+    split: ColumnName = None
+    """Name of the column that says ``train``, ``validation`` or ``test``, instead of a share that is held out."""
     user: ColumnName = None
     """Name of the column with each example's user, for the partition ByUser."""
     classes: TableClasses = None
     """All labels in order, or their number if they count from 0; absent: those that the sites have."""
     ignore: Cells = ()
-    """Columns that only `group` and `user` may name."""
+    """Columns that only `group`, `split` and `user` may name."""
     held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
     """Share of the examples that are held out. With 0, metrics are those of the training examples."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
@@ -312,6 +314,8 @@ class ImagesParameters(ExampleParameters):
     """A regular expression that finds the patient in a picture's path: its first bracket, or all that it matches."""
     max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = 64_000_000
     """Most pixels of a picture."""
+    window: tuple[Number, Number] | None = None
+    """The stored values that become black and white in a grey picture with more than 8 bits."""
 
 
 class NpzParameters(Message):

@@ -25,7 +25,7 @@ from fedjob_operator.api.types import as_object
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.privacy.settings import Privacy
-from fedjob_protocol.tables.summary import IMAGES
+from fedjob_protocol.tables.summary import IMAGES, TableSurvey
 
 LANGUAGE_MODEL: Final = "language-model"
 STORED_MODELS: Final = 5
@@ -81,10 +81,26 @@ def draft_examples(request: ExamplesRequest) -> Draft:
     if problems := list(builtin_problems(job.spec)):
         raise ManifestError(problems)
     found, privacy = rehearse(without_privacy(job), request.folder), client_privacy(job.spec)
+    if splits := _declare_splits(document["spec"], found.survey):
+        choices += splits
+        found = rehearse(without_privacy(check_document(document)), request.folder)
     if privacy and not found.survey.errors:
         choices += declare_classes(as_object(document["spec"]), found)
         check_privacy(document)
     return Draft(document, found, (f"the model is {model}, as {reason}", *choices), is_private=privacy is not None)
+
+
+def _declare_splits(spec: dict[str, Any], survey: TableSurvey) -> list[str]:
+    """Write the columns that state a split into a spec, and return a line about each."""
+    columns = [site.summary.split_column for site in sorted(survey.sites, key=lambda site: site.client)]
+    sections = [spec]
+    if len(set(columns)) > 1:
+        sections = [group for group in spec["clientGroups"] for _ in range(group.get("replicas", 1))]
+    for section, column in zip(sections, columns, strict=False):
+        if column is not None:
+            section.setdefault("data", {}).setdefault("parameters", {})["split"] = column
+    named = dict.fromkeys(filter(None, columns))
+    return [f"column {column!r} says which examples are held out (data.parameters.split)" for column in named]
 
 
 def chosen_model(data: str, *, has_label: bool) -> tuple[str, str]:

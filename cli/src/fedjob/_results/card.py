@@ -86,7 +86,11 @@ def card_inputs(job: FederatedJob, header: Header, records: Sequence[RoundRecord
     survey = named_survey(job, records[0].survey) if records and records[0].survey else None
     if examples_kind(job):
         spelt = spelt_classes(job, survey.sites if survey else ())
-        return {"classes": [spelt.get(key, key) for key in preparation.classes]} if preparation.classes else {}
+        entries = {
+            "classes": [spelt.get(key, key) for key in preparation.classes],
+            "window": list(preparation.design.window or ()),
+        }
+        return {name: value for name, value in entries.items() if value}
     names = {column.key: column.name for column in survey.sites[0].summary.columns} if survey else {}
     return {
         "columns": [names.get(feature.key, feature.key) for feature in preparation.features],

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from fedjob._errors import ProgramError, UsageError, file_errors
 from fedjob._local.processes import BASE_SECONDS, run_module
-from fedjob._observer import option
+from fedjob._observer import observer, option
 from fedjob._results.models import manifest_folder
 from fedjob_operator.api._examples import pretrained_settings
 from fedjob_operator.api.types import dump
@@ -54,6 +54,11 @@ def write_pretrained(
                 shutil.copymode(fresh / CARD, file)
             _check_folder(folder, force=force)  # minutes may have passed
             _swap(fresh, target, earlier)
+    if window := card.get("window"):
+        observer().notify(
+            "warning: transformers does not apply this model's window; read pictures with more than 8 bits with "
+            f"fedjob_client.data.picture_files.read_picture(path, window={window})"
+        )
 
 
 def _check_model(job: FederatedJob, *, is_own: bool) -> None:

@@ -14,4 +14,4 @@ def reader_warnings(summary: SiteSummary) -> list[str]:
 def unused_split(key: str) -> str:
     """Return the warning about a column that seems to state a split."""
     problem = f"column {key!r} seems to mark training and test rows, but the job may train on any row"
-    return f"{problem}; name it in data.parameters.split, or list it in ignore"
+    return f"{problem}; name it in data.parameters.split"

@@ -2,6 +2,7 @@ import pickle
 import unicodedata
 from pathlib import Path
 
+import numpy as np
 import pytest
 from PIL import Image
 
@@ -236,11 +237,12 @@ def test_a_changed_picture_of_a_table_changes_the_fingerprint_of_the_data(tmp_pa
     assert DataFiles(files).digest != before
 
 
-def test_notes_tell_of_12_bits_and_of_a_class_that_cannot_be_read(tmp_path):
-    Image.new("I;16", (2, 2), 4095).save(folders(tmp_path) / "red/dark.png")
+def test_the_survey_tells_of_12_bits_and_of_a_class_that_cannot_be_read(tmp_path):
+    Image.fromarray(np.arange(4096, dtype=np.uint16).reshape(64, 64)).save(folders(tmp_path) / "red/dark.png")
     picture(tmp_path / "zebra/a.png").write_bytes(b"")
-    dark, lost = surveyed("images", [tmp_path])[0].notes
-    assert "use at most 12" in dark
+    survey = surveyed("images", [tmp_path])[0]
+    (lost,) = survey.notes
+    assert "keep fewer than 32 grey levels" in survey.warnings[0]
     assert "a class has no example that can be read" in lost
 
 
@@ -275,12 +277,14 @@ def divided_sites(root, **parameters):
 def test_the_clients_of_a_partition_decode_each_picture_once_and_count_the_unreadable(
     tmp_path, monkeypatch, has_test_path
 ):
-    root, opened, check = folders(tmp_path / "all", count=40), [], _picture_listing.check_picture
+    root, opened, check = folders(tmp_path / "all", count=40), [], _picture_listing._measure_conversion
     parameters = {"testPath": str(folders(tmp_path / "held"))} if has_test_path else {}
     files = sorted(tmp_path.rglob("*.png"))
     for file in files[::4]:
         file.write_bytes(file.read_bytes()[:45])
-    monkeypatch.setattr(_picture_listing, "check_picture", lambda path, most: opened.append(path) or check(path, most))
+    monkeypatch.setattr(
+        _picture_listing, "_measure_conversion", lambda path, *rest: opened.append(path) or check(path, *rest)
+    )
     sites = divided_sites(root, **parameters)
     survey, _ = survey_here(sites)
     assert sorted(opened) == files

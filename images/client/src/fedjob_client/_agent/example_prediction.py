@@ -12,10 +12,11 @@ from fedjob_client.errors import DataError, ModelError
 from fedjob_client.program._examples import predict_examples
 from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
-from fedjob_client.site._examples import set_parameters
+from fedjob_client.site._examples import TEXT_COLUMNS, set_parameters
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_protocol._prediction_table import prediction_table
 from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.tables._keys import name_key
 from fedjob_protocol.tables.summary import IMAGES
 
 
@@ -26,24 +27,31 @@ def example_predictions(
     if not path.exists():
         raise DataError(f"there is no file or folder {path}")
     has_pictures = serving.data.name == IMAGES
-    names, inputs, notes = _pictures(path, own) if has_pictures else _texts(path, own)
     loaded = load_job(serving, Settings())
     trainer, model = loaded.trainer, loaded.model
     if not isinstance(trainer, TableTrainer) or model is None or model.preparation is None:
         raise ModelError(f"{serving.model_file} does not list its classes; ask the coordinator for the model")
+    window = model.preparation.design.window
+    names, inputs, notes = _pictures(path, own, window) if has_pictures else _texts(path, own)
     trainer.prepare(model.preparation)
     found = predict_examples(trainer, model.params, inputs)
     return prediction_table(found, {}, {"file" if has_pictures else "row": names}), notes
 
 
 def _texts(path: Path, own: Mapping[str, Any]) -> tuple[list[str], LazyExamples, list[str]]:
+    from fedjob_client.data._text_forms import COMPANIONS  # noqa: PLC0415
     from fedjob_client.data.text_files import read_texts  # noqa: PLC0415 - imports pyarrow
 
+    if named := {name_key(own[role]) for role in TEXT_COLUMNS if own.get(role) is not None}:
+        # As in training, a policy that names its columns offers no others.
+        own = {**own, "ignore": [*(own.get("ignore") or ()), *(key for key in COMPANIONS if key not in named)]}
     texts = read_texts(path, own)
     return [str(row + 1) for row in range(len(texts))], texts, []
 
 
-def _pictures(path: Path, own: Mapping[str, Any]) -> tuple[list[str], LazyExamples, list[str]]:
+def _pictures(
+    path: Path, own: Mapping[str, Any], window: tuple[float, float] | None
+) -> tuple[list[str], LazyExamples, list[str]]:
     from fedjob_client.data.picture_files import SUFFIXES, read_picture  # noqa: PLC0415 - Pillow is optional
 
     found = [*_visible_files(path)] if path.is_dir() else [path]
@@ -54,7 +62,7 @@ def _pictures(path: Path, own: Mapping[str, Any]) -> tuple[list[str], LazyExampl
 
     def read(row: int) -> Any:
         try:
-            return read_picture(files[row], **limit)
+            return read_picture(files[row], window=window, **limit)
         except DataError as error:
             raise DataError(f"{files[row]} {error}") from error
 

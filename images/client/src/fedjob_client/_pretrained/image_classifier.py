@@ -58,6 +58,12 @@ class ImageClassifierTrainer(Classifier):
         return {name: layer for name, layer in model.named_modules() if layer in heads}
 
     @override
+    def _prepare_export(self, model: Any) -> None:
+        preparation = self.context.preparation
+        if preparation is not None and preparation.design.window is not None:
+            model.config.fedjob_window = list(preparation.design.window)
+
+    @override
     def _batch(self, items: Sequence[Any]) -> dict[str, Any]:
         return dict(self.processor(list(items), return_tensors="pt"))
 

@@ -1,12 +1,13 @@
 """All that a client keeps of a folder or file of examples."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import numpy as np
 import xxhash
 
+from fedjob_client.data._split_column import RESERVED_NOTE, GivenSplit
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading.table import Column, Table
 
@@ -28,9 +29,22 @@ class Listing:
     is_usable: Array
     """False for a picture that was found unreadable, or an empty text."""
     is_held_out: Array | None = None
-    """Set if folders say so."""
+    """Set if folders or a column say so."""
+    is_reserved: Array | None = None
+    """Set if a column states the split: the rows of `is_held_out` that the job leaves out."""
+    class_doubts: tuple[str, ...] = ()
+    """Warnings that a list of the classes settles."""
     files: tuple[str, ...] = ()
     """The pictures that a table names."""
+
+    def with_split(self, split: GivenSplit | None) -> "Listing":
+        """Return the listing with the split that a column states, if there is one."""
+        if split is None:
+            return self
+        table = self.table
+        if split.is_reserved.any():
+            table = replace(table, notes=(*table.notes, RESERVED_NOTE))
+        return replace(self, table=table, is_held_out=split.is_held_out, is_reserved=split.is_reserved)
 
 
 def key_of(text: str) -> int:

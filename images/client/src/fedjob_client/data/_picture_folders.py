@@ -3,16 +3,20 @@
 import logging
 import os
 import unicodedata
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from fedjob_client.data._label_doubts import CONFIRM_CLASSES
+from fedjob_client.data._split_column import Side, is_split_column, side_of
 from fedjob_client.data.picture_files import SUFFIXES
 from fedjob_client.data.reading.keys import value_key
 from fedjob_client.data.reading.limits import check_limit
 from fedjob_client.errors import ColumnError, DataError
+from fedjob_protocol.errors import shortened
 
 MAX_FILES: Final = 5_000_000
 _MAX_DEPTH: Final = 50
@@ -25,9 +29,8 @@ _COMPANIONS: Final = frozenset(
     | {".parquet", ".html", ".log", ".py", ".ipynb", ".db", ".ini", ".cache"}
 )
 """Files that are clearly not pictures. All others are tried, so that a format we lack is counted."""
-_TRAINING: Final = ("train", "training")
-_HELD_OUT: Final = ("val", "valid", "validation", "dev", "eval", "test", "testing")
-"""In the order of preference: a job looks at its held-out examples in every round."""
+_PREFERRED: Final = ("train", "training", "val", "valid", "validation", "dev", "eval", "test", "testing")
+"""Among several folders for one side. A job looks at its held-out examples in every round, so it spares the test."""
 
 _log = logging.getLogger(__name__)
 
@@ -49,6 +52,9 @@ class Folder:
     files: list[Found]
     is_split: bool
     notes: list[str]
+    warnings: list[str]
+    class_doubts: list[str]
+    """Warnings that a list of the classes settles."""
 
 
 def composed(name: str) -> str:
@@ -82,7 +88,53 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
         if len(each) > depth + 1 or os.path.splitext(each[-1])[1].lower() in SUFFIXES  # noqa: PTH122
     ]
     _check_classes(root, files, depth, classes)
-    return Folder(files=files, is_split=len({*parts.values()}) == 2, notes=notes)
+    if not only_held_out:
+        notes += _left_out(root, kept, files)
+    subfolders = _subfolders(files, depth)
+    if subfolders:
+        notes.append("folders within a class are merged; if they are patients, set data.parameters.groupPattern")
+    return Folder(
+        files=files,
+        is_split=len({*parts.values()}) == 2,
+        notes=notes,
+        warnings=[*_ignored_split(subfolders)],
+        class_doubts=[*_classes_below(root, subfolders)],
+    )
+
+
+def _left_out(root: Path, paths: list[str], files: list[Found]) -> Iterator[str]:
+    """Yield a note if some paths are not among the files. Only the log has names, which may be those of patients."""
+    unused = set(paths) - {file.path for file in files}
+    if unused:
+        names = sorted({"/".join(path.split("/")[:2]) for path in unused})
+        _log.info("%s: %d files are left out: %s", root, len(unused), shortened([*map(repr, names)], 100))
+        yield "further folders or files are left out; the site's log names them"
+
+
+def _subfolders(files: list[Found], depth: int) -> list[set[str]]:
+    """Return the names of the folders within each class that has any."""
+    by_class: dict[str, set[str]] = {}
+    for file in files:
+        if names := file.path.lower().split("/")[depth + 1 : -1]:
+            by_class.setdefault(file.label, set()).update(names)
+    return list(by_class.values())
+
+
+def _ignored_split(subfolders: list[set[str]]) -> Iterator[str]:
+    sides = {side_of(name) for names in subfolders for name in names} - {None}
+    if Side.TRAINING in sides and len(sides) > 1:
+        problem = "folders such as train and test are within the classes, so the job may train on test pictures"
+        yield f"{problem}; put the classes into these folders instead"
+
+
+def _classes_below(root: Path, subfolders: list[set[str]]) -> Iterator[str]:
+    """Yield a warning if the classes have the same folders, as sites or folds with the real classes do."""
+    occurrences = Counter(name for names in subfolders for name in names if side_of(name) is None)
+    shared = sorted(name for name, count in occurrences.items() if count > max(1, len(subfolders) / 2))
+    if len(shared) > 1:
+        _log.info("%s: several classes have the folders %s", root, shortened([*map(repr, shared)], 20))
+        problem = "the folders that are taken for classes have subfolders with the same names, which may be the classes"
+        yield f"{problem}; move those up, or call the upper folders train and test; {CONFIRM_CLASSES}"
 
 
 def _walk(folder: str, prefix: str, above: set[str], depth: int) -> Iterator[str]:
@@ -106,18 +158,23 @@ def _walk(folder: str, prefix: str, above: set[str], depth: int) -> Iterator[str
 def _parts(steps: list[list[str]], notes: list[str], *, only_held_out: bool) -> dict[str, bool]:
     """Return the folders such as ``train`` that are used, and whether each is held out. A class may be a train too."""
     tops = {each[0] for each in steps if len(each) > 1}
-    with_classes = {each[0].lower(): each[0] for each in steps if len(each) > 2}
-    train = next((with_classes[name] for name in _TRAINING if name in with_classes), None)
-    held = next((with_classes[name] for name in _HELD_OUT if name in with_classes), None)
-    is_beside = len(tops) == 1 or any(top.lower() in _HELD_OUT for top in tops)
-    if train is None or not is_beside:
-        return {held: False} if held is not None and all(top.lower() in _HELD_OUT for top in tops) else {}
-    parts = {train: False} if held is None else {held: False} if only_held_out else {train: False, held: True}
-    if held is not None:
-        notes.append(f"the pictures in the folder {held.lower()} are held out (data.parameters.testPath)")
-    if tops - {train, held}:
-        notes.append(f"further folders beside {' and '.join(at.lower() for at in (train, held) if at)} are left out")
-    return parts
+    with_classes = {each[0].lower(): each[0] for each in steps if len(each) > 2}.values()
+    train = _preferred(with_classes, [Side.TRAINING])
+    held = _preferred(with_classes, [Side.VALIDATION, Side.TEST])
+    held_out_tops = {top for top in tops if side_of(top) in (Side.VALIDATION, Side.TEST)}
+    if train is None or not (len(tops) == 1 or held_out_tops):
+        return {held: False} if held is not None and held_out_tops == tops else {}
+    if held is None:
+        return {train: False}
+    notes.append(f"the pictures in the folder {held.lower()} are held out (data.parameters.testPath)")
+    return {held: False} if only_held_out else {train: False, held: True}
+
+
+def _preferred(names: Collection[str], sides: list[Side]) -> str | None:
+    """Return the folder that stands for one of some sides; a plain name goes before one such as ``test_set``."""
+    plain = [name for word in _PREFERRED for name in names if name.lower() == word and side_of(name) in sides]
+    others = [name for side in sides for name in names if side_of(name) is side]
+    return next(iter(plain + others), None)
 
 
 def _check_classes(root: Path, files: list[Found], depth: int, classes: frozenset[str]) -> None:
@@ -133,6 +190,10 @@ def _check_classes(root: Path, files: list[Found], depth: int, classes: frozense
             problem += "join them, or rename one; the site's log names them"
             raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
     keys = {value_key(label) for label in {label for _, label in labelled}}
+    if is_split_column("", keys) and not keys <= classes:
+        problem = "has folders such as train and test without classes in them; give each class a folder there, or "
+        problem += f"name a table of files and labels; {CONFIRM_CLASSES}"
+        raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
     if len(keys) == 1 and not keys & classes and all(len(steps) == depth + 3 for steps, _ in labelled):
         problem = "has only one folder, with further folders in it; if those are the classes, name that folder in "
         problem += "data.path; if it is a class, list all classes in data.parameters.classes"

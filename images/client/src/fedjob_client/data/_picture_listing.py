@@ -2,7 +2,7 @@
 
 import logging
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -14,24 +14,32 @@ import pyarrow as pa
 from fedjob_client.data._listing import Listing, keys_of
 from fedjob_client.data._offer import Offer
 from fedjob_client.data._picture_folders import composed, list_folder
+from fedjob_client.data._picture_losses import Conversion, described, usual_range
 from fedjob_client.data._picture_tables import FILE_NAMES, columns_of, locate
 from fedjob_client.data._records import LABEL_NAMES, Records
+from fedjob_client.data._unused_columns import with_unused_columns
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.downloads import copy_folder_of
 from fedjob_client.data.images import ImagesParameters
-from fedjob_client.data.picture_files import TooManyPixelsError, UnreadablePictureError, check_picture, read_picture
+from fedjob_client.data.picture_files import (
+    TooManyPixelsError,
+    UnreadablePictureError,
+    _measure_conversion,
+    read_picture,
+)
 from fedjob_client.data.reading.grid import Grid
 from fedjob_client.data.reading.keys import name_key, value_key
 from fedjob_client.data.reading.objects import text_of
 from fedjob_client.data.reading.options import FileFormat, Wanted
 from fedjob_client.data.reading.reader import interpreted, naming
+from fedjob_client.data.reading.table import Table
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
+from fedjob_protocol.errors import shortened
 
 if TYPE_CHECKING:
     from PIL.Image import Image
 
 _CHUNK: Final = 64
-_WHITE_OF_12_BITS: Final = 16
 _MAX_NAMED: Final = 1000
 """Unreadable files in the log."""
 _IN_LOG: Final = "the site's log names it"
@@ -44,11 +52,12 @@ class _Pictures:
     folder: Path
     paths: Sequence[str]
     max_pixels: int
+    window: tuple[float, float] | None
 
     def __call__(self, row: int) -> "Image":
         path = self.folder / self.paths[row]
         try:
-            return read_picture(path, max_pixels=self.max_pixels)
+            return read_picture(path, max_pixels=self.max_pixels, window=self.window)
         except DataError as error:
             _log.error("%s: %s", path, error)
             remedy = "leave the files as they are while a job runs"
@@ -61,22 +70,32 @@ def list_pictures(
     """List pictures without opening them, which `checked` does; raise `ClientError` if they cannot be used."""
     if offer and "groupPattern" in offer.chosen:  # it could search the names, or never end
         raise RefusedError("data: only the site's policy may set groupPattern; remove it from the job")
+    if settings.window is not None and settings.window[0] >= settings.window[1]:
+        raise SettingsError("data.parameters.window: expected the lowest and then the highest value, as in [0, 4095]")
     if not path.exists():
         raise DataError(f"{path}: there is no such folder or file; correct data.path")
     if path.is_dir() and not any(path.glob("*.parquet") if settings.file is not None else ()):
         return _of_folder(path, settings, only_held_out=only_held_out)
-    usual = [*FILE_NAMES, *LABEL_NAMES]
-    records = Records(path, settings, offer, [settings.file, settings.label, settings.group, settings.user, *usual])
+    return _of_table(path, settings, offer, only_held_out=only_held_out)
+
+
+def _of_table(path: Path, settings: ImagesParameters, offer: Offer | None, *, only_held_out: bool) -> Listing:
+    roles = [settings.file, settings.label, settings.group, settings.user, settings.split]
+    records = Records(path, settings, offer, [*roles, *FILE_NAMES, *LABEL_NAMES])
     file, label, group = columns_of(records, settings)
     notes = [] if settings.label is not None else [f"the label is column {label!r} (data.parameters.label)"]
     table, column = records.labelled(label, notes)
     table = replace(table, users=records.users(settings.user, [file, label, group]))
+    split = records.split_key(is_optional=only_held_out)
+    user = None if settings.user is None else name_key(settings.user)
+    seeks_split = split is None and not only_held_out
+    table = with_unused_columns(table, records, [file, label, group, user, split], seeks_split=seeks_split)
     names = [name.strip() for name in records.texts(file)]
     groups = _patients(path, names, settings) if group is None else records.groups(group)
     copy_folder_of(path)
-    pictures = _Pictures(*locate(path.absolute(), names), settings.max_pixels)
+    pictures = _Pictures(*locate(path.absolute(), names), settings.max_pixels, settings.window)
     keys = keys_of(composed(name).replace("\\", "/") for name in names)
-    return Listing(
+    listing = Listing(
         table=table,
         label=column,
         read=pictures,
@@ -86,6 +105,7 @@ def list_pictures(
         is_usable=np.ones(table.rows, bool),
         files=tuple(f"{pictures.folder}/{name}" if name[:1] != "/" else name for name in pictures.paths if name),
     )
+    return listing.with_split(records.split(split, [file, label, group]))
 
 
 def _of_folder(path: Path, settings: ImagesParameters, *, only_held_out: bool) -> Listing:
@@ -97,6 +117,9 @@ def _of_folder(path: Path, settings: ImagesParameters, *, only_held_out: bool) -
         raise ColumnError(f"{path}: {problem}", problem)
     named = range(settings.classes) if isinstance(settings.classes, int) else settings.classes or ()
     folder = list_folder(path, only_held_out=only_held_out, classes=frozenset(map(value_key, named)))
+    if settings.split is not None and not (folder.is_split or only_held_out):
+        problem = "a folder has no column for data.parameters.split; put the classes into folders train and test"
+        raise ColumnError(f"{path}: {problem}", problem)
     paths, key = [file.path for file in folder.files], name_key("label" if settings.label is None else settings.label)
     cells = pa.array([text_of(file.label) for file in folder.files], pa.string())
     grid = Grid(names=[key], columns=[cells], header=0, line_of=lambda _: 0)
@@ -105,9 +128,10 @@ def _of_folder(path: Path, settings: ImagesParameters, *, only_held_out: bool) -
     wanted, groups = Wanted(categorical=frozenset([key]), allows_idle_rules=True), _patients(path, paths, settings)
     with naming(str(path)):
         table = interpreted(str(path), grid, form, wanted, folder.notes)
-    pictures = _Pictures(path.absolute(), paths, settings.max_pixels)
+    pictures = _Pictures(path.absolute(), paths, settings.max_pixels, settings.window)
     return Listing(
-        table=table,
+        table=replace(table, warnings=(*table.warnings, *folder.warnings)),
+        class_doubts=tuple(folder.class_doubts),
         label=table.columns[key],
         read=pictures,
         keys=keys_of(map(composed, paths)),
@@ -135,8 +159,22 @@ def _patients(source: Path, paths: Sequence[str], settings: ImagesParameters) ->
     return keys_of(map(value_key, patients))
 
 
-def checked(listing: Listing, rows: Array, threads: int) -> tuple[Array, tuple[str, ...]]:
-    """Decode some pictures, so that none fails in a round. Return the rows that cannot be read, and notes.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Checked:
+    """The result of decoding some pictures."""
+
+    unreadable: Array
+    """Their rows."""
+    notes: Sequence[str]
+    warnings: Sequence[str]
+
+    def told_in(self, table: Table) -> Table:
+        """Return a table with these notes and warnings."""
+        return replace(table, notes=(*table.notes, *self.notes), warnings=(*table.warnings, *self.warnings))
+
+
+def checked(listing: Listing, rows: Array, threads: int, *, is_member: bool) -> Checked:
+    """Decode some pictures, so that none fails in a round, and measure what their conversion loses.
 
     Raises:
         ClientError: A picture is too large, or Pillow is missing.
@@ -144,7 +182,7 @@ def checked(listing: Listing, rows: Array, threads: int) -> tuple[Array, tuple[s
     source, pictures = listing.table.source, listing.read
     assert isinstance(pictures, _Pictures)
 
-    def check_some(start: int) -> list[str | int | None]:
+    def check_some(start: int) -> list[str | Conversion]:
         return [_check(source, pictures, row) for row in rows[start : start + _CHUNK]]
 
     with ThreadPoolExecutor(threads) as pool:  # an error cancels the chunks that have not begun
@@ -154,17 +192,26 @@ def checked(listing: Listing, rows: Array, threads: int) -> tuple[Array, tuple[s
         _log.warning("%s is left out: it %s", text_of(pictures.folder / pictures.paths[rows[at]]), found[at])
     if len(unreadable) > _MAX_NAMED:
         _log.warning("%s: %d further files are left out", source, len(unreadable) - _MAX_NAMED)
-    notes: tuple[str, ...] = ()
-    if max((each for each in found if isinstance(each, int)), default=255) <= _WHITE_OF_12_BITS:
-        notes += ("the pictures with 16 bits use at most 12 of them, so they are read as almost black; rescale them",)
-    return rows[unreadable], notes
+    lossy = {row: each for row, each in zip(rows, found, strict=True) if isinstance(each, Conversion) and each.losses}
+    _log_losses(source, pictures, lossy)
+    notes, warnings = described([each for each in found if isinstance(each, Conversion)], tells_range=not is_member)
+    return Checked(unreadable=rows[unreadable], notes=notes, warnings=warnings)
 
 
-def _check(source: str, pictures: _Pictures, row: int) -> str | int | None:
+def _log_losses(source: str, pictures: _Pictures, lossy: Mapping[int, Conversion]) -> None:
+    if not lossy:
+        return
+    names = shortened([text_of(pictures.paths[row]) for row in lossy], 20)
+    _log.info("%s: %d pictures lose content when they are converted: %s", source, len(lossy), names)
+    if value_range := usual_range([*lossy.values()]):
+        _log.info("%s: %s", source, value_range)
+
+
+def _check(source: str, pictures: _Pictures, row: int) -> str | Conversion:
     """Return why a picture cannot be read, or else the result of its check."""
     path = pictures.folder / pictures.paths[row]
     try:
-        return check_picture(path, pictures.max_pixels)
+        return _measure_conversion(path, pictures.max_pixels, pictures.window)
     except UnreadablePictureError as error:
         return str(error)
     except TooManyPixelsError as error:

@@ -38,7 +38,8 @@ def columns_of(records: Records, settings: ImagesParameters) -> tuple[str, str, 
     else:
         raise records.lacks("that alone has the paths of pictures", "name it in data.parameters.file")
     user = None if settings.user is None else records.key(settings.user, "user")
-    others = [key for key in records.keys if key not in (file, group, user)]
+    split = records.split_key(is_optional=True)
+    others = [key for key in records.keys if key not in (file, group, user, split)]
     if settings.label is not None:
         label = records.key(settings.label, "label")
     elif len(found := [key for key in others if key in LABEL_NAMES] or others) == 1 and records.has_names:

@@ -15,8 +15,10 @@ import pyarrow.compute as pc
 
 from fedjob_client.data._example_parameters import ExampleParameters
 from fedjob_client.data._json_lines import JsonLines, json_lines, unpacked_start
+from fedjob_client.data._label_doubts import merged_codes
 from fedjob_client.data._listing import keys_of
 from fedjob_client.data._offer import Offer
+from fedjob_client.data._split_column import GivenSplit, given_split
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading._recoding import recoded
 from fedjob_client.data.reading._user_ids import user_keys
@@ -70,13 +72,19 @@ class Records:
         settings: How it is read.
         offer: A member's terms.
         names: The columns that may be used; they help to find the header.
+        nested: Keys of further columns whose lists are read.
 
     Raises:
         ClientError: It cannot be read.
     """
 
     def __init__(
-        self, source: Path | bytes, settings: ExampleParameters, offer: Offer | None, names: Sequence[Cell | None]
+        self,
+        source: Path | bytes,
+        settings: ExampleParameters,
+        offer: Offer | None,
+        names: Sequence[Cell | None],
+        nested: Iterable[str] = (),
     ) -> None:
         self.name, self._offer = str(source) if isinstance(source, Path) else "the file", offer
         self._expected = frozenset(name_key(name) for name in names if name is not None)
@@ -91,7 +99,7 @@ class Records:
         }
         self._lines: JsonLines | None = None
         with self._discreetly():
-            self._grid = self._read(source)
+            self._grid = self._read(source, nested)
         renamed = {source: key for key, source in self._sources.items()}
         found = (name_key(self._grid.name(place)) for place in range(len(self._grid.columns)))
         self._all = [renamed.get(key, "" if key in self._sources else key) for key in found]
@@ -99,12 +107,12 @@ class Records:
         self.keys = [key for key in self._all if key not in self._ignored and (not strict or strict.shows(key))]
         """Of the columns that the job may use."""
 
-    def _read(self, source: Path | bytes) -> Grid:
+    def _read(self, source: Path | bytes, nested: Iterable[str]) -> Grid:
         if (lines := json_lines(source, self._settings.encoding)) is not None:
             self._lines = lines
             return lines.scan()
         names = frozenset(key for key in self._expected if not key.isdecimal())
-        wanted = Wanted(expected=names, only=self._expected, nested=self._expected | {*self._sources.values()})
+        wanted = Wanted(expected=names, only=self._expected, nested=self._expected | {*self._sources.values(), *nested})
         form = self._settings
         if form.header is None and form.columns is None and (delimiter := _delimiter_of_names(source, names)):
             form = form.model_copy(update={"header": 1, "delimiter": form.delimiter or delimiter})
@@ -122,9 +130,8 @@ class Records:
     def key(self, name: Cell, role: str) -> str:
         """Return the key of a column; raise `ColumnError` if the file lacks it, or withholds it."""
         # A site may withhold its patients from jobs, and still keep their examples together.
-        known = (
-            self._all if role in ("group", "user") and not (self._offer and role in self._offer.chosen) else self.keys
-        )
+        is_chosen_by_job = self._offer is not None and role in self._offer.chosen
+        known = self._all if role in ("group", "user", "split") and not is_chosen_by_job else self.keys
         if (key := name_key(name)) not in known:
             near = near_names(key, self.keys) if self.has_names else []
             remedy = f"if you mean {near[0]!r}, correct" if near else "correct"
@@ -137,6 +144,11 @@ class Records:
     def has_names(self) -> bool:
         """False if the names may be the cells of the first example."""
         return not self._grid.header or bool(self._settings.columns) or not self._expected.isdisjoint(self._all)
+
+    @property
+    def may_tell_names(self) -> bool:
+        """False if names have to stay in the log. A member shows jobs only the columns that its policy names."""
+        return self._offer is None and self.has_names
 
     def lacks(self, what: str, remedy: str) -> ColumnError:
         """Return the error for a missing column."""
@@ -169,7 +181,9 @@ class Records:
             raise ColumnError(f"{self.name}: column {label!r} is empty; name another label", "its label is empty")
         if label is None:
             return table, None
-        column, cells = table.columns[label], distinct(grid.columns[self._all.index(label)])[1]
+        column = table.columns[label]
+        spellings, cells = distinct(grid.columns[self._all.index(label)])
+        table = replace(table, warnings=(*table.warnings, *merged_codes(spellings.to_pylist())))
         if len(np.unique(cells[column.values >= 0])) > len(column.levels):
             note = "labels that are spelt differently, such as Cat and cat, count as one class (data.parameters.recode)"
             table = replace(table, notes=(*table.notes, note))
@@ -177,16 +191,34 @@ class Records:
 
     def groups(self, key: str) -> Array:
         """Return a hash of each row's patient; raise `ColumnError` if one has none."""
-        grid = self._filled(key)
-        with self._discreetly():
-            grid = recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), [])
-        cells = grid.columns[self._all.index(key)].cast(pa.string()).fill_null("").to_pylist()
+        cells = self._recoded_texts(key)
         patients, given = list(map(value_key, cells)), self._settings.missing_values
         gaps = {"", *(GAPS if given is None else map(value_key, given))}
         if (row := next((row for row, patient in enumerate(patients) if patient in gaps), None)) is not None:
             problem = f"no patient in column {key!r}, so it cannot be kept with the others; fill it in"
             raise ColumnError(f"{self.name}: line {self.line_of(row)} has {problem}", f"an example has {problem}")
         return keys_of(patients)
+
+    def split_key(self, *, is_optional: bool) -> str | None:
+        """Return the key of the column that ``split`` names; raise `ColumnError` if the file has to have it."""
+        name = self._settings.split
+        if name is None or (is_optional and name_key(name) not in self._all):
+            return None
+        return self.key(name, "split")
+
+    def split(self, key: str | None, others: Iterable[str | None]) -> GivenSplit | None:
+        """Return the split in a column that is none of the ``others``; raise `ClientError`."""
+        if key is None:
+            return None
+        if key in others:
+            raise SettingsError("data.parameters.split: its column has another role too; name another")
+        return given_split(key, self._recoded_texts(key), self.name, self.line_of)
+
+    def _recoded_texts(self, key: str) -> list[str]:
+        grid = self._filled(key)
+        with self._discreetly():
+            grid = recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), [])
+        return list(grid.columns[self._all.index(key)].cast(pa.string()).fill_null("").to_pylist())
 
     def users(self, name: Cell | None, others: Iterable[str | None]) -> Array | None:
         """Return a hash of each row's user, from a column that is none of the ``others``; raise `ClientError`."""

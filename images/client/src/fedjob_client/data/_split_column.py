@@ -70,7 +70,8 @@ def given_split(key: str, cells: Sequence[str], source: str, line_of: Callable[[
         fault = "an unknown word" if cells[row].strip() else "a gap"
         remedy = "write train, validation or test, or map the values with data.parameters.recode"
         problem = f"{fault} in column {key!r} (data.parameters.split); {remedy}"
-        raise ColumnError(f"{source}: line {line_of(row)} has {problem}", f"a row has {problem}")
+        public = f"a row has {fault} in the column of data.parameters.split; {remedy}"  # a site may withhold it
+        raise ColumnError(f"{source}: line {line_of(row)} has {problem}", public)
     is_held_out = np.array([sides[cell] is not Side.TRAINING for cell in cells], bool)
     is_test = np.array([sides[cell] is Side.TEST for cell in cells], bool)
     has_validation = Side.VALIDATION in sides.values()

@@ -2,16 +2,16 @@
 
 import json
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, Protocol, TypeAlias
 
+from fedjob_client.data._chat_messages import Chat, NoExampleError, chat_of
 from fedjob_client.data.examples import PromptAnswer
 from fedjob_client.data.reading.objects import text_of
 from fedjob_client.data.reading.options import Cell
 from fedjob_client.data.texts import TextsParameters
-from fedjob_client.errors import DataError, SettingsError
+from fedjob_client.errors import SettingsError
 
-Chat: TypeAlias = list[dict[str, str]]
 Example: TypeAlias = str | PromptAnswer | Chat
 
 _PAIRS: Final = (
@@ -31,12 +31,13 @@ _USUAL: Final[tuple[Mapping[str, str], ...]] = (
 _CONTEXTS: Final = ("input", "context")
 """Beside an instruction or a question, the answer depends on these."""
 USUAL_NAMES: Final = (*dict.fromkeys(name for form in _USUAL for name in form.values()), *_CONTEXTS)
-_ROLES: Final = {"human": "user", "gpt": "assistant"}
-"""As ShareGPT names them."""
-
-
-class NoExampleError(DataError):
-    """A value does not have the form of its column. The message goes on from a line's number, and quotes nothing."""
+COMPANIONS: Final = (*_CONTEXTS, "tools")
+"""Columns that `with_companions` adds to a form."""
+ESSENTIAL: Final = frozenset(
+    {*COMPANIONS, "instruction", "system", "system_prompt", "history", "functions", "documents", "image", "images"}
+    | {"label", "chosen", "rejected", "choices", "options"}
+)
+"""Usual columns that change what a chat or an answer means."""
 
 
 def named_form(settings: TextsParameters) -> dict[str, Cell]:
@@ -56,10 +57,19 @@ def usual_form(keys: Collection[str], *, has_label: bool, needs_answer: bool) ->
     forms = [form for form in _USUAL if "text" in form or not has_label]
     if not needs_answer:
         forms += [{"prompt": form["prompt"]} for form in forms if "prompt" in form]
-    form = next((dict(form) for form in forms if all(name in keys for name in form.values())), None)
-    if form and form.get("prompt") in ("instruction", "question"):
-        form |= next(({"context": name} for name in _CONTEXTS if name in keys), {})
-    return form
+    form = next((form for form in forms if all(name in keys for name in form.values())), None)
+    return None if form is None else with_companions(form, keys)
+
+
+def with_companions(form: Mapping[str, str], keys: Collection[str]) -> dict[str, str]:
+    """Return a form with the context of its instruction or question, or with the tools of its chat."""
+    free = set(keys) - set(form.values())
+    context = next((name for name in _CONTEXTS if name in free), None)
+    if context and form.get("prompt") in ("instruction", "question"):
+        return {**form, "context": context}
+    if "messages" in form and "tools" in free:
+        return {**form, "tools": "tools"}
+    return dict(form)
 
 
 class _Rows(Protocol):
@@ -73,6 +83,8 @@ class Examples:
 
     cells: _Rows
     form: Mapping[str, str]
+    unused_keys: set[str] = field(default_factory=set)
+    """Of the messages that have been read."""
 
     def __call__(self, row: int) -> Example:
         return self._example(self.cells(row))
@@ -82,7 +94,8 @@ class Examples:
 
     def _example(self, cells: Mapping[str, object]) -> Example:
         if "messages" in self.form:
-            return chat_of(cells[self.form["messages"]])
+            tools = cells[self.form["tools"]] if "tools" in self.form else None
+            return chat_of(cells[self.form["messages"]], tools, self.unused_keys)
         texts = {role: _text(cells[key], key) for role, key in self.form.items()}
         if "text" in texts:
             return texts["text"]
@@ -96,38 +109,17 @@ def _text(value: object, key: str) -> str:
     return "" if value != value else text_of(value)  # noqa: PLR0124 - pandas writes NaN for a gap
 
 
-def chat_of(value: object) -> Chat:
-    """Return the messages of a list, or of its JSON; raise `NoExampleError`."""
-    if isinstance(value, str):
-        try:
-            value = json.loads(value.strip() or "[]", strict=False)
-        except (ValueError, RecursionError):
-            raise NoExampleError("has messages that are not valid JSON; write them with json.dumps") from None
-    if not isinstance(value, list | None):
-        raise NoExampleError("has no list of messages; expected objects with role and content in square brackets")
-    return [_message(each) for each in value or ()]
-
-
-def _message(value: object) -> dict[str, str]:
-    given = value if isinstance(value, dict) else {}
-    role, content = given.get("role", given.get("from")), given.get("content", given.get("value"))
-    if isinstance(content, list) and all(isinstance(at, dict) and isinstance(at.get("text"), str) for at in content):
-        content = "".join(part["text"] for part in content)
-    if not (isinstance(role, str) and role.strip() and isinstance(content, str)):
-        raise NoExampleError("has a message without a role, or whose content is no text; correct or remove it")
-    role = text_of(role).strip().lower()
-    return {"role": _ROLES.get(role, role), "content": text_of(content)}
-
-
 def parts_of(example: Example) -> list[str]:
     """Return all texts of an example."""
     if isinstance(example, list):
-        return [message["content"] for message in example]
+        tools = [message[key] for message in example for key in ("tools", "tool_calls") if key in message]
+        return [message["content"] for message in example] + [json.dumps(each, ensure_ascii=False) for each in tools]
     return [example] if isinstance(example, str) else [*example]
 
 
 def teaches(example: Example) -> bool:
     """Return whether an example has something to learn."""
     if isinstance(example, list):
-        return any(message["role"] == "assistant" and message["content"].strip() for message in example)
+        answers = (message for message in example if message["role"] == "assistant")
+        return any(answer["content"].strip() or "tool_calls" in answer for answer in answers)
     return bool((example if isinstance(example, str) else example.answer).strip())

@@ -8,6 +8,7 @@ from fedjob_client.data._example_parameters import ColumnName, ExampleParameters
 from fedjob_client.data.dataset import Source
 from fedjob_client.data.table import NotSurveyedError
 from fedjob_protocol.declaration import built_in
+from fedjob_protocol.wire import Number
 
 
 class ImagesParameters(ExampleParameters):
@@ -19,6 +20,8 @@ class ImagesParameters(ExampleParameters):
     """A regular expression that finds the patient in a picture's path: its first bracket, or all that it matches."""
     max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = 64_000_000
     """Most pixels of a picture."""
+    window: tuple[Number, Number] | None = None
+    """The stored values that become black and white in a grey picture with more than 8 bits."""
 
 
 @built_in("images", ImagesParameters, needs_path=True)

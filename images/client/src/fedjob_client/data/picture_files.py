@@ -2,7 +2,8 @@
 
 import io
 import os
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
@@ -10,6 +11,9 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
+from fedjob_client.data import _picture_losses, _png_metadata
+from fedjob_client.data._picture_losses import Conversion, Loss
+from fedjob_client.data.dataset import Array
 from fedjob_client.data.images import ImagesParameters
 from fedjob_client.errors import DataError
 
@@ -25,8 +29,11 @@ SUFFIXES: Final = frozenset(
 )
 _WHITE: Final = {"I": 65535, "F": 1}
 """By the first letter of a mode with more than 8 bits."""
-_ALWAYS_CONVERTED: Final = ("L", "RGB", "RGBA")
+_ALWAYS_CONVERTED: Final = ("L", "RGB")
 """Modes whose conversion cannot fail, so that a check can leave it out."""
+_ORIENTATION_TAG: Final = 274
+_PHOTOMETRIC_TAG: Final = 262
+_WHITE_IS_ZERO: Final = 0
 
 
 class UnreadablePictureError(DataError):
@@ -37,27 +44,83 @@ class TooManyPixelsError(DataError):
     """A picture is beyond the limit."""
 
 
-def read_picture(source: Path | bytes, *, max_pixels: int = MAX_PIXELS) -> "Image":
+def read_picture(
+    source: Path | bytes, *, max_pixels: int = MAX_PIXELS, window: Sequence[float] | None = None
+) -> "Image":
     """Return the first picture of a file, upright and in RGB, on white where it is transparent.
+
+    ``window`` has the stored values that become black and white in a grey picture with more than 8 bits.
 
     Raises:
         DataError: It cannot be read, or has too many pixels, which is seen before it is decoded. The message goes on
             from the file's name, as in "is cut off".
     """
     with _opened(source, max_pixels) as picture:
-        return _plain(picture)
+        return _plain(picture, window)
 
 
 def check_picture(source: Path, max_pixels: int) -> int | None:
-    """Raise what `read_picture` would, at a lower cost. Of a picture with 16 bits, return the lightest result."""
+    """Raise what `read_picture` would. Of a picture with 16 bits, return the lightest result."""
     with _opened(source, max_pixels) as picture:
-        picture.draft(None, (1, 1))  # a JPEG is still read to its end
-        if picture.mode in _ALWAYS_CONVERTED and "transparency" not in picture.info:
-            picture.load()
-            _turn(picture)
-            return None
-        plain = _plain(picture)
+        plain = _plain(picture, None)
         return int(np.asarray(plain).max()) if picture.mode[0] == "I" else None
+
+
+def _measure_conversion(source: Path, max_pixels: int, window: Sequence[float] | None) -> Conversion:
+    """Return what `read_picture` loses of a file, and raise what it would, at a lower cost."""
+    with _opened(source, max_pixels) as picture:
+        has_deep_channels = _has_deep_channels(picture)
+        picture.draft(None, (1, 1))  # a JPEG is still read to its end
+        picture.load()
+        losses = []
+        value_range = None
+        if picture.mode[0] in _WHITE:
+            stored = _sample(picture)
+            if _picture_losses.loses_levels(stored, _sample(_in_8_bits(picture, window))):
+                losses.append(Loss.GREY_LEVELS)
+            value_range = _picture_losses.bulk_range(stored)
+        elif has_deep_channels:
+            levels = _picture_losses.level_count(_sample(picture))
+            if window is not None or levels < _picture_losses.FEWEST_LEVELS:
+                losses.append(Loss.LOW_BITS)
+        elif picture.has_transparency_data:
+            if _vanishes_on_white(picture):
+                losses.append(Loss.TRANSPARENCY)
+        elif picture.mode not in _ALWAYS_CONVERTED:
+            _plain(picture, window)
+        if _has_further_frames(picture):
+            losses.append(Loss.FRAMES)
+        return Conversion(losses=tuple(losses), value_range=value_range)
+
+
+def _sample(picture: "Image") -> Array:
+    return _picture_losses.sampled(np.asarray(picture))
+
+
+def _has_deep_channels(picture: "Image") -> bool:
+    """Return whether a picture that is not yet decoded has 16 bits in each channel. Pillow keeps 8 of a colour."""
+    decoders = str(getattr(picture, "tile", ""))
+    return re.search(r";16[BLN]", decoders) is not None
+
+
+def _vanishes_on_white(picture: "Image") -> bool:
+    stored = picture.convert("RGBA")
+    is_opaque = not any(stored.getchannel("A").histogram()[:-1])
+    if is_opaque or stored.getcolors(1):
+        return False
+    return _plain(picture, None).getcolors(1) is not None
+
+
+def _has_further_frames(picture: "Image") -> bool:
+    """Return whether a second frame has the size of the first. Cameras and scanners add previews."""
+    if picture.format == "MPO":
+        return False
+    size = picture.size
+    try:
+        picture.seek(1)
+    except Exception:  # noqa: BLE001 - there is none, or it is damaged; the first frame is whole
+        return False
+    return picture.size == size
 
 
 @cache
@@ -79,7 +142,7 @@ def _opened(source: Path | bytes, max_pixels: int) -> Iterator["Image"]:
     if isinstance(source, Path) and not os.path.isfile(source):  # noqa: PTH113 - it never raises; a pipe would block
         raise UnreadablePictureError("is missing, or no file")
     try:
-        with Image.open(source if isinstance(source, Path) else io.BytesIO(source), formats=formats) as picture:
+        with _open(source, formats) as picture:
             if (pixels := picture.width * picture.height) <= max_pixels:
                 yield picture
                 return
@@ -95,13 +158,27 @@ def _opened(source: Path | bytes, max_pixels: int) -> Iterator["Image"]:
     raise TooManyPixelsError(f"has {pixels:,} pixels, {limit}")
 
 
-def _plain(picture: "Image") -> "Image":
+def _open(source: Path | bytes, formats: tuple[str, ...]) -> "Image":
+    from PIL import Image, UnidentifiedImageError  # noqa: PLC0415
+
+    try:
+        return Image.open(source if isinstance(source, Path) else io.BytesIO(source), formats=formats)
+    except UnidentifiedImageError:
+        with source.open("rb") if isinstance(source, Path) else io.BytesIO(source) as file:
+            if file.read(len(_png_metadata.SIGNATURE)) != _png_metadata.SIGNATURE:
+                raise
+            file.seek(0)
+            repaired = _png_metadata.without_damaged_metadata(file.read())
+        return Image.open(io.BytesIO(repaired), formats=formats)
+
+
+def _plain(picture: "Image", window: Sequence[float] | None) -> "Image":
     from PIL import Image  # noqa: PLC0415
 
     picture.load()
     turn = _turn(picture)
     if picture.mode[0] in _WHITE:
-        picture = _in_8_bits(picture)
+        picture = _in_8_bits(picture, window)
     if picture.has_transparency_data:
         picture = Image.alpha_composite(Image.new("RGBA", picture.size, "white"), picture.convert("RGBA"))
     plain = picture.convert("RGB")
@@ -112,14 +189,30 @@ def _plain(picture: "Image") -> "Image":
 def _turn(picture: "Image") -> str | None:
     """Return the transposition that makes a picture upright. Pillow's own function fails on odd tags beside it."""
     turns = ("FLIP_LEFT_RIGHT", "ROTATE_180", "FLIP_TOP_BOTTOM", "TRANSPOSE", "ROTATE_270", "TRANSVERSE", "ROTATE_90")
-    return dict(enumerate(turns, 2)).get(picture.getexif().get(0x0112, 1))
+    try:
+        return dict(enumerate(turns, 2)).get(picture.getexif().get(_ORIENTATION_TAG, 1))
+    except Exception:  # noqa: BLE001 - damaged metadata raise many kinds, and must not cost the pixels
+        return None
 
 
-def _in_8_bits(picture: "Image") -> "Image":
-    """Scale by the range of the format, so that a dark picture stays darker than a light one. Pillow would clip."""
+def _in_8_bits(picture: "Image", window: Sequence[float] | None) -> "Image":
+    """Scale by a window or by the range of the format, so that a dark picture stays darker than a light one."""
     from PIL import Image  # noqa: PLC0415
 
-    values, white = np.asarray(picture), _WHITE[picture.mode[0]]
-    if not 0 <= values.min() <= values.max() <= white:
-        raise UnreadablePictureError(f"has values outside of 0 to {white}, so white is not known; save it with 16 bits")
-    return Image.fromarray(np.rint(values * np.float32(255 / white)).astype(np.uint8))
+    values = np.asarray(picture)
+    if window is None:
+        white = _WHITE[picture.mode[0]]
+        if not 0 <= values.min() <= values.max() <= white:
+            problem = f"has values outside of 0 to {white}, so white is not known"
+            raise UnreadablePictureError(f"{problem}; set data.parameters.window")
+        scaled = values * np.float32(255 / white)
+    elif np.isnan(values).any():
+        raise UnreadablePictureError("has values that are not numbers; replace them")
+    else:
+        low, high = window
+        scaled = (values.astype(np.float64).clip(low, high) - low) * (255 / (high - low))
+    levels = np.rint(scaled).astype(np.uint8)
+    tiff_tags = getattr(picture, "tag_v2", {})
+    if tiff_tags.get(_PHOTOMETRIC_TAG) == _WHITE_IS_ZERO:  # Pillow inverts only up to 8 bits
+        levels = 255 - levels
+    return Image.fromarray(levels)

@@ -9,20 +9,23 @@ from typing import Any, Final
 
 import numpy as np
 
+from fedjob_client.data._chat_messages import NoExampleError
 from fedjob_client.data._json_lines import Lines, in_utf8, json_lines, start_of
 from fedjob_client.data._listing import Listing, key_of
 from fedjob_client.data._offer import Offer
 from fedjob_client.data._records import Records
 from fedjob_client.data._text_forms import (
+    ESSENTIAL,
     USUAL_NAMES,
     Example,
     Examples,
-    NoExampleError,
     named_form,
     parts_of,
     teaches,
     usual_form,
+    with_companions,
 )
+from fedjob_client.data._unused_columns import naming_keys, with_unused_columns
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.examples import LazyExamples
 from fedjob_client.data.parameters import read_parameters
@@ -53,8 +56,8 @@ def read_texts(path: Path | bytes, parameters: Mapping[str, Any]) -> LazyExample
     named = {role: name_key(name) for role, name in named_form(settings).items()}
     if isinstance(path, Path) and _has_plain_lines(path, settings, [*named.values()]):
         return LazyExamples((found := _plain_lines(path, settings)).read, np.arange(found.table.rows))
-    records = Records(path, settings, None, [*named.values(), *USUAL_NAMES])
-    form = {role: key for role, key in named.items() if key in records.keys}
+    records = Records(path, settings, None, [*named.values(), *USUAL_NAMES], ESSENTIAL)
+    form = with_companions({role: key for role, key in named.items() if key in records.keys}, records.keys)
     if not form.keys() - {"answer"}:
         form = usual_form(records.keys, has_label=settings.label is not None, needs_answer=False) or {}
     if not form:
@@ -64,16 +67,17 @@ def read_texts(path: Path | bytes, parameters: Mapping[str, Any]) -> LazyExample
     return LazyExamples(read, np.arange(records.rows))
 
 
-def list_texts(path: Path, settings: TextsParameters, offer: Offer | None) -> Listing:
-    """Check every example of a file; raise `ClientError` if one cannot be used."""
+def list_texts(path: Path, settings: TextsParameters, offer: Offer | None, *, only_held_out: bool = False) -> Listing:
+    """Check every example of a file; raise `ClientError` if one cannot be used.
+
+    With ``only_held_out``, the file need not have the column of the split.
+    """
     named = named_form(settings)
-    if not named and settings.label is settings.group is settings.user is None and _has_plain_lines(path, settings, []):
+    roles = [settings.label, settings.group, settings.user, settings.split]
+    if not named and all(name is None for name in roles) and _has_plain_lines(path, settings, []):
         return _plain_lines(path, settings)
-    roles = [settings.label, settings.group, settings.user]
-    records = Records(path, settings, offer, [*(named.values() or USUAL_NAMES), *roles])
-    form = {role: records.key(name, role) for role, name in named.items()}
-    if not (form := form or usual_form(records.keys, has_label=settings.label is not None, needs_answer=True) or {}):
-        raise records.lacks("with a usual name for texts", _NAME_THEM)
+    records = Records(path, settings, offer, [*(named.values() or USUAL_NAMES), *roles], ESSENTIAL)
+    form = _form(records, settings, is_member=offer is not None)
     label = None if settings.label is None else records.key(settings.label, "label")
     group = None if settings.group is None else records.key(settings.group, "group")
     if label is not None and label in (*form.values(), group):
@@ -85,13 +89,34 @@ def list_texts(path: Path, settings: TextsParameters, offer: Offer | None) -> Li
     if len(empty := np.flatnonzero(~is_usable)):
         lines = shortened([records.line_of(int(row)) for row in empty[:6]], 5)
         _log.warning("%s: %d examples have no text or no answer; the first are in lines %s", path, len(empty), lines)
-    notes = [] if named else [f"the {role} is column {key!r} (data.parameters)" for role, key in form.items()]
+    notes = [f"the {role} is column {key!r} (data.parameters)" for role, key in form.items() if role not in named]
     table, column = records.labelled(label, notes)
     groups = None if group is None else records.groups(group)
     table = replace(table, users=records.users(settings.user, [label, group, *form.values()]))
-    return Listing(
+    split = records.split_key(is_optional=only_held_out)
+    used = [*form.values(), *(name_key(name) for name in roles if name is not None)]
+    essential = () if "text" in form else ESSENTIAL
+    seeks_split = split is None and not only_held_out
+    table = with_unused_columns(table, records, used, seeks_split=seeks_split, essential=essential)
+    if read.unused_keys:
+        problem = naming_keys("the messages have keys that are not used", read.unused_keys, records)
+        table = replace(table, warnings=(*table.warnings, f"{problem}; work them into the content, or remove them"))
+    listing = Listing(
         table=table, label=column, read=read, keys=keys, groups=groups, has_patients=bool(group), is_usable=is_usable
     )
+    return listing.with_split(records.split(split, [label, group, *form.values()]))
+
+
+def _form(records: Records, settings: TextsParameters, *, is_member: bool) -> dict[str, str]:
+    """Return the keys of the columns with the content, by role. A member that names some offers no others."""
+    named = {role: records.key(name, role) for role, name in named_form(settings).items()}
+    if named:
+        roles = {name_key(name) for name in (settings.group, settings.user, settings.split) if name is not None}
+        return named if is_member else with_companions(named, set(records.keys) - roles)
+    usual = usual_form(records.keys, has_label=settings.label is not None, needs_answer=True)
+    if usual is None:
+        raise records.lacks("with a usual name for texts", _NAME_THEM)
+    return usual
 
 
 def _refuse_identifiers(records: Records, key: str, role: str) -> None:

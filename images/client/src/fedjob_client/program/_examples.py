@@ -18,7 +18,7 @@ from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol.config import Role
 from fedjob_protocol.errors import quote
-from fedjob_protocol.tables._keys import value_key
+from fedjob_protocol.tables._keys import name_key, value_key
 
 _TEXT_FORMS: Final = 'a text, {"text": …}, {"prompt": …} or {"messages": [{"role": "user", "content": …}]}'
 _FOR_INPUTS: Final = ("text", "prompt", "answer", "messages", "label", "maxCharacters")
@@ -32,8 +32,10 @@ def prepare_server(loaded: Loaded) -> None:
         loaded.trainer.prepare(preparation)
 
 
-def pictures_of(files: Sequence[tuple[str, bytes]], parameters: Mapping[str, Any]) -> LazyExamples:
-    """Return uploaded pictures, which are decoded one by one as in training."""
+def pictures_of(
+    files: Sequence[tuple[str, bytes]], parameters: Mapping[str, Any], window: Sequence[float] | None
+) -> LazyExamples:
+    """Return uploaded pictures, which are decoded one by one as in training, with the model's window."""
     from fedjob_client.data.picture_files import read_picture  # noqa: PLC0415 - Pillow is optional
 
     if not files:
@@ -43,7 +45,7 @@ def pictures_of(files: Sequence[tuple[str, bytes]], parameters: Mapping[str, Any
     def read(row: int) -> Any:
         name, content = files[row]
         try:
-            return read_picture(content, **limit)
+            return read_picture(content, window=window, **limit)
         except DataError as error:
             raise DataError(f"{unquote(name)} {error}") from error
 
@@ -52,14 +54,17 @@ def pictures_of(files: Sequence[tuple[str, bytes]], parameters: Mapping[str, Any
 
 def texts_in(name: str, content: bytes, parameters: Mapping[str, Any]) -> list[Any]:
     """Return the texts of a file, whose columns have the job's names or the usual ones."""
+    from fedjob_client.data._text_forms import COMPANIONS  # noqa: PLC0415
     from fedjob_client.data.text_files import read_texts  # noqa: PLC0415 - pyarrow, only after a fork
 
+    settings = {key: parameters[key] for key in _FOR_INPUTS if key in parameters}
+    settings["ignore"] = [name for name in parameters.get("ignore") or () if name_key(name) in COMPANIONS]
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         endings = [each for each in PurePosixPath(name).suffixes[-2:] if each[1:].isalnum() and len(each) < 12]
         file = Path(scratch, f"inputs{''.join(endings)}")
         file.write_bytes(content)
         try:
-            return list(read_texts(file, {key: parameters[key] for key in _FOR_INPUTS if key in parameters}))
+            return list(read_texts(file, settings))
         except DataError as error:
             raise DataError(str(error).replace(str(file), name).replace(file.name, name)) from error
 

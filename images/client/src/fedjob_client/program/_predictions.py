@@ -159,7 +159,9 @@ async def predict_for_examples(
         if wanted.samples is not None:
             return _examples.predict_samples(trainer, model.params, wanted.start, wanted.samples)
         if has_pictures:
-            return _examples.predict_examples(trainer, model.params, _examples.pictures_of(files, parameters))
+            assert model.preparation is not None
+            pictures = _examples.pictures_of(files, parameters, model.preparation.design.window)
+            return _examples.predict_examples(trainer, model.params, pictures)
         texts = [text for name, content in files for text in _examples.texts_in(name, content, parameters)]
         return _examples.predict_examples(trainer, model.params, texts or _examples.texts_of(wanted.inputs, parameters))
 

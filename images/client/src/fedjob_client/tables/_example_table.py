@@ -1,5 +1,7 @@
 """A site's pictures or texts as the survey sees them: a table with a label and no inputs."""
 
+import logging
+from collections.abc import Iterator
 from copy import copy
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -8,6 +10,7 @@ from typing import Final, cast
 import numpy as np
 from typing_extensions import override
 
+from fedjob_client.data._label_doubts import class_doubts, contradictions
 from fedjob_client.data._listing import Listing
 from fedjob_client.data._offer import offer_of
 from fedjob_client.data._users import check_not_member, held_out_of_each
@@ -30,14 +33,20 @@ from fedjob_client.tables.cells import gaps
 from fedjob_client.tables.preprocessing import examples
 from fedjob_client.tables.site_table import Rows, SiteTable, _blank_label, _design, coded
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._patients import has_repeats
 from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
 from fedjob_protocol.tables._keys import key_among
+from fedjob_protocol.tables._reader_warnings import unused_split
 from fedjob_protocol.tables.columns import in_order
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import IMAGES, Design, Outcome
 
 LABEL: Final = "label"
 """The label's name in the survey, since one site may have folders and another a table."""
+_AMBIGUOUS_TEXTS: Final = 0.05
+"""Share of the texts that may have several labels without a warning: short ones recur."""
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,6 +103,15 @@ class ExampleTable(SiteTable):
                 self.without_label = self.unreadable = 0  # the first client counts them
             if self._checks_own_part:
                 self.train, self.test, self.unreadable = results.once(("readable", scheme.index), self._readable_part)
+        results.once("logged", self._log_warnings)
+
+    def _log_warnings(self) -> None:
+        """Tell the site's owner, also in a private job whose survey has no warnings."""
+        table = self.train.table
+        for warning in dict.fromkeys([*table.warnings, *self.test.table.warnings]):
+            _log.warning("%s: %s", table.source, warning)
+        if table.split_column is not None:
+            _log.warning("%s: %s", table.source, unused_split(table.split_column))
 
     @property
     @override
@@ -116,6 +134,8 @@ class ExampleTable(SiteTable):
     def split(self, rows: Rows, preparation: Preparation) -> Split:
         """Return some examples, with the model's numbers for their classes."""
         assert isinstance(rows, ExampleRows)
+        if self.design.window != preparation.design.window:
+            raise ColumnError("data.parameters.window: differs from that of the model; use the same")
         x = cast("Array", LazyExamples(rows.listing.read, rows.numbers))
         return Split(x=x, y=examples(rows, preparation, np.float32).y.astype(np.int64), patients=rows.patients)
 
@@ -136,7 +156,8 @@ class ExampleTable(SiteTable):
             design = Design(outcome=Outcome.NONE, label="")
         else:
             raise SettingsError("data.parameters.classes: needs a label; name its column in data.parameters.label")
-        return design.model_copy(update={"data_set": self.config.name})
+        window = self._own.window if isinstance(self._own, ImagesParameters) else None
+        return design.model_copy(update={"data_set": self.config.name, "window": window})
 
     def _list(self, path: Path, *, only_held_out: bool = False) -> ExampleRows:
         # These import pyarrow, which has to wait until after a fork.
@@ -146,11 +167,14 @@ class ExampleTable(SiteTable):
         if isinstance(self._own, ImagesParameters):
             listing = list_pictures(path, self._own, self._offer, only_held_out=only_held_out)
             if not self._checks_own_part:
-                lost, notes = checked(listing, rows := np.arange(listing.table.rows), self._threads)
-                listing = replace(listing, table=_with_notes(listing.table, notes), is_usable=~np.isin(rows, lost))
+                rows = np.arange(listing.table.rows)
+                check = checked(listing, rows, self._threads, is_member=self._offer is not None)
+                listing = replace(
+                    listing, table=check.told_in(listing.table), is_usable=~np.isin(rows, check.unreadable)
+                )
         else:
-            listing = list_texts(path, self._own, self._offer)
-        table = _for_survey(listing, self._user)
+            listing = list_texts(path, self._own, self._offer, only_held_out=only_held_out)
+        table = _for_survey(listing, self._user, is_member=self._offer is not None)
         label = (
             _blank_label(table) if listing.label is None else replace(listing.label, key=LABEL, name=LABEL, title="")
         )
@@ -161,24 +185,39 @@ class ExampleTable(SiteTable):
         if label.key and len(np.unique(label.values[numbers])) < len(label.levels):
             note = "a class has no example that can be read, so this site does not name it"
             table = _with_notes(table, (note,))
+        table = replace(table, warnings=(*table.warnings, *self._label_warnings(listing, numbers)))
         groups = listing.groups
         if groups is None:
             names = np.array([*label.levels, ""], object)[label.values.astype(int)]
             groups = single_groups(listing.keys, names)
         return ExampleRows(table=table, label=label, outcome=label, numbers=numbers, listing=listing, groups=groups)
 
+    def _label_warnings(self, listing: Listing, rows: Array) -> Iterator[str]:
+        if listing.label is None:
+            return
+        # A job's list confirms nothing at a member, since it is drafted from the sites' catalogue.
+        confirmed = self._offer.classes if isinstance(self._offer, ExampleOffer) else self._own.classes
+        if not confirmed:
+            yield from listing.class_doubts
+            yield from class_doubts(listing.label.levels)
+        tolerated_share = 0 if self.config.name == IMAGES else _AMBIGUOUS_TEXTS
+        yield from contradictions(listing.keys[rows], listing.label.values[rows], tolerated_share)
+
     def _listed(self) -> tuple[ExampleRows, ExampleRows, int, int]:
         """Return the training and held-out examples of all clients, and how many lack a label or cannot be read."""
         path, test_path = path_of(self.config), self._own.test_path
-        whole = self._list(path)
+        is_own_test = test_path is not None and Path(test_path).resolve() == path.resolve()  # as for an evaluator
+        whole = self._list(path, only_held_out=is_own_test and self._own.split is not None and path.is_file())
         files = [whole]
         if test_path is None:
             train, test = self._shares(whole)
-        elif Path(test_path).resolve() == path.resolve():  # as for an evaluator with its own data
-            train, test = (whole, whole) if whole.listing.is_held_out is None else self._shares(whole)
+        elif is_own_test:
+            train, test = self._shares(whole) if _has_both_sides(whole) else (whole, whole)
         else:
             files.append(test := self._list(Path(test_path), only_held_out=True))
-            train = whole if whole.listing.is_held_out is None else self._shares(whole)[0]
+            train = whole if whole.listing.is_held_out is None else _given_sides(whole, needs_held_out=False)[0]
+            if _has_both_sides(test):
+                test = _given_sides(test, needs_held_out=True)[1]
         if train is not test and whole.listing.has_patients:
             _refuse_parted_patients(train, test)
         unreadable = sum(int(np.count_nonzero(~each.listing.is_usable)) for each in files)
@@ -190,18 +229,23 @@ class ExampleTable(SiteTable):
         from fedjob_client.data._picture_listing import checked  # noqa: PLC0415 - as in _list
 
         train, test = self.train, self.test
+        is_member = self._offer is not None
         if train.listing is test.listing:
-            found = [checked(train.listing, np.union1d(train.numbers, test.numbers), self._threads)]
+            found = [
+                checked(train.listing, np.union1d(train.numbers, test.numbers), self._threads, is_member=is_member)
+            ]
         else:
-            found = [checked(rows.listing, rows.numbers, self._threads) for rows in (train, test)]
+            found = [checked(rows.listing, rows.numbers, self._threads, is_member=is_member) for rows in (train, test)]
         train, test = (
-            replace(rows, numbers=rows.numbers[~np.isin(rows.numbers, lost)], table=_with_notes(rows.table, notes))
-            for rows, (lost, notes) in ((train, found[0]), (test, found[-1]))
+            replace(
+                rows, numbers=rows.numbers[~np.isin(rows.numbers, check.unreadable)], table=check.told_in(rows.table)
+            )
+            for rows, check in ((train, found[0]), (test, found[-1]))
         )
         if len(self.train.numbers) and not len(train.numbers):
             problem = "a client's part has no picture that can be read to train on; the site's log says more"
             raise ColumnError(f"{train.table.source}: {problem}", problem)
-        return train, test, sum(len(lost) for lost, _ in found)
+        return train, test, sum(len(check.unreadable) for check in found)
 
     def _limited(self) -> tuple[ExampleRows, ExampleRows]:
         first = self.train.numbers[limited(len(self.train.numbers), self.config.max_train_samples)]
@@ -210,20 +254,16 @@ class ExampleTable(SiteTable):
 
     def _shares(self, whole: ExampleRows) -> tuple[ExampleRows, ExampleRows]:
         if whole.listing.is_held_out is not None:
-            is_held_out = whole.listing.is_held_out[whole.numbers]
-            if is_held_out.all() or not is_held_out.any():
-                problem = "the folder train, or the one beside it, has no picture that can be read in a class"
-                raise ColumnError(f"{whole.table.source}: {problem}; the site's log says more", problem)
-        else:
-            # Unreadable pictures take part, so that an evaluator holds out the same ones as the clients of a partition.
-            rows = np.flatnonzero(~gaps(whole.label)) if self.config.name == IMAGES else whole.numbers
-            groups, users, share = whole.groups[rows], whole.table.users, self._own.held_out
-            is_held_out = held_out(groups, share) if users is None else held_out_of_each(users[rows], share, groups)
-            is_held_out = is_held_out[np.searchsorted(rows, whole.numbers)]
-            if whole.listing.has_patients and self._own.held_out and not is_held_out.any():
-                problem = "all examples have the same patient, so none can be held out; correct data.parameters.group "
-                problem += "or groupPattern, or set heldOut to 0"
-                raise ColumnError(f"{whole.table.source}: {problem}", problem)
+            return _given_sides(whole, needs_held_out=True)
+        # Unreadable pictures take part, so that an evaluator holds out the same ones as the clients of a partition.
+        rows = np.flatnonzero(~gaps(whole.label)) if self.config.name == IMAGES else whole.numbers
+        groups, users, share = whole.groups[rows], whole.table.users, self._own.held_out
+        is_held_out = held_out(groups, share) if users is None else held_out_of_each(users[rows], share, groups)
+        is_held_out = is_held_out[np.searchsorted(rows, whole.numbers)]
+        if whole.listing.has_patients and self._own.held_out and not is_held_out.any():
+            problem = "all examples have the same patient, so none can be held out; correct data.parameters.group "
+            problem += "or groupPattern, or set heldOut to 0"
+            raise ColumnError(f"{whole.table.source}: {problem}", problem)
         return replace(whole, numbers=whole.numbers[~is_held_out]), replace(whole, numbers=whole.numbers[is_held_out])
 
     def _parts(self, scheme: PartitionConfig) -> tuple[Parts, Parts]:
@@ -240,15 +280,44 @@ class ExampleTable(SiteTable):
         return Parts(first, scheme.count), Parts(second, scheme.count)
 
 
+def _has_both_sides(rows: ExampleRows) -> bool:
+    is_held_out = rows.listing.is_held_out
+    return is_held_out is not None and bool(is_held_out.any()) and not is_held_out.all()
+
+
+def _given_sides(whole: ExampleRows, *, needs_held_out: bool) -> tuple[ExampleRows, ExampleRows]:
+    """Return the training and held-out examples as folders or a column state them; raise `ColumnError`."""
+    listing = whole.listing
+    assert listing.is_held_out is not None
+    is_held_out = listing.is_held_out[whole.numbers]
+    train = replace(whole, numbers=whole.numbers[~is_held_out])
+    test = replace(whole, numbers=whole.numbers[is_held_out])
+    problem = "the folder train, or the one beside it, has no picture that can be read in a class; see the site's log"
+    if listing.is_reserved is not None:
+        if np.isin(test.groups[test.numbers], train.groups[train.numbers]).any():
+            unit = "a patient" if listing.has_patients else "a picture"
+            problem = (
+                f"data.parameters.split has {unit} on both sides, which makes metrics too good; correct its column"
+            )
+            raise ColumnError(f"{whole.table.source}: {problem}", problem)
+        test = replace(test, numbers=test.numbers[~listing.is_reserved[test.numbers]])
+        side = "held out" if len(train.numbers) else "trained on"
+        problem = f"by data.parameters.split, no usable example is {side}; correct its column, or list that in ignore"
+    if not len(train.numbers) or (needs_held_out and not len(test.numbers)):
+        raise ColumnError(f"{whole.table.source}: {problem}", problem)
+    return train, test
+
+
 def _with_notes(table: Table, notes: tuple[str, ...]) -> Table:
     return replace(table, notes=(*table.notes, *notes))
 
 
-def _for_survey(listing: Listing, user: str | None) -> Table:
+def _for_survey(listing: Listing, user: str | None, *, is_member: bool) -> Table:
     """Return the table without columns. Patients that are kept together need no warning, nor do users."""
     identifiers = {} if listing.has_patients else listing.table.identifiers
     identifiers = {key: codes for key, codes in identifiers.items() if key != user}
-    patients = listing.groups if listing.has_patients else None
+    counts_patients = is_member and listing.has_patients and has_repeats(listing.groups)
+    patients = listing.groups if counts_patients else None
     return replace(listing.table, columns={}, has_header=True, identifiers=identifiers, patients=patients)
 
 

@@ -1,0 +1,94 @@
+"""Measure how much of a picture its conversion to 8-bit RGB loses, and describe the losses of a site."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import Final
+
+import numpy as np
+
+from fedjob_client.data.dataset import Array
+
+FEWEST_LEVELS: Final = 32
+"""Without a window, 12 of 16 bits keep 17 levels, and 14 keep 65."""
+_SAMPLE_SIDE: Final = 256
+_BULK: Final = 0.99
+"""Share of the pixels that are measured, so that a marker or a hot pixel hides no loss."""
+_TOLERATED_SHARE: Final = 0.05
+"""Of the pictures with more than 8 bits. The outer slices of a scan have little within any window."""
+
+
+class Loss(Enum):
+    """A kind of lost content, with its warning."""
+
+    GREY_LEVELS = (
+        f"some pictures with more than 8 bits keep fewer than {FEWEST_LEVELS} grey levels; set data.parameters.window "
+        "to the stored values for black and white"
+    )
+    LOW_BITS = (
+        "some pictures have several channels of 16 bits, of which only the upper 8 are read, without a window; save "
+        "them with one grey channel, or scale them to 8 bits"
+    )
+    FRAMES = "some files have several frames or slices, of which only the first is used; save each as a file"
+    TRANSPARENCY = "some transparent pictures lose their content on a white background; save them without transparency"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Conversion:
+    """The result of checking one picture."""
+
+    losses: tuple[Loss, ...] = ()
+    value_range: tuple[float, float] | None = None
+    """Of the bulk of the stored values, if they have more than 8 bits."""
+
+
+def sampled(pixels: Array) -> Array:
+    """Return the values on an even grid of a picture's pixels."""
+    height, width = pixels.shape[:2]
+    return pixels[:: height // _SAMPLE_SIDE + 1, :: width // _SAMPLE_SIDE + 1].ravel()
+
+
+def loses_levels(stored: Array, converted: Array) -> bool:
+    """Return whether a conversion leaves few levels, and at most half of those that were stored."""
+    kept = level_count(converted)
+    return kept < FEWEST_LEVELS and level_count(stored) >= 2 * kept
+
+
+def level_count(values: Array) -> int:
+    """Return the number of values that make up the background, which is the most common, and the bulk of the rest."""
+    counts = np.sort(np.unique(values, return_counts=True)[1])[::-1]
+    foreground = np.cumsum(counts[1:])
+    if not len(foreground):
+        return 1
+    return 2 + int(np.searchsorted(foreground, _BULK * foreground[-1]))
+
+
+def bulk_range(values: Array) -> tuple[float, float]:
+    """Return the lowest and the highest value without the outliers."""
+    low, high = np.quantile(values, [1 - _BULK, _BULK], method="nearest")
+    return float(low), float(high)
+
+
+def usual_range(conversions: Sequence[Conversion]) -> str | None:
+    """Describe the values of the pictures that lose grey levels, to help with the choice of a window."""
+    ranges = [each.value_range for each in conversions if each.value_range and Loss.GREY_LEVELS in each.losses]
+    if not ranges:
+        return None
+    low, high = np.median(ranges, axis=0)
+    return f"a typical one has values from {low:g} to {high:g}"
+
+
+def described(conversions: Sequence[Conversion], *, tells_range: bool) -> tuple[list[str], list[str]]:
+    """Return the notes and the warnings about the pictures of a site."""
+    counts = Counter(loss for each in conversions for loss in each.losses)
+    warnings = [loss.value for loss in Loss if counts[loss] and loss is not Loss.GREY_LEVELS]
+    if not counts[Loss.GREY_LEVELS]:
+        return [], warnings
+    line = Loss.GREY_LEVELS.value
+    if tells_range:
+        line += f"; {usual_range(conversions)}"
+    deep_pictures = sum(each.value_range is not None for each in conversions)
+    if counts[Loss.GREY_LEVELS] <= _TOLERATED_SHARE * deep_pictures:
+        return [line], warnings
+    return [], [line, *warnings]
