@@ -10,6 +10,8 @@ _OTHER_FILES: Final = frozenset(
 )
 _OTHER_WEIGHTS: Final = re.compile(r"pretrained|checkpoint|path|file|cache_dir")
 """Arguments of ``timm.create_model`` that load weights, which may be pickles."""
+_OF_ARCHITECTURE: Final = re.compile(r"drop_path|grad_checkpointing|use_checkpoint|window_size")
+"""Arguments with such a word that only shape the network."""
 _OWN_KERNELS: Final = (None, "eager", "sdpa", "flash_attention_2", "flex_attention", "grouped_mm", "batched_mm")
 """Any other implementation is the name of a repository with code."""
 _KERNEL_KEY: Final = re.compile(r"(attn|experts)_implementation(_internal)?$")
@@ -26,8 +28,18 @@ def problems(settings: Mapping[str, Any]) -> Iterator[str]:
             yield "describes quantised weights, which cannot be trained"
         elif key == "architecture" and isinstance(value, str) and not re.fullmatch(r"[\w.-]+", value):
             yield "refers to another model (architecture), which cannot be pinned"
-        elif key == "model_args" and any(_OTHER_WEIGHTS.search(name) for name, _ in _entries(value)):
+        elif key == "model_args" and any(_loads_weights(*argument) for argument in _entries(value)):
             yield "refers to other weights (model_args), which cannot be pinned"
+
+
+def _loads_weights(name: str, value: object) -> bool:
+    """Return whether an argument of timm can name a file, or switch a download on. A rate or a size cannot."""
+    if value is None or value is False or not _OTHER_WEIGHTS.search(name):
+        return False
+    if _OF_ARCHITECTURE.search(name):
+        values = value if isinstance(value, list) else [value]
+        return not all(isinstance(each, int | float) for each in values)
+    return True
 
 
 def _entries(settings: object) -> Iterator[tuple[str, Any]]:

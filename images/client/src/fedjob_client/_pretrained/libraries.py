@@ -1,12 +1,24 @@
 """The libraries of the extra ``pretrained``."""
 
+from importlib import import_module
 from importlib.util import find_spec
 from typing import Final
 
-from fedjob_client.errors import SettingsError
+from fedjob_client.errors import SettingsError, one_line
 
 HUB: Final = ("huggingface_hub",)
 TRAINING: Final = ("torch", "torchvision", "transformers", "timm", "peft", "PIL")
+
+
+def require_sentencepiece(base: str) -> None:
+    """Raise `SettingsError` unless a SentencePiece vocabulary can be read. transformers would ask for tiktoken."""
+    try:
+        import_module("sentencepiece.sentencepiece_model_pb2")
+    except Exception as error:  # protobuf has its own error for a version that is too old
+        raise SettingsError(
+            f"base {base}: its vocabulary needs sentencepiece and protobuf ({one_line(error)[:200]}); install "
+            "versions that fit each other, or choose a base with a tokenizer.json"
+        ) from error
 
 
 def require(modules: tuple[str, ...], purpose: str) -> None:

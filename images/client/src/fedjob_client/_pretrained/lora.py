@@ -1,14 +1,19 @@
 """Freeze a module, and give it adapters."""
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 import torch
 from transformers.pytorch_utils import Conv1D
 
-from fedjob_client.errors import SettingsError
+from fedjob_client.errors import SettingsError, one_line
 from fedjob_client.models._pretrained import LoraParameters
 from fedjob_protocol.errors import shortened
+
+_MAMBA_TYPES: Final = ("mamba", "mamba2", "falcon_mamba", "falcon_h1", "nemotron_h")
+"""The types of models for which PEFT refuses an adapter on ``out_proj``."""
+_FUSED_IN_MAMBA: Final = ("out_proj", "dt_proj")
+"""Layers whose weights a state space block reads without calling them, so that an adapter would be skipped."""
 
 
 def with_adapters(model: Any, settings: LoraParameters, new_layers: Sequence[str]) -> Any:
@@ -25,6 +30,8 @@ def with_adapters(model: Any, settings: LoraParameters, new_layers: Sequence[str
         for name, layer in model.named_modules()
         if _can_merge(layer) and layer is not model.get_output_embeddings() and not f"{name}.".startswith(whole)
     }
+    if settings.targets is None and model.config.model_type in _MAMBA_TYPES:
+        layers = {name: layer for name, layer in layers.items() if not name.endswith(_FUSED_IN_MAMBA)}
     targets = _chosen(list(layers), settings.targets)
     config = peft.LoraConfig(
         r=settings.rank,
@@ -33,7 +40,11 @@ def with_adapters(model: Any, settings: LoraParameters, new_layers: Sequence[str
         modules_to_save=list(new_layers) or None,
         fan_in_fan_out=isinstance(layers[targets[0]], Conv1D),
     )
-    return peft.get_peft_model(model, config)
+    try:
+        return peft.get_peft_model(model, config)
+    except ValueError as error:
+        problem = f"PEFT cannot adapt these layers ({one_line(error)[:300]})"
+        raise SettingsError(f"model.parameters.lora.targets: {problem}; list other ones") from error
 
 
 def _can_merge(layer: Any) -> bool:

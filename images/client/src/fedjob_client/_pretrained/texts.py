@@ -11,6 +11,7 @@ import transformers
 from typing_extensions import override
 
 from fedjob_client._pretrained.bases import PinnedBase
+from fedjob_client._pretrained.libraries import require_sentencepiece
 from fedjob_client._pretrained.trainer import INERT, PretrainedTrainer, SplitName
 from fedjob_client.errors import DataError, RefusedError, SettingsError
 from fedjob_client.models._pretrained import TextModelParameters
@@ -46,7 +47,12 @@ class TextTrainer(PretrainedTrainer, ABC):
 
     @override
     def _load_processor(self, folder: Path, config: Any) -> Any:
-        tokenizer = transformers.AutoTokenizer.from_pretrained(folder, **INERT)
+        try:
+            tokenizer = transformers.AutoTokenizer.from_pretrained(folder, **INERT)
+        except (ValueError, ImportError):
+            if any(folder.glob("*.model")) and not (folder / "tokenizer.json").exists():
+                require_sentencepiece(self.base.base)
+            raise
         self.max_positions = _max_positions(config, tokenizer)
         self.max_length = self._wanted_length or min(self.max_positions, DEFAULT_MAX_LENGTH)
         if self.max_length > self.max_positions:
