@@ -9,7 +9,7 @@ from torch.nn.utils.rnn import pad_sequence
 from typing_extensions import override
 
 from fedjob_client._pretrained.texts import TextTrainer
-from fedjob_client._pretrained.tokens import prompt_ids, tokens_of
+from fedjob_client._pretrained.tokens import prompt_ids, stop_ids, tokens_of
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.gpu import named
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params
@@ -47,14 +47,22 @@ class LanguageModelTrainer(TextTrainer):
         if self.context.role is Role.TRAINER and len(self.data.train):
             self._measure(self.data.train.x[0])  # refuses chats for a base without a template
 
+    def _base_stops(self) -> frozenset[int]:
+        stops = self.model.generation_config.eos_token_id
+        return frozenset([stops] if isinstance(stops, int) else stops or ())
+
+    @override
+    def _prepare_export(self, model: Any) -> None:
+        model.generation_config.eos_token_id = stop_ids(self.processor, self._base_stops()) or None
+
     @override
     def _measure(self, item: Any) -> tuple[int, bool]:
-        tokens = tokens_of(self.processor, item)
+        tokens = tokens_of(self.processor, item, self._base_stops())
         return len(tokens.ids), any(tokens.is_learned[1 : self.max_length])
 
     @override
     def _batch(self, items: Sequence[Any]) -> dict[str, Any]:
-        found = [tokens_of(self.processor, item) for item in items]
+        found = [tokens_of(self.processor, item, self._base_stops()) for item in items]
 
         def padded(rows: Iterable[Sequence[int]], value: int) -> Any:
             cut = [torch.tensor(row[: self.max_length]) for row in rows]
@@ -99,8 +107,8 @@ class LanguageModelTrainer(TextTrainer):
         tokenizer = self.processor
         if not 0 < len(prompt) < self.max_positions:
             raise DataError(f"predict: a prompt has {len(prompt)} tokens; give 1 to {self.max_positions - 1}")
-        ids, own_ends = torch.tensor([prompt], device=self.device), self.model.generation_config.eos_token_id
-        ends = {tokenizer.eos_token_id, *(own_ends if isinstance(own_ends, list) else [own_ends])} - {None}
+        ids = torch.tensor([prompt], device=self.device)
+        stops = stop_ids(tokenizer, self._base_stops())
         found = self.model.generate(
             input_ids=ids,
             attention_mask=torch.ones_like(ids),
@@ -108,8 +116,9 @@ class LanguageModelTrainer(TextTrainer):
             do_sample=False,
             num_beams=1,
             repetition_penalty=1.0,
-            eos_token_id=sorted(ends) or None,
+            eos_token_id=stops or None,
             pad_token_id=tokenizer.pad_token_id,
         )
-        text: str = tokenizer.decode(found[0, len(prompt) :], skip_special_tokens=True)
+        answer = [token for token in found[0, len(prompt) :].tolist() if token not in stops]
+        text: str = tokenizer.decode(answer, skip_special_tokens=True)
         return text

@@ -1,19 +1,12 @@
 """Turn texts, prompts and chats into tokens, and mark those that a language model learns."""
 
-from collections.abc import Mapping, Sequence
-from datetime import date
-from typing import Any, Final, NamedTuple, TypeAlias
+from contextlib import suppress
+from typing import Any, NamedTuple
 
+from fedjob_client._pretrained.chat_template import ASSISTANT, USER, Chat, encoded, rendered, turn_format
+from fedjob_client._pretrained.chat_turns import check_written, earlier_answers, last_answer
 from fedjob_client.data.examples import PromptAnswer
 from fedjob_client.errors import DataError
-
-Chat: TypeAlias = Sequence[Mapping[str, Any]]
-ASSISTANT: Final = "assistant"
-_DATE_FILTERS: Final = "".join(f"|replace('%{code}', '{date(2025, 1, 1):%{code}}')" for code in "aAbBdHmMSyY")
-_FIXED_DATE: Final = "{% macro strftime_now(text) %}{{ text" + _DATE_FILTERS + " }}{% endmacro %}"
-"""Some chat templates print today's date, with which no two days would train the same model."""
-_PLACEHOLDER: Final = "\ue000"
-"""A character for private use, which no template adds or removes."""
 
 
 class Tokens(NamedTuple):
@@ -23,10 +16,14 @@ class Tokens(NamedTuple):
     is_learned: list[bool]
 
 
-def tokens_of(tokenizer: Any, item: str | PromptAnswer | Chat) -> Tokens:
-    """Return all tokens of an example; raise `DataError` if the base cannot take it."""
+def tokens_of(tokenizer: Any, item: str | PromptAnswer | Chat, base_stops: frozenset[int] = frozenset()) -> Tokens:
+    """Return all tokens of an example; raise `DataError` if the base cannot take it.
+
+    They begin with `prompt_ids`, and the answer ends with one of `stop_ids`. ``base_stops`` are the tokens at which
+    the base's own settings end a generation.
+    """
     if isinstance(item, PromptAnswer) and tokenizer.chat_template:
-        return _chat_tokens(tokenizer, [*_asked(item), {"role": ASSISTANT, "content": item.answer}])
+        return _chat_tokens(tokenizer, [*_asked(item), {"role": ASSISTANT, "content": item.answer}], base_stops)
     end = [] if tokenizer.eos_token_id is None else [tokenizer.eos_token_id]
     if isinstance(item, PromptAnswer):
         prompt = prompt_ids(tokenizer, item)
@@ -35,7 +32,7 @@ def tokens_of(tokenizer: Any, item: str | PromptAnswer | Chat) -> Tokens:
     if isinstance(item, str):
         ids = prompt_ids(tokenizer, item) + end
         return Tokens(ids, [True] * len(ids))
-    return _chat_tokens(tokenizer, item)
+    return _chat_tokens(tokenizer, item, base_stops)
 
 
 def prompt_ids(tokenizer: Any, item: str | PromptAnswer | Chat) -> list[int]:
@@ -44,57 +41,64 @@ def prompt_ids(tokenizer: Any, item: str | PromptAnswer | Chat) -> list[int]:
         ids: list[int] = tokenizer(item if isinstance(item, str) else item.prompt, verbose=False)["input_ids"]
         return ids[:-1] if ids[-1:] == [tokenizer.eos_token_id] else ids  # some tokenizers end every text
     chat = _asked(item) if isinstance(item, PromptAnswer) else item
-    text = _rendered(tokenizer, chat[:-1] if chat and chat[-1]["role"] == ASSISTANT else chat, is_open=True)
+    text = rendered(tokenizer, chat[:-1] if chat and chat[-1]["role"] == ASSISTANT else chat, is_open=True)
     return list(tokenizer(text, add_special_tokens=False, verbose=False)["input_ids"])
 
 
+def stop_ids(tokenizer: Any, base_stops: frozenset[int]) -> list[int]:
+    """Return the tokens that end a prediction: the base's, the end of a text, and the end of a turn."""
+    stops = _with_end_of_text(tokenizer, base_stops)
+    with suppress(DataError):  # plain texts need no template, and chats are refused where they are read
+        stops |= {turn_format(tokenizer, stops).stop}
+    return sorted(stops)
+
+
+def _with_end_of_text(tokenizer: Any, stops: frozenset[int]) -> frozenset[int]:
+    return stops if tokenizer.eos_token_id is None else stops | {tokenizer.eos_token_id}
+
+
 def _asked(item: PromptAnswer) -> Chat:
-    return [{"role": "user", "content": item.prompt}]
+    return [{"role": USER, "content": item.prompt}]
 
 
-def _chat_tokens(tokenizer: Any, chat: Chat) -> Tokens:
-    text = _rendered(tokenizer, chat)
-    if not tokenizer.is_fast:
-        raise DataError("the base's tokenizer cannot locate the assistant's turns; choose a base with a tokenizer.json")
-    spans = [_span(tokenizer, chat, at, text) for at, message in enumerate(chat) if message["role"] == ASSISTANT]
-    found = tokenizer(text, add_special_tokens=False, return_offsets_mapping=True, verbose=False)
-    is_learned = [any(start < last and first < end for start, end in spans) for first, last in found["offset_mapping"]]
-    return Tokens(found["input_ids"], is_learned)
+def _chat_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> Tokens:
+    last = max((at for at, message in enumerate(chat) if message["role"] == ASSISTANT), default=0)
+    tokens = _answered_tokens(tokenizer, chat[: last + 1], base_stops) if last else Tokens([], [])
+    if last and last == len(chat) - 1:
+        return tokens
+    # The messages after the last answer teach nothing, but the digests of released jobs depend on their length.
+    ids = encoded(tokenizer, rendered(tokenizer, chat))[0]
+    if ids[: len(tokens.ids)] != tokens.ids:
+        return tokens
+    return Tokens(ids, tokens.is_learned + [False] * (len(ids) - len(tokens.ids)))
 
 
-def _span(tokenizer: Any, chat: Chat, at: int, text: str) -> tuple[int, int]:
-    """Return the characters of ``text`` that the assistant writes in one turn, including the mark of its end."""
-    if at:
-        before, after = _rendered(tokenizer, chat[:at], is_open=True), _rendered(tokenizer, chat[: at + 1])
-        if after.startswith(before) and text.startswith(after):
-            return len(before), len(after)
-    # This template writes a turn differently when it is the last, so find the turn by replacing it.
-    other = _rendered(tokenizer, [*chat[:at], {**chat[at], "content": _PLACEHOLDER}, *chat[at + 1 :]])
-    start = _common_length(text, other)
-    return start, len(text) - _common_length(text[start:][::-1], other[start:][::-1]) + 1
+def _answered_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> Tokens:
+    """Return the tokens of a chat that ends with an answer."""
+    form = turn_format(tokenizer, _with_end_of_text(tokenizer, base_stops))
+    stops = stop_ids(tokenizer, base_stops)
+    history = chat[:-1]
+    check_written(tokenizer, history)
+    prompt = rendered(tokenizer, history, is_open=True)
+    ids, ranges = encoded(tokenizer, prompt)
+
+    in_answer = bytearray(len(prompt))
+    stop_texts = [text for text in tokenizer.convert_ids_to_tokens(stops) if text]
+    for start, end in earlier_answers(tokenizer, history, prompt, form, stop_texts):
+        in_answer[start:end] = b"\1" * (end - start)
+    is_learned = [_overlaps(in_answer, start, end) for start, end in ranges]
+
+    answer = last_answer(tokenizer, chat, prompt, form)
+    joined = encoded(tokenizer, prompt + answer)[0]
+    answer_ids = joined[len(ids) :]
+    if joined[: len(ids)] != ids:  # a token spans the border, which no prediction can repeat
+        answer_ids = encoded(tokenizer, answer)[0]
+    if set(stops).isdisjoint(answer_ids):
+        answer_ids.append(form.stop)
+    return Tokens(ids + answer_ids, is_learned + [True] * len(answer_ids))
 
 
-def _common_length(first: str, second: str) -> int:
-    differences = (at for at, (one, other) in enumerate(zip(first, second, strict=False)) if one != other)
-    return next(differences, min(len(first), len(second)))
-
-
-def _rendered(tokenizer: Any, chat: Chat, *, is_open: bool = False) -> str:
-    """Apply the base's template, which transformers runs in Jinja's sandbox."""
-    if not tokenizer.chat_template:
-        raise DataError(
-            "the examples are chats, but the base has no chat template; choose a base that was tuned for "
-            "instructions, or give texts, or prompts and answers"
-        )
-    try:
-        template = tokenizer.get_chat_template()
-        template = _FIXED_DATE + template if "strftime_now" in template else template
-        text: str = tokenizer.apply_chat_template(
-            list(chat), tokenize=False, add_generation_prompt=is_open, chat_template=template
-        )
-    except Exception as error:  # a template raises any error; its text is left out, since it may quote the chat
-        raise DataError(
-            f"the base's chat template refuses a chat ({type(error).__name__}); many templates need turns of user and "
-            "assistant that alternate, and some take no system message"
-        ) from error
-    return text
+def _overlaps(in_answer: bytearray, start: int, end: int) -> bool:
+    if start == end:  # some tokenizers give a blank an empty range
+        return start > 0 and all(in_answer[start - 1 : start + 1])
+    return any(in_answer[start:end])

@@ -1,0 +1,136 @@
+"""Apply a base's chat template, and find out how it opens and ends the assistant's turns."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import date
+from functools import lru_cache
+from typing import Any, Final, TypeAlias
+
+from fedjob_client.errors import DataError
+
+Message: TypeAlias = Mapping[str, Any]
+Chat: TypeAlias = Sequence[Message]
+USER: Final = "user"
+ASSISTANT: Final = "assistant"
+SAMPLE_QUESTION: Final = {"role": USER, "content": "samplequestion"}
+_SAMPLE_ANSWER: Final = {"role": ASSISTANT, "content": "sampleanswer"}
+_NEXT_QUESTION: Final = {"role": USER, "content": "nextquestion"}
+_NEXT_ANSWER: Final = {"role": ASSISTANT, "content": "nextanswer"}
+_DATE_FILTERS: Final = "".join(f"|replace('%{code}', '{date(2025, 1, 1):%{code}}')" for code in "aAbBdHmMSyY")
+_FIXED_DATE: Final = "{% macro strftime_now(text) %}{{ text" + _DATE_FILTERS + " }}{% endmacro %}"
+"""Some chat templates print today's date, with which no two days would train the same model."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TurnFormat:
+    """The texts that a template writes around an answer."""
+
+    header: str
+    """Between a question and the learned part of an answer that is not the last."""
+    ending: str
+    """After an answer that is not the last."""
+    last_ending: str
+    """After the last answer."""
+    stop: int
+    """The token that ends the last answer. Not every template writes it."""
+
+
+def rendered(tokenizer: Any, chat: Chat, *, is_open: bool = False) -> str:
+    """Apply the base's template in the sandbox of transformers; with ``is_open``, also open the assistant's turn."""
+    template = _template(tokenizer)
+    messages = [{key: value for key, value in message.items() if key != "tools"} for message in chat]
+    try:
+        text: str = tokenizer.apply_chat_template(
+            messages, tools=chat[0].get("tools"), tokenize=False, add_generation_prompt=is_open, chat_template=template
+        )
+    except Exception as error:  # a template raises any error; its text is left out, since it may quote the chat
+        raise DataError(
+            f"the base's chat template refuses a chat ({type(error).__name__}); many templates need turns of user and "
+            "assistant that alternate, and some take no system message or no tool calls"
+        ) from error
+    return text
+
+
+def encoded(tokenizer: Any, text: str) -> tuple[list[int], list[tuple[int, int]]]:
+    """Return the tokens of a rendered text, and the range of characters of each."""
+    if not tokenizer.is_fast:
+        raise DataError("the base's tokenizer cannot locate the assistant's turns; choose a base with a tokenizer.json")
+    encoding = tokenizer(text, add_special_tokens=False, return_offsets_mapping=True, verbose=False)
+    return encoding["input_ids"], encoding["offset_mapping"]
+
+
+def turn_format(tokenizer: Any, stops: frozenset[int]) -> TurnFormat:
+    """Return the format of a template, given the tokens at which its base stops.
+
+    Raises:
+        DataError: The template does not write a plain chat, or no token can end an answer.
+    """
+    return _sampled_format(tokenizer, stops, _template(tokenizer))
+
+
+def _template(tokenizer: Any) -> str:
+    if not tokenizer.chat_template:
+        raise DataError(
+            "the examples are chats, but the base has no chat template; choose a base that was tuned for "
+            "instructions, or give texts, or prompts and answers"
+        )
+    try:
+        template: str = tokenizer.get_chat_template()
+    except ValueError:
+        raise DataError("the base has several chat templates, and none is the default; choose another base") from None
+    return _FIXED_DATE + template if "strftime_now" in template else template
+
+
+@lru_cache(maxsize=1)
+def _sampled_format(tokenizer: Any, stops: frozenset[int], _cache_key: str) -> TurnFormat:
+    question = SAMPLE_QUESTION["content"]
+    answer = _SAMPLE_ANSWER["content"]
+    prompt = rendered(tokenizer, [SAMPLE_QUESTION], is_open=True)
+    one_turn = rendered(tokenizer, [SAMPLE_QUESTION, _SAMPLE_ANSWER])
+    if question not in prompt or answer not in one_turn:
+        raise DataError("the base's chat template does not write the text of a message; choose a base for texts")
+    try:
+        two_turns = rendered(tokenizer, [SAMPLE_QUESTION, _SAMPLE_ANSWER, _NEXT_QUESTION, _NEXT_ANSWER])
+    except DataError:  # it can still take prompts and answers
+        two_turns = one_turn
+
+    last_ending = one_turn.partition(answer)[2]
+    separator = _between(two_turns, answer, _NEXT_QUESTION["content"])
+    markup = {at for at, token in tokenizer.added_tokens_decoder.items() if token.content.strip()}
+    markup = (markup - {tokenizer.unk_token_id}) | stops
+    stop = _stop(tokenizer, last_ending, separator, stops, markup)
+
+    header = _between(two_turns, question, answer)
+    ending = _through_first(tokenizer, separator, markup)
+    writes_turns_alike = one_turn.startswith(prompt) and two_turns.startswith(one_turn)
+    if writes_turns_alike:
+        header = prompt.partition(question)[2]
+        if stop in encoded(tokenizer, last_ending)[0]:
+            ending = last_ending
+    return TurnFormat(header=header, ending=ending, last_ending=last_ending, stop=stop)
+
+
+def _stop(tokenizer: Any, last_ending: str, separator: str, stops: Collection[int], markup: Collection[int]) -> int:
+    ending_ids = encoded(tokenizer, last_ending)[0]
+    separator_ids = encoded(tokenizer, separator)[0]
+    candidates = [
+        *(token for token in ending_ids if token in stops),
+        *(token for token in ending_ids if token in markup),  # Qwen's base models stop only at the end of a text
+        *(token for token in separator_ids if token in stops),  # GLM stops where the user's turn opens
+        *sorted(stops),
+    ]
+    if not candidates:
+        raise DataError("neither the base nor its chat template has a token that ends an answer; choose another base")
+    return candidates[0]
+
+
+def _between(text: str, first: str, second: str) -> str:
+    return text.partition(first)[2].partition(second)[0]
+
+
+def _through_first(tokenizer: Any, text: str, wanted: Collection[int]) -> str:
+    """Return a text up to the end of its first wanted token, or all of it."""
+    for token, (_, end) in zip(*encoded(tokenizer, text), strict=True):
+        if token in wanted:
+            return text[:end]
+    return text
