@@ -67,6 +67,17 @@ def differing_patients(values: Array, patients: Array | None) -> int:
     return count_patients(values != usual_value(values, patients), patients)
 
 
+def rows_for_patients(least: int, patients: Array | None) -> int:
+    """Return a number of rows that always belong to ``least`` patients or more.
+
+    It is rounded up to a power of two, so that it does not tell how many rows some patient has.
+    """
+    if patients is None or not has_repeats(patients):
+        return least
+    descending = np.sort(np.unique(patients, return_counts=True)[1])[::-1]
+    return 1 << int(descending[: least - 1].sum()).bit_length()
+
+
 def counted_unit(patients: Array | None) -> str:
     """Return the word for what a limit has counted."""
     return "rows" if patients is None else "patients"

@@ -203,6 +203,8 @@ class CsvParameters(Message):
     """Names of the columns to learn from, in order; absent: all others."""
     user: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
     """Name of the column with each row's user, for the partition ByUser. It is no feature."""
+    group: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
+    """Name of the column with the patient, whose rows stay together and count once in every limit. It is no feature."""
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None

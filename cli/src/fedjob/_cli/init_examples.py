@@ -108,7 +108,7 @@ def _check(options: Mapping[str, Any]) -> None:
     if options[IMAGES] and options[TEXTS]:
         problem = "--images cannot be combined with --texts; draft a job for each"
     elif not options[IMAGES] and not options[TEXTS]:
-        flag: str = next(name for name in ("base", "lora", "text", "group") if name in given)
+        flag: str = next(name for name in ("base", "lora", "text") if name in given)
         problem = f"--{flag} is for fine-tuning; name the examples of each site with --images or --texts"
     elif others := [name for name in given if name not in _ALLOWED]:
         flag = "table" if others[0] == "tables" else others[0].replace("_", "-")

@@ -25,7 +25,7 @@ from fedjob._results.survey import contents, findings
 from fedjob_protocol.yaml_files import YamlError, read_documents
 
 _OF_STUDY: Final = ("formula", "subset", "by", "robust", "site_estimates", "time_grid")
-_OF_DATA: Final = ("label", "time", "event", "positive", "columns", "ignore", "categorical")
+_OF_DATA: Final = ("label", "time", "event", "positive", "columns", "ignore", "categorical", "group")
 _USAGES: Final = {
     r"\brecode\b": "--recode (as in 'SITE:crp={from: CRP_mgdl, below: Half}')",
     r"\bpositive\b": "--positive A,B",

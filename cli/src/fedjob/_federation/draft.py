@@ -98,6 +98,7 @@ def _check_options(request: Request) -> None:
         "--table": request.tables,
         "--clients": request.clients,
         "--columns": given.get("columns"),
+        "--group": given.get("group"),
         "--recode": request.sites or given.get("recode"),
     }
     if flag := next((flag for flag, value in of_files.items() if value), None):

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from pydantic import ValidationError
+from pydantic import Field, ValidationError
 
 from fedjob._errors import DataError, UsageError
 from fedjob._local.processes import BASE_SECONDS, run_module
@@ -31,6 +31,8 @@ class Rehearsal(Answer):
     """Of Newton's method without a penalty."""
     census: StudyResult | None = None
     """Of a formula: its model and rows, without estimates."""
+    proposals: dict[str, dict[str, str]] = Field(default={})
+    """By client group: the columns that seem to be its ``group`` and its ``split``."""
 
 
 def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path: str = "") -> Rehearsal:

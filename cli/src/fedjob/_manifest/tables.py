@@ -32,7 +32,7 @@ from fedjob_protocol._models import model_traits
 from fedjob_protocol._study.fit import MAX_STEPS
 from fedjob_protocol._study.parameters import ORDINAL, STUDY, StudyParameters
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.privacy.settings import Privacy
+from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit, differential
 from fedjob_protocol.tables.columns import level_rows
 from fedjob_protocol.tables.fit import NEWTON, FitState
 from fedjob_protocol.tables.summary import TABLE, SiteSummary
@@ -44,6 +44,10 @@ MAX_STEM: Final = 34
 """Characters of a file's name that its group keeps; with a number, a name has at most 40."""
 _COMPRESSED: Final = (".gz", ".bz2", ".xz", ".zst", ".zip")
 NUMBERS: Final = "the label has more than two numbers ({} makes them yes and no)"
+_ROLES: Final = {
+    "group": "patients seem to have several rows, which then stay together",
+    "split": "that column seems to mark the training and test rows",
+}
 _OBSTACLES: Final = {
     FitState.COLLINEAR: "are collinear",
     FitState.SEPARATED: "separate the outcomes",
@@ -96,12 +100,47 @@ def draft(request: Request) -> Draft:
     request = _with_group_names(request)
     _check(request)
     check_objects(table for table in request.tables if isinstance(table, str))
-    found = _for_formula(request) if request.study else _for_label(request)
+    drafted = _for_formula if request.study else _for_label
+    found = drafted(request)
+    request, proposals = _with_proposals(request, found.rehearsal.proposals)
+    if proposals:
+        found = drafted(request)
+        found = replace(found, choices=(*proposals, *found.choices))
+    _check_single_records(found)
     # Only now are model and strategy known, with which an overridden setting of the training has to agree.
     problems = local_problems(check_document(found.document))
     if wrong := [problem for problem in problems if problem.path.startswith("spec.training.")]:
         raise ManifestError(wrong)
     return found
+
+
+def _with_proposals(request: Request, proposals: Mapping[str, Mapping[str, str]]) -> tuple[Request, list[str]]:
+    """Return a request that names the columns of the patient and of a given split, and a note on each."""
+    parameters = dict(request.parameters)
+    sites = {site: dict(given) for site, given in request.sites.items()}
+    notes = []
+    for role, reason in _ROLES.items():
+        columns = {site: proposed[role] for site, proposed in proposals.items() if role in proposed}
+        is_overridden = any(f"parameters.{role}=" in override for override in request.overrides)
+        if not columns or is_overridden:
+            continue
+        names = sorted({*columns.values()})
+        if len(columns) == len(proposals) and len(names) == 1:
+            parameters[role] = names[0]
+        else:
+            for site, column in columns.items():
+                sites.setdefault(site, {})[role] = column
+        notes.append(f"data.parameters.{role} is {shortened([*map(repr, names)], 5)}, as {reason}")
+    return replace(request, parameters=parameters, sites=sites), notes
+
+
+def _check_single_records(drafted: Draft) -> None:
+    """Raise `UsageError` for noise that is measured for one row, if patients have several."""
+    privacy = client_privacy(check_document(drafted.document).spec)
+    has_repeats = any(site.summary.patient_rows for site in drafted.rehearsal.survey.sites)
+    if has_repeats and differential(privacy, PrivacyUnit.RECORD):
+        problem = "unit Record protects single rows, but patients have several"
+        raise UsageError(f"privacy.differential: {problem}; keep one row of each, or use Client")
 
 
 def formula_document(request: Request, sites: int) -> tuple[dict[str, Any], list[str], StudyParameters]:
@@ -293,7 +332,8 @@ def _has_many_labels(site: SiteSummary) -> bool:
     """Look at one site alone: 0 and 1 here with 1 and 2 there is a mismatch, not a measurement."""
     label = site.label
     untold = site.rows - sum(level.rows for level in label.levels)
-    rare = -(-untold // max(site.min_cell - 1, 1)) if label.has_rare else 0
+    most_rows = max(site.min_cell - 1, 1) * (site.patient_rows or 1)
+    rare = -(-untold // most_rows) if label.has_rare else 0
     return len(label.levels) + rare > 2
 
 

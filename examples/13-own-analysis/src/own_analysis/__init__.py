@@ -52,10 +52,12 @@ class Quantiles(Analysis):
         }
 
     def check_disclosure(self, state: State, site: Site) -> None:  # noqa: ARG002 - the same in every step
-        """Refuse a group so small that fewer than minCell of its values lie beyond its own outermost quantile."""
+        """Refuse a group so small that fewer than minCell of its patients lie beyond its own outermost quantile."""
         tail = min(min(share, 1 - share) for share in self.probabilities)
         least = math.ceil(round(site.min_cell / tail, 9))
-        if site.min_cell > 1 and any(0 < count < least for count in self._members(site).sum(axis=0)):
+        patients = np.arange(len(site.table)) if site.table.patients is None else site.table.patients
+        sizes = [len(np.unique(patients[members])) for members in self._members(site).T]
+        if site.min_cell > 1 and any(0 < size < least for size in sizes):
             problem = f"these quantiles need {least} values of {self.column} in each group"
             raise DisclosureError(f"statistics.minCell: {problem}; use fewer groups, or probabilities nearer to 0.5")
 

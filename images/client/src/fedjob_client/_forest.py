@@ -86,24 +86,26 @@ class ForestTrainer:
         scored.forest = None  # an interruption leaves the margins incomplete
         scored.margins = margins = forest.margins(scored.examples.x, first_round=known, out=out, threads=self._threads)
         scored.forest = forest
-        measure = self._class_metrics if self._preparation.classes else self._value_metrics
-        return measure(forest, margins, scored.examples.y)
+        if self._preparation.classes:
+            return self._class_metrics(forest, margins, scored.examples.y, scored.examples.patients)
+        return self._value_metrics(forest, margins, scored.examples.y)
 
     def predict(self, params: Params, inputs: Array) -> Array:
         """Return probabilities with a column for each class, or values."""
         forest = self._shared(params)
         return forest.predictions(forest.margins(inputs, threads=self._threads))
 
-    def _class_metrics(self, forest: Forest, margins: Array, y: Array) -> Metrics:
+    def _class_metrics(self, forest: Forest, margins: Array, y: Array, patients: Array | None) -> Metrics:
         if forest.outputs == 1:
             losses = np.logaddexp(0, np.where(y == 1, -margins[:, 0], margins[:, 0]))
         else:
             losses = np.logaddexp.reduce(margins, axis=1) - margins[np.arange(len(y)), y]
         probabilities = forest.predictions(margins)
         loss, correct = float(losses.sum()), int((probabilities.argmax(axis=1) == y).sum())
-        ranks = class_sums(probabilities, y, self._min_cell) if forest.outputs == 1 else {}
+        ranks = class_sums(probabilities, y, self._min_cell, patients) if forest.outputs == 1 else {}
         self.evaluation_sums = {"rows": len(y), "loss": loss, "correct": correct, **ranks}
-        return {"loss": loss / len(y), "accuracy": correct / len(y)} | class_metrics(probabilities, y, self._min_cell)
+        rates = class_metrics(probabilities, y, self._min_cell, patients)
+        return {"loss": loss / len(y), "accuracy": correct / len(y)} | rates
 
     def _value_metrics(self, forest: Forest, margins: Array, y: Array) -> Metrics:
         errors, centred = margins[:, 0] - y, y - forest.base_margin[0]  # the same centre at every site

@@ -40,6 +40,10 @@ from fedjob_client.models.softmax import known_classes
 from fedjob_client.models.weighted import weighted_gradient
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, TrainerFactory, Update
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._patients import (
+    count_patients,
+    patient_total,
+)
 from fedjob_protocol.aggregator_api import MAX_LABELS
 from fedjob_protocol.builtin import MODELS, implementation
 from fedjob_protocol.config import ClientConfig, Device, Role
@@ -96,7 +100,7 @@ class BuiltinTrainer:
 
     __preparation: Preparation | None = None
     __min_cell = 1
-    """Fewest examples of a table that a metric or a bin is about."""
+    """Fewest patients of a table that a metric or a bin is about."""
     evaluation_sums: Mapping[str, float] | None = None
     """The sums behind the last evaluation, see `fedjob_protocol.scores`."""
 
@@ -219,7 +223,10 @@ class BuiltinTrainer:
 
     @property
     def _fedjob_validation(self) -> Validate | None:
-        return self.__validate if self.__validates and len(self.__test) >= self.__min_cell else None
+        return self.__validate if self.__validates and self.__has_enough_patients(self.__test) else None
+
+    def __has_enough_patients(self, test: Split) -> bool:
+        return patient_total(len(test), test.patients) >= self.__min_cell
 
     def __validate(self, params: Params) -> Metrics:
         return {f"validation_{name}": value for name, value in self.evaluate(params, EvalConfig(round=0)).items()}
@@ -259,18 +266,18 @@ class BuiltinTrainer:
         if not np.isfinite(probabilities).all():
             self.evaluation_sums = None
             return {}
-        if probabilities.shape[1] == 2 and (self.__preparation or len(test) >= self.__min_cell):  # tables check it
+        if probabilities.shape[1] == 2 and (self.__preparation or self.__has_enough_patients(test)):  # tables check it
             self.evaluation_sums = {
                 **(self.evaluation_sums or {}),
-                **class_sums(probabilities, test.y, self.__min_cell),
+                **class_sums(probabilities, test.y, self.__min_cell, test.patients),
             }
-        return class_metrics(probabilities, test.y, self.__min_cell if self.__preparation else 1)
+        return class_metrics(probabilities, test.y, self.__min_cell if self.__preparation else 1, test.patients)
 
     def __survival_metrics(self, params: Params, test: Split) -> Metrics:
         loss = self.__model.score(params, test.x, test.y).loss
         sums = concordance_sums(self.__model.outputs(params, test.x), test.y)
         self.evaluation_sums = {"rows": len(test), "loss": loss, **sums}
-        is_told = sums["pairs"] > 0 and (test.y > 0).sum() >= self.__min_cell
+        is_told = sums["pairs"] > 0 and count_patients(test.y > 0, test.patients) >= self.__min_cell
         return {"loss": loss / len(test)} | ({"concordance": sums["concordant"] / sums["pairs"]} if is_told else {})
 
     def predict(self, params: Params, inputs: Array) -> Array:
@@ -363,14 +370,14 @@ class BuiltinTrainer:
         else:
             x = np.ascontiguousarray(split.x.reshape(len(split.x), *shape), dtype=self.__model.dtype)
         if not self.__model.is_classifier:
-            return Split(x=x, y=split.y.astype(np.float64))
+            return Split(x=x, y=split.y.astype(np.float64), patients=split.patients)
         classes = known_classes(self.dataset.num_classes if split.y.dtype.kind == "i" else None)
         if isinstance(self.__model, Family) and self.__model.traits.is_binary and classes != 2:
             raise DataError(
                 f"model logistic: this data set has {classes} classes, expected 2; use softmax, or code its labels "
                 f"{shortened(np.unique(split.y).tolist(), 8)} as 0 and 1, or list them in data.parameters.classes"
             )
-        return Split(x=x, y=split.y)
+        return Split(x=x, y=split.y, patients=split.patients)
 
     @cached_property
     def __shapes(self) -> Shapes:

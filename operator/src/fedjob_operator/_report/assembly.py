@@ -1,7 +1,7 @@
 """Build the report of a complete job."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Final
 
@@ -36,7 +36,10 @@ from fedjob_protocol.tables.columns import by_column
 from fedjob_protocol.tables.fit import FitState
 from fedjob_protocol.tables.summary import Basis, Outcome
 
-_FEW_ROWS: Final = re.compile(r"DataError: fewer than \d+ rows (are held out|to evaluate)")
+_DOUBTFUL_AUC: Final = 0.999
+_ROWS_FOR_DOUBT: Final = 100
+"""With fewer, a good model may order all rows rightly by chance."""
+_FEW_ROWS: Final = re.compile(r"DataError: fewer than \d+ (rows|patients) (are held out|to evaluate)")
 """No fault of the data. Older sites speak of held-out rows even if they evaluate their training rows."""
 
 
@@ -52,6 +55,7 @@ def report_of(study: Study) -> Report:
     if study.regression and study.preparation:
         estimates = coefficients(sites, study.preparation, final.fit, study.tensors)
     rows, table1 = _description(study)
+    has_dependent_rows = any(site.summary.patient_rows for site in sites)
     boosted = trees(study, overall)
     report = Report(
         job=study.job.metadata.name,
@@ -72,12 +76,12 @@ def report_of(study: Study) -> Report:
             measured_on=study.measured_on,
             overall=overall,
             sites=by_site,
-            auc_interval=auc_interval(overall.get("auc"), sums),
+            auc_interval=None if has_dependent_rows else auc_interval(overall.get("auc"), sums),
         ),
         roc=roc,
         calibration=calibration,
-        warnings=(*_warnings(study), *_tree_warnings(boosted), *files.warnings),
-        notes=without_row_counts(files.notes),
+        warnings=(*_warnings(study), *_tree_warnings(boosted), *_auc_warnings(study, overall), *files.warnings),
+        notes=(*without_row_counts(files.notes), *_patient_notes(study, overall)),
         methods=methods(study, overall, boosted),
         titles=_titles(study) or None,
         site_count=study.site_count,
@@ -144,6 +148,23 @@ def _warnings(study: Study) -> Iterator[str]:
     ):
         if clients:
             yield f"{shortened([_name(study, client) for client in sorted(clients)], 10)}: {text}"
+
+
+def _auc_warnings(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
+    has_columns = bool(study.survey.sites) and not study.has_examples
+    has_enough_rows = (study.final.evaluation_examples or 0) >= _ROWS_FOR_DOUBT
+    if has_columns and study.is_binary and has_enough_rows and metrics.get("auc", 0) >= _DOUBTFUL_AUC:
+        yield "the AUC is nearly perfect; check that no column, nor a gap in one, is known only after the outcome"
+
+
+def _patient_notes(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
+    sites = study.survey.sites
+    patient_rows = max((site.summary.patient_rows or 0 for site in sites), default=0)
+    if patient_rows:
+        interval = ", and the AUC has no interval" if "auc" in metrics else ""
+        yield f"patients have several {study.unit}; the tables count {study.unit}{interval}"
+    if patient_rows > 1:
+        yield f"some groups have few patients with many {study.unit}, so all counts below {min_cell(sites)} are hidden"
 
 
 def _tree_warnings(found: Trees | None) -> Iterator[str]:

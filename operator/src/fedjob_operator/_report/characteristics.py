@@ -27,7 +27,9 @@ _ROW_NOTES: Final = (
 
 def min_cell(sites: Sequence[SurveyedSite]) -> int:
     """Return the smallest count to show. A site's exception is for the job, not for the readers of its report."""
-    return max([MIN_CELL, *(site.summary.min_cell for site in sites)])
+    patients = max([MIN_CELL, *(site.summary.min_cell for site in sites)])
+    patient_rows = max((site.summary.patient_rows or 1 for site in sites), default=1)
+    return (patients - 1) * patient_rows + 1
 
 
 def name_of(column: BySite) -> str:

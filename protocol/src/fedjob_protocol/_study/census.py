@@ -11,6 +11,10 @@ from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.evaluation import evaluate
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_protocol._patients import (
+    count_patients,
+    patients_by_code,
+)
 from fedjob_protocol._study.frame import Frame
 from fedjob_protocol._study.outcome import OUTCOME_CODES, outcome_codes
 from fedjob_protocol._study.parameters import Selection
@@ -70,10 +74,7 @@ class Census:
         if empty := [node.text for node in self.selection.required if node.key not in own]:
             raise FormulaError(f"{empty[0]} is empty at some site, so the dot cannot stand for it; list the terms")
         values = [frame.values[node.key] for node in self.selection.variables]
-        counts = (
-            np.bincount(frame.codes(node, levels) + 1, minlength=len(levels) + 1)[1:]
-            for node, levels in self.candidates.items()
-        )
+        counts = (_level_counts(frame, node, levels) for node, levels in self.candidates.items())
         kinds = [(each.kind in ("Category", "Logical"), each.is_worded, each.kind == "Date") for each in values]
         return {
             "rows": [frame.offered, frame.eligible, len(frame)],
@@ -101,6 +102,17 @@ class Census:
             node.key: _occurring(node, dict(zip(levels, map(int, counts[begin:]), strict=False)))
             for (node, levels), begin in zip(self.candidates.items(), begins, strict=False)
         }
+
+
+def _level_counts(frame: Frame, node: Node, levels: Levels) -> Any:
+    """Return the rows of each level. A column that is only described may have rare ones, which count as none."""
+    least = frame.consent.min_cell
+    is_analysed = node.key in {each.key for each in (*frame.selection.formula.variables, frame.selection.by) if each}
+    if is_analysed or least == 1 or not frame.has_rare_level(node):
+        return np.bincount(frame.codes(node, levels) + 1, minlength=len(levels) + 1)[1:]
+    codes = np.nan_to_num(frame.values[node.key].positions(node, levels) + 1).astype(int)
+    is_common = patients_by_code(codes, frame.patients, len(levels) + 1) >= least
+    return (np.bincount(codes, minlength=len(levels) + 1) * is_common)[1:]
 
 
 def _occurring(node: Node, rows: dict[str, int]) -> dict[str, int]:
@@ -132,4 +144,6 @@ def _compared_words(node: Node) -> Iterator[tuple[Node, str]]:
 
 def _is_common(frame: Frame, node: Node, word: str) -> bool:
     values = evaluate(node, frame.columns)
-    return values.kind == "Date" or int((values.positions(node, [word]) == 0).sum()) >= frame.consent.min_cell
+    if values.kind == "Date":
+        return True
+    return count_patients(values.positions(node, [word]) == 0, frame.offered_patients) >= frame.consent.min_cell

@@ -10,6 +10,7 @@ from fedjob_protocol._formula.evaluation import evaluate
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._formula.values import Values
 from fedjob_protocol._patients import (
+    patients_by_value,
     patients_of,
 )
 from fedjob_protocol._study.parameters import Selection
@@ -93,6 +94,13 @@ class Frame:
             return np.nan_to_num(places, nan=-1).astype(np.int32)
 
         return self.once(("codes", variable.key, levels), compute)
+
+    def has_rare_level(self, variable: Node) -> bool:
+        """Return whether fewer patients than the site allows have some value of a variable."""
+        data = self.values[variable.key].data
+        is_known = ~np.isnan(data)
+        counts = patients_by_value(data[is_known], patients_of(self.patients, is_known))
+        return bool((counts < self.consent.min_cell).any())
 
     def once(self, name: Hashable, compute: Callable[[], _Cached]) -> _Cached:
         """Keep a result for later rounds. It must follow from the frame and ``name``, since a restart loses it."""

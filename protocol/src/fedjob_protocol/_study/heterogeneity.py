@@ -16,6 +16,10 @@ from typing_extensions import override
 from fedjob_protocol._formula.functions import FACTORS, bound, source_column
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._patients import (
+    count_patients,
+    patients_of,
+)
 from fedjob_protocol._study.design import Column, Design
 from fedjob_protocol._study.distributions import ALPHA, chi_squared_test
 from fedjob_protocol._study.fit import SEPARATED
@@ -212,7 +216,7 @@ class _SiteEstimates(Task):
         return np.tile([float(status), 0, 0, 0], (len(self.columns), 1))
 
     def _cells(self, frame: Frame) -> Iterator[int]:
-        """Yield the rows, or the clusters, of each group and outcome. A group without events counts as small."""
+        """Yield the clusters and the patients of each group and outcome. A group without events counts as small."""
         outcome, groups = self.plan.outcome, frame.values[self.columns[0].term[0].key].data
         y, units = outcome.values(frame), np.arange(len(frame)) if frame.clusters is None else frame.clusters
         is_discrete = bool(outcome.levels) or np.isin(y, (y.min(), y.max())).all()
@@ -222,6 +226,7 @@ class _SiteEstimates(Task):
             cells += [own > 0] if self._counts_events else []
             cells += [own == 0] if outcome.events and outcome.model != COX else []
             yield from (len(np.unique(members[cell])) for cell in cells)
+            yield from (count_patients(cell, patients_of(frame.patients, groups == group)) for cell in cells)
 
     def _answer(self, frame: Frame) -> tuple[Floats, bool]:
         """Return the site's slots, and whether another term varies there."""

@@ -46,6 +46,13 @@ class Rows(Protocol):
     def columns(self) -> tuple[str, ...]:
         """The names of the job's columns in lower case, in the same order at every site."""
 
+    @property
+    def patients(self) -> Any:
+        """A hash of each row's patient, from ``group``; ``None`` if each row counts as another patient.
+
+        Compare `Site.min_cell` with the number of distinct values in a group. Never send them: ids can be guessed.
+        """
+
     def numbers(self, column: str) -> Any:
         """Return a column as float64 in the file's units, with NaN for missing values. Yes and no are 1 and 0."""
 
@@ -109,11 +116,11 @@ class Site(Protocol):
 
     @property
     def min_cell(self) -> int:
-        """The fewest rows that a group may have, by the site's policy. It is 1 for a client that the job starts."""
+        """The fewest patients that a group may have, by the site's policy; 1 for a client that the job starts."""
 
     @property
     def max_parameter_ratio(self) -> float:
-        """The most parameters that a model may have for each row, by the site's policy."""
+        """The most parameters that a model may have for each patient, by the site's policy."""
 
     @property
     def memory(self) -> MutableMapping[str, Any]:

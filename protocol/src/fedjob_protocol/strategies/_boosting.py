@@ -9,6 +9,7 @@ from typing import Any, ClassVar, Final
 
 from typing_extensions import override
 
+from fedjob_protocol._patients import rows_for_patients
 from fedjob_protocol._trees.answers import respondent
 from fedjob_protocol._trees.growth import CHANGED, next_round
 from fedjob_protocol._trees.parameters import BOOSTING, TRAINING_LOSS, TreeParameters
@@ -48,9 +49,13 @@ class Boosting(TreeParameters, Algorithm):
 
     @override
     def check_disclosure(self, state: State, site: Site) -> None:
-        if site.min_cell > self.min_leaf_rows:
-            found = f"this site's groups need {site.min_cell} rows, and a leaf may have {self.min_leaf_rows}"
-            raise DisclosureError(f"statistics.minCell: {found}; set model.parameters.minLeafRows to {site.min_cell}")
+        if site.min_cell == 1:
+            return
+        if "leaf rows" not in site.cache:
+            site.cache["leaf rows"] = rows_for_patients(site.min_cell, site.table.patients)
+        if (least := site.cache["leaf rows"]) > self.min_leaf_rows:
+            found = f"this site's groups need {least} rows, and a leaf may have {self.min_leaf_rows}"
+            raise DisclosureError(f"statistics.minCell: {found}; set model.parameters.minLeafRows to {least}")
 
     @override
     def queries(self, state: State) -> Generator[Query, Any, State]:

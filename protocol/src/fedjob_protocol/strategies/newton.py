@@ -12,6 +12,9 @@ import numpy as np
 from pydantic import Field, Strict
 from typing_extensions import override
 
+from fedjob_protocol._patients import (
+    patient_total,
+)
 from fedjob_protocol._study.doubts import OVERDISPERSED
 from fedjob_protocol._study.estimability import are_unbounded, basis_of, newton_step
 from fedjob_protocol._study.fit import LONGEST_STEP, SEPARATED, STALLED, aliasing_reasons
@@ -116,9 +119,11 @@ class Newton(NewtonParameters, Analysis):
         """Refuse sums that are so many that the rows could be solved for."""
         assert state.preparation is not None
         parameters = len(state.preparation.terms) + site.table.family.traits.has_intercept
-        ratio, rows = site.max_parameter_ratio, len(site.table)
-        if parameters > ratio * rows:
-            excess = f"{parameters} parameters are more than {ratio:g} times this site's {rows} rows"
+        ratio = site.max_parameter_ratio
+        patients = getattr(site.table, "patients", None)  # a table that was written for an earlier release lacks it
+        if parameters > ratio * patient_total(len(site.table), patients):
+            size = f"{len(site.table)} rows" if patients is None else "patients"
+            excess = f"{parameters} parameters are more than {ratio:g} times this site's {size}"
             raise DisclosureError(f"statistics.maxParameterRatio: {excess}; {_REMEDY}")
 
     @override

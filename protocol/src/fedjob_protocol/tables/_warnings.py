@@ -12,6 +12,10 @@ RECODE: Final = "data.parameters.recode"
 NAME_LABELS: Final = f"map them with {RECODE}, or list all labels in data.parameters.classes"
 NO_COMMON_NEGATIVE: Final = f"the sites have no label in common that counts as no; {NAME_LABELS}"
 CHECK_UNIT: Final = f"check its unit and its codes, which {RECODE} can convert"
+DEPENDENT_ROWS: Final = (
+    "patients have several rows, which the intervals of the coefficients take as independent; for valid ones, use a "
+    "formula with cluster()"
+)
 _AS_GAP: Final = f"list it under missing in {RECODE}"
 
 
@@ -94,9 +98,12 @@ def repeated(sites: str, names: Sequence[str], design: Design) -> str:
     if design.data_set:
         found = f"{column} repeats, so a patient may be both trained on and held out, which makes metrics too good"
         return f"{sites}: {found}; name it in data.parameters.group"
-    formula = "add cluster() of that column to the formula" if design.has_formula else "use a formula with cluster()"
     found = f"{column} repeats, so patients seem to have several rows, which count as independent"
-    return f"{sites}: {found}; for valid intervals, {formula}, or select one row of each with a subset"
+    if design.has_formula:
+        remedy = "add cluster() of that column to the formula, or select one row of each with a subset"
+        return f"{sites}: {found}; for valid intervals, {remedy}"
+    remedy = "name it in data.parameters.group, and for valid intervals use a formula with cluster()"
+    return f"{sites}: {found}, and make held-out metrics too good; {remedy}"
 
 
 def unmatched(name: str, near: Sequence[str]) -> str:

@@ -98,7 +98,7 @@ def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
             flags[_name(column)] = raised = _flags(sites, column)
             found.warnings += _column_warnings(sites, column)
             found.warnings += _flag_warnings(column, sites[0].summary, raised, are_apart=are_apart)
-    found.warnings += [*_warnings.filled(flags), *_table_warnings(sites, columns)]
+    found.warnings += [*_warnings.filled(flags), *_table_warnings(sites, columns, model)]
     found.notes += _warnings.per_unit(flags, design)
     return found
 
@@ -163,13 +163,15 @@ def _unknown_references(sites: Sequence[SurveyedSite], columns: Mapping[str, ByS
             yield f"data.parameters.reference: {level!r} is no common value of {key!r}; {remedy}"
 
 
-def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite]) -> Iterator[str]:
+def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite], model: str | None) -> Iterator[str]:
     times = {site.name: site.summary.time for site in sites if site.summary.time}
     if coded := _sites(times, lambda part: _rules.has_sign(part, Sign.MISSING_CODE)):
         yield _warnings.missing_code(coded, _name(times))
     if repeating := {site.name: site.summary.repeated for site in sites if site.summary.repeated}:
         names = sorted({repr(key) for keys in repeating.values() for key in keys})
         yield _warnings.repeated(shortened([*repeating], 5), names, sites[0].summary.design)
+    if model_traits(model).is_regression and any(site.summary.patient_rows for site in sites):
+        yield _warnings.DEPENDENT_ROWS
     for key in sorted(set.intersection(*({*(site.summary.unmatched or ())} for site in sites))):
         yield _warnings.unmatched(repr(key), [_name(columns[near]) for near in near_names(key, columns)])
 
@@ -292,7 +294,10 @@ def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[
     if fills and (masked := _sites(column, lambda part: part.is_masked and part.counted + part.missing >= ENOUGH_ROWS)):
         yield f"{masked}: column {name} has numbers that are too rare to be told; the mean that fills gaps lacks them"
     if rare := _sites(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
-        yield f"{rare}: column {name} has values that are rare at every site; together they are one category"
+        if design.has_formula:
+            yield f"{rare}: column {name} has values that are too rare to be named"
+        else:
+            yield f"{rare}: column {name} has values that are rare at every site; together they are one category"
 
 
 def _pooled(column: BySite) -> PooledColumn:

@@ -19,7 +19,7 @@ TEXTS: Final = "texts"
 SURVEYED: Final = (TABLE, IMAGES, TEXTS)
 """The data sets that have a survey. To it, pictures and texts are a table with a label and no inputs."""
 MIN_CELL: Final = 5
-"""Rows that must have a value before it is told, unless a site's policy sets another number."""
+"""Patients who must have a value before it is told, unless a site's policy sets another number."""
 MAX_KEY: Final = 253
 MAX_COLUMNS: Final = 2000
 MAX_LEVELS: Final = 1000
@@ -156,6 +156,9 @@ class SiteSummary(Answer):
     unreadable: Count | None = Field(default=None, exclude_if=is_absent)
     """Pictures that cannot be read, or examples without a text or an answer. They are left out."""
     min_cell: Count = MIN_CELL
+    patient_rows: Count | None = Field(default=None, exclude_if=is_absent)
+    """Set if by ``group`` some patient has several rows: the rows that a report takes for one patient when it hides
+    small counts. It is a power of two, and 1 unless the site tells figures of groups with few patients."""
     is_partition: bool = False
     """True if the site is a part of a file that all clients share."""
     width: Count | None = None

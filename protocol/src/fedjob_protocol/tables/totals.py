@@ -30,6 +30,10 @@ SUMS: Final = ("missing", "counted", "total", "squares")
 FLAGS: Final = ("is_masked", "unlisted", "unlisted_rare", *Leak)
 """Numbers of sites: that mask a number; that have a common, or a rare value besides the declared ones; with a leak."""
 _MAX_COUNT: Final = 1 << 53
+_PATIENT_ROWS: Final = "outcome/unlisted"
+"""No program reads this flag, so its higher bits carry `SiteSummary.patient_rows` in the released layout."""
+_SITE_BITS: Final = 14
+"""Room for the number of sites that have one value of it."""
 
 
 def places(summary: SiteSummary) -> Iterator[tuple[str, ColumnSummary]]:
@@ -51,12 +55,25 @@ def survey_layout(blank: SiteSummary) -> list[str]:
     return names
 
 
+def with_patient_rows(figures: dict[str, int], patient_rows: int | None) -> dict[str, int]:
+    """Return a site's vector with `SiteSummary.patient_rows`, in a form whose sum shows the largest one."""
+    if patient_rows is None:
+        return figures
+    return figures | {_PATIENT_ROWS: 1 << _SITE_BITS * patient_rows.bit_length()}
+
+
+def _patient_rows(totals: Mapping[str, int]) -> int | None:
+    digits = (totals[_PATIENT_ROWS].bit_length() - 1) // _SITE_BITS
+    return 1 << (digits - 1) if digits > 0 else None
+
+
 def total_summary(blank: SiteSummary, totals: Mapping[str, int]) -> SiteSummary:
     """Return the summary of all sites together. Pooling it gives what pooling their own summaries would."""
     label, outcome, *others = (_column(column, place, totals) for place, column in places(blank))
     time = None if blank.time is None else others.pop(0)
     counts: dict[str, int | None] = {name: _count(totals[name]) for name in COUNTS}
     counts[UNREADABLE] = _count(totals.get(UNREADABLE, 0)) or None
+    counts["patient_rows"] = _patient_rows(totals)
     return blank.model_copy(
         update={**counts, "label": label, "outcome": outcome, "time": time, "columns": tuple(others)}
     )

@@ -43,7 +43,7 @@ class Drafted(Member):
 
 
 def test_numbers_and_categories_are_offered_for_every_model(tmp_path):
-    more = {"smokes": np.where(AT % 3, "N", "Y"), "subject": np.char.add("S", (AT // 8).astype(str))}
+    more = {"smokes": np.where(AT % 3, "N", "Y"), "subject": np.char.add("S", (AT // 5).astype(str))}
     site = Drafted(tmp_path, patients() | more | {"lab": np.where(AT == 9, "<5", AT.astype(str))})
     assert site.columns == dict.fromkeys(["age", "weight", "crp"], ("Number", None)) | {
         "arm": ("Category", ("drug", "placebo")),

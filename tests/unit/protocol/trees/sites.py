@@ -24,6 +24,7 @@ class Table:
     classes: int = 0
     levels: dict[int, int] = field(default_factory=dict)
     weights: tuple[float, ...] | None = None
+    patients: Array | None = None
 
     def __len__(self) -> int:
         return len(self.x)

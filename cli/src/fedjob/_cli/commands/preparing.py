@@ -22,7 +22,7 @@ from fedjob._cli.output import answer
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster
 
-_OF_FINE_TUNING = ("images", "texts", "base", "lora", "text", "group")
+_OF_FINE_TUNING = ("images", "texts", "base", "lora", "text")
 
 
 @cli.command("validate")
@@ -139,7 +139,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     metavar="COLUMN",
     help=(
         "Column that identifies a group of examples, such as a patient. A group is never split between training "
-        "and held-out data."
+        "and held-out data.  [default for tables: found by its name]"
     ),
 )
 @click.option("--federation", metavar="NAME", help="Instead of --table: use the catalogue of this federation.")

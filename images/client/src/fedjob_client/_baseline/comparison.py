@@ -13,6 +13,7 @@ from fedjob_client._baseline.outcomes import Outcomes, inner_trainer, with_outco
 from fedjob_client._baseline.own_fit import own_fit
 from fedjob_client._baseline.training import lone_models
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.errors import GpuFailedError, one_line
 from fedjob_client.local._alone import LoneModel
@@ -23,6 +24,9 @@ from fedjob_client.tables._example_table import ExampleRows
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Array, Trainer
 from fedjob_protocol._baseline import CONFUSION, MAX_DETAILED_CLIENTS, ROC, Baseline
+from fedjob_protocol._patients import (
+    patient_total,
+)
 from fedjob_protocol.client_api import EvaluateTask, EvaluationView
 
 _log = logging.getLogger(__name__)
@@ -63,10 +67,14 @@ def _compared(
         return Baseline(problem="it holds nothing out, and its training data would favour its own model")
     if examples is not None and examples < least:
         return Baseline(problem=f"it has fewer than {least} held-out examples")
+    test = _held_out(job.trainer)
+    if test is not None and test.patients is not None and patient_total(len(test), test.patients) < least:
+        return Baseline(problem=f"it has fewer than {least} held-out patients")
     evaluate_alone = partial(_evaluated, replace(model, params=lone.params), task)
     step = (task.base.round, 1)
     alone = job.call_alone(evaluate_alone, step=step, columns=task.columns, preparation=model.preparation)
-    metrics = compared_metrics(federated, alone, least, _patients(job.trainer, federated.outcomes))
+    patients = _patients(job.trainer, federated.outcomes)
+    metrics = compared_metrics(federated, alone, least, patients)
     if not metrics:
         return Baseline(problem="the two models have no finite metric in common that the site tells")
     is_detailed = job.context.disclosure is not None and (
@@ -76,8 +84,8 @@ def _compared(
     return Baseline(
         rounds=lone.rounds,
         metrics=metrics,
-        confusion=confusions(federated, alone, least) if CONFUSION in allowed else None,
-        roc=rocs(federated, alone, least) if ROC in allowed else None,
+        confusion=confusions(federated, alone, least, patients) if CONFUSION in allowed else None,
+        roc=rocs(federated, alone, least, patients) if ROC in allowed else None,
     )
 
 
@@ -97,15 +105,22 @@ def _evaluated(model: LoadedModel, task: EvaluateTask, alone: Loaded) -> Evaluat
     return Evaluated(metrics, outcomes)
 
 
+def _held_out(trainer: Trainer) -> Split | None:
+    """Return the held-out examples of a built-in data set, once they were evaluated."""
+    dataset = getattr(trainer, "dataset", None)
+    return dataset.loaded_test if isinstance(dataset, Dataset) else None
+
+
 def _patients(trainer: Trainer, outcomes: Outcomes) -> Array | None:
     """Return the patient of each outcome; an empty array if there are patients, but they cannot be assigned."""
     rows = trainer.site.test if isinstance(trainer, TableTrainer) else None
-    if not isinstance(rows, ExampleRows) or not rows.listing.has_patients:
+    test = _held_out(trainer)
+    patients = None if test is None else test.patients
+    if isinstance(rows, ExampleRows) and rows.listing.has_patients:
+        patients = rows.groups[rows.numbers]
+    if test is None or patients is None:
         return None
-    patients: Array = rows.groups[rows.numbers]
     if outcomes.weights is not None:  # a language model leaves out texts without a token to learn
         return np.asarray(patients[list(inner_trainer(trainer)._rows("test"))])  # noqa: SLF001 - our own
-    assert isinstance(trainer, TableTrainer)
-    assert trainer.dataset is not None
-    is_in_order = outcomes.y is not None and np.array_equal(outcomes.y, trainer.dataset.test.y)
+    is_in_order = outcomes.y is not None and np.array_equal(outcomes.y, test.y)
     return patients if is_in_order else patients[:0]

@@ -21,6 +21,11 @@ from fedjob_protocol._baseline import (
     Rocs,
     coarsened,
 )
+from fedjob_protocol._patients import (
+    count_patients,
+    patients_by_code,
+    rows_for_patients,
+)
 from fedjob_protocol.metric_names import is_loss
 
 _LARGEST: Final = 1e99
@@ -58,7 +63,7 @@ def compared_metrics(
     """Compare the metrics that both have. ``groups`` has the patient of each example, if some have several."""
     names = [name for name, value in federated.metrics.items() if abs(value) <= _LARGEST]
     names = [name for name in names if abs(alone.metrics.get(name, math.inf)) <= _LARGEST]
-    if _has_few_errors(alone.outcomes, least):  # the rates would tell the cells that its confusion matrix hides
+    if _has_few_errors(alone.outcomes, least, groups):  # the rates would tell the cells that its confusion matrix hides
         names = [name for name in names if name not in _RATES]
     names.sort(key=lambda name: not (name in _FIRST or is_loss(name)))
     found = {}
@@ -75,10 +80,16 @@ def compared_metrics(
     return found
 
 
-def _has_few_errors(of: Outcomes, least: int) -> bool:
+def _has_few_errors(of: Outcomes, least: int, patients: Array | None) -> bool:
     if of.y is None or of.classes != 2:
         return False
-    return any(0 < count < least for count in np.bincount(2 * of.y + of.predicted))
+    if _are_unassigned(patients):
+        return True
+    return any(0 < count < least for count in patients_by_code(2 * of.y + of.predicted, patients))
+
+
+def _are_unassigned(patients: Array | None) -> bool:
+    return patients is not None and not len(patients)
 
 
 def _are_paired(federated: Evaluated, alone: Evaluated) -> bool:
@@ -116,30 +127,36 @@ def _rounded(interval: Interval | None) -> Interval | None:
     return interval and (float(f"{interval[0]:.5g}"), float(f"{interval[1]:.5g}"))
 
 
-def confusions(federated: Evaluated, alone: Evaluated, least: int) -> Confusions | None:
-    """Return the matrices of two classifiers, without counts below ``least``."""
+def confusions(federated: Evaluated, alone: Evaluated, least: int, patients: Array | None = None) -> Confusions | None:
+    """Return the matrices of two classifiers, without the cells of fewer than ``least`` patients."""
     classes = federated.outcomes.classes
     if not (federated.is_classified and alone.is_classified and _are_paired(federated, alone)) or classes > MAX_CLASSES:
+        return None
+    if _are_unassigned(patients):
         return None
 
     def matrix(of: Outcomes) -> list[list[int]]:
         assert of.y is not None
-        counts = np.bincount(of.y * classes + of.predicted, minlength=classes**2).reshape(classes, classes)
-        return [[int(count) for count in row] for row in counts]
+        cells = of.y * classes + of.predicted
+        counts = np.bincount(cells, minlength=classes**2)
+        counts[patients_by_code(cells, patients, classes**2) < least] = 0  # hidden with the zeros
+        return [[int(count) for count in row] for row in counts.reshape(classes, classes)]
 
     first, second = (coarsened(matrix(each.outcomes), least) for each in (federated, alone))
     return Confusions(federated=first, alone=second, min_cell=least)
 
 
-def rocs(federated: Evaluated, alone: Evaluated, least: int) -> Rocs | None:
-    """Return the curves of two classifiers with two classes, if each class has ``least`` examples."""
+def rocs(federated: Evaluated, alone: Evaluated, least: int, patients: Array | None = None) -> Rocs | None:
+    """Return the curves of two classifiers with two classes, if each class has ``least`` patients."""
     one, other = federated.outcomes, alone.outcomes
-    if one.scores is None or other.scores is None or not _are_paired(federated, alone):
+    if one.scores is None or other.scores is None or not _are_paired(federated, alone) or _are_unassigned(patients):
         return None
     is_yes = np.asarray(one.y == 1)
-    if not (federated.is_classified and alone.is_classified) or min(is_yes.sum(), (~is_yes).sum()) < least:
+    fewest = min(count_patients(is_yes, patients), count_patients(~is_yes, patients))
+    if not (federated.is_classified and alone.is_classified) or fewest < least:
         return None
-    return Rocs(federated=_roc(one.scores, is_yes, least), alone=_roc(other.scores, is_yes, least), min_cell=least)
+    step = rows_for_patients(least, patients)
+    return Rocs(federated=_roc(one.scores, is_yes, step), alone=_roc(other.scores, is_yes, step), min_cell=least)
 
 
 def _roc(scores: Array, is_yes: Array, least: int) -> Roc:

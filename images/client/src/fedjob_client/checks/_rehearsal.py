@@ -9,6 +9,9 @@ from collections.abc import Iterable, Mapping
 from contextlib import redirect_stdout
 from typing import Final
 
+from pydantic import Field
+
+from fedjob_client.checks._proposals import proposed_roles
 from fedjob_client.data.shared import SharedData
 from fedjob_client.errors import ClientError, DataError
 from fedjob_client.local._simulation import run_rounds
@@ -59,6 +62,8 @@ class Result(Message):
     preparation: Preparation | None
     fit: Fit | None = None
     census: StudyResult | None = None
+    proposals: dict[str, dict[str, str]] = Field(default={})
+    """By client group: the columns that seem to be its ``group`` and its ``split``."""
 
 
 class _Sites:
@@ -144,6 +149,7 @@ def run(request: Request) -> Result:
     """Survey the clients of a job."""
     trainers, groups = {}, [config.group for config in request.clients]
     load = _Sites().load
+    proposals = {}
     for config in request.clients:
         name = config.group if groups.count(config.group) == 1 else config.name
         try:
@@ -155,6 +161,12 @@ def run(request: Request) -> Result:
         if not isinstance(trainer, TableTrainer):
             raise DataError(f"{config.group} has the data set {config.data.name}; a survey needs table")
         trainers[name] = trainer
+        if config.group not in proposals:
+            proposals[config.group] = proposed_roles(trainer.site)
+    return _surveyed(request, trainers).model_copy(update={"proposals": proposals})
+
+
+def _surveyed(request: Request, trainers: Mapping[str, TableTrainer]) -> Result:
     survey, preparation = survey_here(trainers)
     if preparation and preparation.design.has_formula:
         study = Study.model_validate(request.clients[0].site_algorithm.parameters)

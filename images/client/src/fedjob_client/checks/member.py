@@ -37,6 +37,7 @@ from fedjob_protocol.config import ClientConfig, ModelConfig
 from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol.routes import SERVER_URL
 from fedjob_protocol.sums import centred
+from fedjob_protocol.tables._reader_warnings import reader_warnings
 from fedjob_protocol.tables.summary import UNUSABLE, ColumnSummary, Leak, Outcome, Question, Sign, SiteSummary
 
 CSV_COLUMNS: Final = "sent before round 1: the numbers of columns and classes, and the columns' names or their hashes"
@@ -188,7 +189,12 @@ def _figures(summary: SiteSummary) -> Iterator[str]:
     for column in filter(None, (summary.time, *summary.columns)):
         yield f"  {column.name}: {_column(column, summary.min_cell)}"
     yield from (f"  {key}: that patients have several rows" for key in summary.repeated or ())
+    if summary.patient_rows:
+        yield "  that patients have several rows; every limit counts patients"
+    if (summary.patient_rows or 0) > 1:
+        yield f"  that some small group has up to {summary.patient_rows} rows for each patient"
     yield from (f"  note: {note}" for note in summary.notes)
+    yield from (f"  warning: {line}" for line in reader_warnings(summary))
 
 
 def _column(column: ColumnSummary, cell: int) -> str:

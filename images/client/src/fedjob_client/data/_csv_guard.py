@@ -15,6 +15,11 @@ from fedjob_client.data.reading.grid import Grid, distinct
 from fedjob_client.data.reading.keys import name_key, value_key
 from fedjob_client.data.reading.options import FileFormat, Wanted
 from fedjob_client.errors import DataError, RefusedError
+from fedjob_protocol._patients import (
+    counted_unit,
+    patients_by_code,
+    patients_of,
+)
 
 
 class CsvGuard:
@@ -22,10 +27,10 @@ class CsvGuard:
 
     Args:
         offer: The site's terms.
-        training_rows: Returns the training rows, given the number of all rows.
+        training_rows: Returns the training rows, given the number of all rows and their patients.
     """
 
-    def __init__(self, offer: Offer, training_rows: Callable[[int], Array]) -> None:
+    def __init__(self, offer: Offer, training_rows: Callable[[int, Array | None], Array]) -> None:
         self.offer, self._training_rows = offer, training_rows
         self._labels = Counter[str]()
         self._is_first = True
@@ -46,8 +51,10 @@ class CsvGuard:
         texts, codes = distinct(grid.columns[label])
         keys = list(map(value_key, texts.to_pylist()))
         if self._is_first:
-            for key, rows in zip(keys, np.bincount(codes[self._training_rows(grid.rows)]).tolist(), strict=False):
-                self._labels[key] += rows
+            rows = self._training_rows(grid.rows, grid.patients)
+            classes, positions = np.unique(keys, return_inverse=True)
+            sizes = patients_by_code(positions[codes[rows]], patients_of(grid.patients, rows))
+            self._labels.update(dict(zip(classes.tolist(), sizes.tolist(), strict=False)))
         self._refuse(grid, [label] if any(self._labels[key] < self.offer.min_cell for key in keys) else [])
 
     def check_examples(
@@ -62,10 +69,13 @@ class CsvGuard:
         columns = {label: y if has_classes else y.astype(np.float64)}
         if offer.own.isdisjoint({"features", "image"}):
             columns |= dict(zip(features, x.T, strict=True))
-        rows = self._training_rows(grid.rows)
-        self._refuse(grid, [place for place, values in columns.items() if singles_out(values[rows], offer.min_cell)])
+        rows = self._training_rows(grid.rows, grid.patients)
+        patients = patients_of(grid.patients, rows)
+        small = [place for place, values in columns.items() if singles_out(values[rows], offer.min_cell, patients)]
+        self._refuse(grid, small)
 
     def _refuse(self, grid: Grid, places: Sequence[int]) -> None:
         if places:
-            rule = small_groups_rule((name_key(grid.name(place)) for place in places), self.offer.min_cell)
+            keys = (name_key(grid.name(place)) for place in places)
+            rule = small_groups_rule(keys, self.offer.min_cell, counted_unit(grid.patients))
             raise RefusedError(f"{rule}; use other columns, or state the exception in the site's policy")

@@ -1,11 +1,12 @@
 """Find groups that are so small that a sum or an update shows their rows."""
 
-import numpy as np
-
 from fedjob_client.data.dataset import Array
+from fedjob_protocol._patients import differing_patients, patients_by_value
 
 
-def singles_out(values: Array, cell: int) -> bool:
-    """Return whether few rows have some code, or differ from the usual number."""
-    counts = np.unique(values, return_counts=True)[1]
-    return len(counts) > 1 and bool((len(values) - counts.max() if values.dtype.kind == "f" else counts.min()) < cell)
+def singles_out(values: Array, cell: int, patients: Array | None) -> bool:
+    """Return whether few patients have some code, or differ from the usual number."""
+    if values.dtype.kind == "f":
+        return 0 < differing_patients(values, patients) < cell
+    counts = patients_by_value(values, patients)
+    return len(counts) > 1 and bool(counts.min() < cell)

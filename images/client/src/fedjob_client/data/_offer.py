@@ -63,7 +63,7 @@ class Offer(Message):
     label_place: int | None
     """The label's position, if the policy gives one."""
     min_cell: int
-    """Fewest rows in a class or category."""
+    """Fewest patients in a class or category."""
     has_custom_trainer: bool
     strict: StrictTerms | None = None
 
@@ -89,7 +89,7 @@ def offer_of(data: DataConfig) -> Offer | None:
     return data.offer if isinstance(data, OfferedData) else None
 
 
-def small_groups_rule(keys: Iterable[str], cell: int) -> str:
+def small_groups_rule(keys: Iterable[str], cell: int, unit: str) -> str:
     """Return the reason to refuse columns with small groups. It names no value."""
-    found = f"fewer than {cell} rows have some value of {shortened(sorted(keys), 5)}"
-    return f"statistics.allowSmallGroups: {found}, and the job could show these rows"
+    found = f"fewer than {cell} {unit} have some value of {shortened(sorted(keys), 5)}"
+    return f"statistics.allowSmallGroups: {found}, and the job could show these {unit}"

@@ -12,6 +12,7 @@ from fedjob_client.data._csv_guard import CsvGuard
 from fedjob_client.data.csv_table import CsvParameters
 from fedjob_client.data.dataset import Array, Heading, Split, class_labels
 from fedjob_client.data.reading._identifying import refuse_identifying
+from fedjob_client.data.reading._roles import by_patient, patient_keys, place_of
 from fedjob_client.data.reading._user_ids import user_keys
 from fedjob_client.data.reading.columns import Columns
 from fedjob_client.data.reading.formats import read_grid
@@ -37,7 +38,11 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     has_unused = settings.features is not None and settings.label is not None
     wanted = Wanted(expected=frozenset(map(name_key, named)), allows_short_rows=has_unused)
     wanted = guard.offer.limited(wanted) if guard else wanted
+    wanted = wanted.with_roles(settings.group)
     grid, notes = _grid(path, settings, form, wanted, guard)
+    group = None if wanted.group is None else place_of(grid, wanted.group, "group", is_secret=guard is not None)
+    patients = None if group is None else patient_keys(grid, group, form, notes)
+    grid = grid if patients is None else by_patient(grid, patients)
     names = [grid.name(place) for place in range(len(grid.columns))]
     if len(names) < 2:
         raise DataError("has 1 column, expected features and a label; set data.parameters.delimiter")
@@ -45,7 +50,9 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     user = None if settings.user is None else _places([settings.user], names, " for the user")[0]
     if user == label or (user is not None and name_key(names[user]) in map(name_key, settings.features or ())):
         raise DataError("the column of data.parameters.user is also the label or a feature; name others for them")
-    features = [place for place in range(len(names)) if place not in (label, user)]
+    if group == label:
+        raise DataError("the column of data.parameters.group is also the label; name another as the label")
+    features = [place for place in range(len(names)) if place not in (label, user, group)]
     if not features:
         raise DataError("has only a label and a user, expected features too")
     if settings.features is not None:
@@ -72,6 +79,7 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
         names=tuple(names[at] for at in features) if has_names else None,
         heading=heading,
         users=None if user is None else user_keys(grid, user, form),
+        patients=patients,
     )
 
 

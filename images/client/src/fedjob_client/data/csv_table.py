@@ -14,10 +14,15 @@ from pydantic import Field
 
 from fedjob_client.data._offer import offer_of
 from fedjob_client.data._users import check_not_member, held_out_of_each
+from fedjob_client.data._whole_groups import held_out_patients, refuse_parted_patients
 from fedjob_client.data.csv_order import arranged, keys_of
 from fedjob_client.data.dataset import MAX_CLASSES, Array, Source, Split, path_of, random_generator
 from fedjob_client.data.reading.reader import naming
 from fedjob_client.errors import DataError
+from fedjob_protocol._patients import (
+    has_repeats,
+    patients_of,
+)
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.csv_columns import are_matched
 from fedjob_protocol.declaration import built_in, either
@@ -55,6 +60,8 @@ class CsvParameters(Message):
     """Names of the columns to learn from, in order; absent: all others."""
     user: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
     """Name of the column with each row's user, for the partition ByUser. It is no feature."""
+    group: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
+    """Name of the column with the patient, whose rows stay together and count once in every limit. It is no feature."""
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
@@ -84,8 +91,12 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
 
         offer = offer_of(config)
         check_not_member(settings.user, offer)
-        guard = None if offer is None else CsvGuard(offer, _rows if len(paths) == 1 else np.arange)
+        guard = (
+            None if offer is None else CsvGuard(offer, _rows if len(paths) == 1 else lambda total, _: np.arange(total))
+        )
         tables = {path: read_table(path, settings, guard) for path in dict.fromkeys(paths)}
+        if len(tables) == 2:
+            refuse_parted_patients(tables[paths[0]].patients, tables[paths[1]].patients, str(paths[1]), "testPath")
         return _matched(tables[paths[0]], tables[paths[1]]) if len(paths) == 2 else [tables[paths[0]]]
 
     def part(*, is_held_out: bool) -> Split:
@@ -93,10 +104,11 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
         if len(paths) == 2:
             return table
         if table.users is None:
-            rows = _rows(len(table), is_held_out=is_held_out)
+            rows = _rows(len(table), table.patients, is_held_out=is_held_out)
         else:
-            rows = np.flatnonzero(held_out_of_each(table.users, 1 / HELD_OUT_PART) == is_held_out)
-        return replace(table, x=table.x[rows], y=table.y[rows], users=table.users_of(rows))
+            rows = np.flatnonzero(held_out_of_each(table.users, 1 / HELD_OUT_PART, table.patients) == is_held_out)
+        patients = patients_of(table.patients, rows)
+        return replace(table, x=table.x[rows], y=table.y[rows], users=table.users_of(rows), patients=patients)
 
     return Source(
         train=lambda: part(is_held_out=False),
@@ -106,7 +118,9 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
     )
 
 
-def _rows(total: int, *, is_held_out: bool = False) -> Array:
+def _rows(total: int, patients: Array | None = None, *, is_held_out: bool = False) -> Array:
+    if patients is not None and has_repeats(patients):
+        return np.flatnonzero(held_out_patients(patients, 1 / HELD_OUT_PART, "data csv") == is_held_out)
     order, count = random_generator(SPLIT_SEED).permutation(total), total // HELD_OUT_PART
     return np.sort(order[:count] if is_held_out else order[count:])
 

@@ -9,16 +9,16 @@ from fedjob_protocol.wire import Message
 
 
 class Disclosure(Message):
-    """``statistics`` of a site's policy."""
+    """``statistics`` of a site's policy. Unless a data set has ``group``, each of its rows counts as a patient."""
 
     min_rows: Annotated[int, Field(ge=1)] = 10
-    """Fewest training rows with which the site takes part."""
+    """Fewest patients to train on with which the site takes part."""
     min_cell: Annotated[int, Field(ge=1)] = MIN_CELL
-    """Fewest rows that a value needs to be told."""
+    """Fewest patients that a value needs to be told."""
     max_parameter_ratio: Annotated[float, Field(gt=0)] = 0.33
-    """With Newton or a formula: most parameters for each training row."""
+    """With Newton or a formula: most parameters for each patient."""
     allow_small_groups: bool = False
-    """Take part although a class or category has fewer than `min_cell` rows, which a job can then single out."""
+    """Take part although a class or category has fewer than `min_cell` patients, which a job can then single out."""
     allow_similar_rows: bool = False
     """With ``strict``: take part although a job's rows differ from an earlier job's by fewer than `min_cell`."""
     allow_event_times: bool = False

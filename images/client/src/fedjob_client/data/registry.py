@@ -6,6 +6,7 @@ from typing import Final
 
 import numpy as np
 
+from fedjob_client.data._whole_groups import group_owners
 from fedjob_client.data.dataset import Array, Dataset, Source, Split, random_generator
 from fedjob_client.data.downloads import local_data
 from fedjob_client.data.parameters import read_parameters
@@ -13,7 +14,7 @@ from fedjob_client.data.partition import Parts, held_out_owners, owners
 from fedjob_client.data.shared import Results, SharedData
 from fedjob_client.errors import DataError
 from fedjob_protocol.builtin import DATA_SETS, implementation
-from fedjob_protocol.config import DataConfig, Role
+from fedjob_protocol.config import DataConfig, PartitionScheme, Role
 
 LIMIT_SEED: Final = 20_160_217
 """Seed of the choice of ``maxTrainSamples`` examples, which is the same in every job."""
@@ -87,6 +88,8 @@ def _training_rows(source: Source, config: DataConfig, results: Results) -> tupl
         return whole, rows
 
     def divide() -> Parts:
+        if whole.patients is not None and scheme.scheme is not PartitionScheme.BY_USER:
+            return Parts(_patient_owners(source, config, results)[0], scheme.count)
         return Parts(owners(whole.y[rows], scheme, whole.users_of(rows)), scheme.count)
 
     own = results.once("train parts", divide).of(scheme)
@@ -100,6 +103,8 @@ def _held_out_rows(source: Source, config: DataConfig, results: Results) -> tupl
         return whole, rows
 
     def divide() -> Parts:
+        if whole.patients is not None and scheme.scheme is not PartitionScheme.BY_USER:
+            return Parts(_patient_owners(source, config, results)[1], scheme.count)
         train = results.once("train", source.train)
         kept = limited(len(train), config.max_train_samples)
         users = train.users_of(kept), whole.users_of(rows)
@@ -107,6 +112,20 @@ def _held_out_rows(source: Source, config: DataConfig, results: Results) -> tupl
 
     own = results.once("test parts", divide).of(scheme)
     return whole, own if isinstance(rows, slice) else rows[own]
+
+
+def _patient_owners(source: Source, config: DataConfig, results: Results) -> tuple[Array, Array]:
+    """Return the part of each training and held-out example. The examples of a patient stay together."""
+
+    def patients_and_labels(split: Split, limit: int | None) -> tuple[Array, Array]:
+        assert split.patients is not None
+        rows = limited(len(split), limit)
+        return split.patients[rows], split.y[rows]
+
+    assert config.partition is not None
+    train = patients_and_labels(results.once("train", source.train), config.max_train_samples)
+    test = patients_and_labels(results.once("test", source.test), config.max_test_samples)
+    return group_owners(train, test, config.partition)
 
 
 def load_labels(config: DataConfig, *, seed: int, index: int) -> tuple[Array, int | None]:
@@ -122,6 +141,8 @@ def load_owners(config: DataConfig, *, seed: int, index: int) -> tuple[Array, in
     source = _source(config, seed, index)
     train = source.train()
     rows = limited(len(train), config.max_train_samples)
+    if train.patients is not None and config.partition.scheme is not PartitionScheme.BY_USER:
+        return train.y[rows], source.count_classes(), _patient_owners(source, config, Results())[0]
     return train.y[rows], source.count_classes(), owners(train.y[rows], config.partition, train.users_of(rows))
 
 

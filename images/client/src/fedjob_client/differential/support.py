@@ -43,6 +43,9 @@ def check_settings(config: ClientConfig, unit: PrivacyUnit) -> None:
         else:
             has_classes = _torch_class(config.trainer, config.trainer_path).task == "classification"
     given = config.data.parameters
+    if unit is PrivacyUnit.RECORD and config.data.name == "csv" and given.get("group") is not None:
+        remedy = "keep one row of each patient and remove it, or use Client"
+        raise UnsupportedError(f"{RECORDS} single rows are protected, so data.parameters.group is refused; {remedy}")
     is_fixed = given.get("classes") not in (None, "Auto") or (config.data.name == TABLE and given.get("positive"))
     if has_classes and config.data.name in OWN_FILES and not is_fixed:
         raise UnsupportedError("privacy.differential: the model would tell the labels; set data.parameters.classes")

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from pathlib import Path
+from typing import TYPE_CHECKING, cast
 
 import numpy as np
 
@@ -29,6 +30,9 @@ from fedjob_protocol._models import model_traits
 from fedjob_protocol.config import ClientConfig, DataConfig
 from fedjob_protocol.object_urls import TEST_PATHS
 from fedjob_protocol.tables.summary import SURVEYED, Outcome
+
+if TYPE_CHECKING:
+    from fedjob_client.data.reading.options import Cell
 
 
 def guard_rows(
@@ -70,7 +74,9 @@ def _listed(trainer: ExampleTrainer) -> WholeFile:
     """Recognise a picture by its path, and a text by its content."""
     listing = trainer.site.train.listing
     labels = {} if listing.label is None else {"y": _codes(listing.label)}
-    return WholeFile(rows=listing.table.rows, cells={"x": listing.keys, **labels})
+    return WholeFile(
+        rows=listing.table.rows, cells={"x": listing.keys, **labels}, patients=trainer.site.train.table.patients
+    )
 
 
 def _used_examples(data: DataConfig, offer: Offer, split: Split) -> tuple[WholeFile, list[RowSet]]:
@@ -78,6 +84,6 @@ def _used_examples(data: DataConfig, offer: Offer, split: Split) -> tuple[WholeF
         return of_examples(split), [RowSet(ANALYSED, np.arange(len(split)))]
     # Another job may read the same file as a table.
     form = FileFormat(**{name: value for name, value in data.parameters.items() if name in FileFormat.model_fields})
-    file = read_whole(data, form, offer)
-    training = [] if any(map(data.parameters.get, TEST_PATHS)) else [_rows(file.rows)]
+    file = read_whole(data, form, offer, cast("Cell | None", data.parameters.get("group")))
+    training = [] if any(map(data.parameters.get, TEST_PATHS)) else [_rows(file.rows, file.patients)]
     return file, [RowSet(ANALYSED, rows) for rows in (*training, np.arange(file.rows))]

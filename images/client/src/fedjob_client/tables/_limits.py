@@ -39,22 +39,27 @@ def objections(algorithm: Algorithm, rows: PreparedRows, preparation: Preparatio
 
 
 def check_limits(
-    rules: Sequence[str], columns: Iterable[tuple[str, Array]], limits: Disclosure, small: Collection[str]
+    rules: Sequence[str],
+    columns: Iterable[tuple[str, Array, Array | None]],
+    limits: Disclosure,
+    small: Collection[str],
+    unit: str,
 ) -> None:
     """Raise `RefusedError` with every rule that is broken, so that one change of the policy is enough.
 
     Args:
         rules: The `objections` of the algorithm.
-        columns: Inputs and outcome, each with the key of its column.
+        columns: Inputs and outcome, each with the key of its column and the patient of each value.
         limits: The site's.
         small: Keys of further columns that have small groups.
+        unit: The word for what the limits count.
     """
     if not limits.allow_small_groups:
-        small = {*small, *(key for key, values in columns if singles_out(values, limits.min_cell))}
+        small = {*small, *(key for key, values, patients in columns if singles_out(values, limits.min_cell, patients))}
     if small:
         rules = [
             *(rule.removesuffix(f"; {REMEDY}") for rule in rules),
-            small_groups_rule(small, limits.min_cell),
+            small_groups_rule(small, limits.min_cell, unit),
             REMEDY,
         ]
     if rules:

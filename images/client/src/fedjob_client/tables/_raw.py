@@ -10,6 +10,9 @@ from fedjob_client.data.reading.keys import key_among
 from fedjob_client.data.reading.table import Column, Table
 from fedjob_client.errors import ColumnError
 from fedjob_client.tables.cells import as_category, column_of
+from fedjob_protocol._patients import (
+    patients_of,
+)
 from fedjob_protocol.tables.preparation import OTHER, Feature, Preparation
 from fedjob_protocol.tables.summary import Kind
 
@@ -31,15 +34,13 @@ def raw_inputs(table: Table, rows: Array, preparation: Preparation) -> Array:
     return x
 
 
-def raw_groups(table: Table, rows: Array, preparation: Preparation) -> Iterator[tuple[str, Array]]:
-    """Yield each input as trees tell its rows apart, with the key of its column."""
+def raw_groups(table: Table, rows: Array, preparation: Preparation) -> Iterator[tuple[str, Array, Array | None]]:
+    """Yield each input as trees tell its rows apart, with the key of its column and the patient of each value."""
     for feature, (values, codes) in zip(preparation.inputs, _columns(table, preparation), strict=True):
-        if codes is None:
-            own = values[rows]
-            yield feature.key, own[~np.isnan(own)]
-        else:
-            own = codes[values[rows]]
-            yield feature.key, own[~np.isnan(own)].astype(int)
+        inputs = values[rows] if codes is None else codes[values[rows]]
+        is_filled = ~np.isnan(inputs)
+        filled = inputs[is_filled] if codes is None else inputs[is_filled].astype(int)
+        yield feature.key, filled, patients_of(table.patients, rows[is_filled])
 
 
 def _columns(table: Table, preparation: Preparation) -> Iterator[tuple[Array, Array | None]]:

@@ -45,6 +45,10 @@ class PreparedRows:
     def columns(self) -> tuple[str, ...]:
         return tuple(feature.key for feature in self._preparation.features)
 
+    @property
+    def patients(self) -> Array | None:
+        return self._rows.patients
+
     def numbers(self, column: str) -> Array:
         cells = self._column(column)
         if cells.kind is not Kind.CATEGORY and not self._preparation.feature(column).levels:
@@ -153,7 +157,7 @@ class JoiningSite:
 
 
 def smallest_group(limits: Disclosure) -> int:
-    """Return the fewest rows that a group in an algorithm's answer may have."""
+    """Return the fewest patients that a group in an algorithm's answer may have."""
     return 1 if limits.allow_small_groups else limits.min_cell
 
 

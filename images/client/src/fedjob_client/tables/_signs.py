@@ -10,8 +10,14 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.table import Column
+from fedjob_client.tables.cells import gaps
 from fedjob_client.tables.site_table import Rows, SiteTable
 from fedjob_protocol._formula.functions import source_column
+from fedjob_protocol._patients import (
+    count_patients,
+    patients_by_code,
+    patients_of,
+)
 from fedjob_protocol._study.parameters import ORDINAL
 from fedjob_protocol.tables._keys import is_number
 from fedjob_protocol.tables._rules import CODINGS, ENOUGH_ROWS
@@ -30,6 +36,7 @@ _CODES: Final = frozenset({-1, *(sign * code for code in (*_NINES, *_OTHERS) for
 _TAIL: Final = 10
 """The number of extreme values whose spacing shows how far a further one may lie."""
 _HERE: Final = "this site (not in the survey)"
+_WITHHELD: Final = "(withheld)"
 _HEAP: Final = 3
 _MOST_CODES: Final = 7
 
@@ -59,7 +66,11 @@ class Inspection:
         if column.kind in UNUSABLE or not column.key:
             return {}
         key, numbers = column.key, self._numbers(column)
-        counts, coded_gaps = _small_numbers(numbers), missing_code_rows(numbers)
+        patients = patients_of(self._train.patients, ~gaps(column)) if len(numbers) else None
+        counts = _small_numbers(numbers, patients)
+        coded_gaps = missing_code_rows(numbers)
+        if coded_gaps:
+            coded_gaps = count_patients(np.isin(numbers, missing_codes(numbers)), patients)
         if 0 < coded_gaps < self._fewest and self._logs:
             _log.warning("%s", missing_code(_HERE, repr(column.name)))
         common = sum(rows >= max(self._cell, MIN_CELL) for rows in counts.values())
@@ -86,7 +97,8 @@ class Inspection:
     def repeated(self) -> Iterator[str]:
         """Yield the identifiers that several rows share, unless the model allows for that."""
         frame, rows, modelled = self._frame, self._train.numbers, set[str | None]()
-        if frame is None and self._site.design.outcome is Outcome.NONE:
+        has_group = self._train.table.patients is not None
+        if frame is None and (has_group or self._site.design.outcome is Outcome.NONE):
             return
         if frame is not None:
             formula = frame.selection.formula
@@ -99,6 +111,8 @@ class Inspection:
             patients = 0 if key in modelled else np.count_nonzero(np.bincount(codes[rows] + 1)[1:] > 1)
             if patients >= self._fewest and self._site.offers(key):
                 yield key
+            elif patients >= self._fewest and has_group:
+                yield _WITHHELD
             elif patients and self._logs:
                 _log.warning("%s", repeated(_HERE, [repr(key)], self._site.design))
 
@@ -112,12 +126,13 @@ def _is_event(frame: "Frame") -> Array:
     return np.asarray(values.data > values.data.min())
 
 
-def _small_numbers(numbers: Array) -> dict[int, int]:
-    """Return the rows of each number, if all are among a few whole ones from -1 to 9."""
+def _small_numbers(numbers: Array, patients: Array | None = None) -> dict[int, int]:
+    """Return the patients who have each number, if all are among a few whole ones from -1 to 9."""
     for part in (numbers[:100], numbers):
         if not len(part) or part.min() < -1 or part.max() > 9 or (part != part.astype(np.int8)).any():
             return {}
-    counts = {code: rows for code, rows in enumerate(np.bincount(numbers.astype(np.int8) + 1).tolist(), -1) if rows}
+    sizes = patients_by_code(numbers.astype(np.int8) + 1, patients)
+    counts = {code: size for code, size in enumerate(sizes.tolist(), -1) if size}
     return counts if len(counts) <= _MOST_CODES else {}
 
 

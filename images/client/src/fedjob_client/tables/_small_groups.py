@@ -5,14 +5,14 @@ The result never depends on whether a value that the job names is among the rare
 
 from collections.abc import Iterable
 
-import numpy as np
-
 from fedjob_client.data._groups import singles_out
 from fedjob_client.data._offer import Offer
-from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading.table import Column
 from fedjob_client.tables.cells import gaps
 from fedjob_client.tables.site_table import Rows, SiteTable
+from fedjob_protocol._patients import (
+    patients_by_code,
+)
 from fedjob_protocol.tables.summary import Outcome
 
 
@@ -21,22 +21,25 @@ def small_groups(site: SiteTable, train: Rows, inputs: Iterable[Column], offer: 
     if offer.min_cell == 1:
         return set()
     design = site.design
+    inputs = [column for column in inputs if column.key not in site.only_described]
     columns = [*inputs, train.outcome, *([] if design.time is None else [train.table.columns[design.time]])]
-    found = {column.key for column in columns if _has_small_group(column, train.numbers, offer.min_cell)}
+    found = {column.key for column in columns if _has_small_group(column, train, offer.min_cell)}
     if design.outcome in (Outcome.CLASSES, Outcome.SURVIVAL) and _could_pick_rare_label(site, train, offer):
         found.add(design.label)
     return found
 
 
-def _has_small_group(column: Column, rows: Array, cell: int) -> bool:
-    values = column.values[rows[~gaps(column)[rows]]]
-    return 0 < len(values) < min(cell, len(rows)) or singles_out(values, cell)
+def _has_small_group(column: Column, rows: Rows, cell: int) -> bool:
+    filled = rows.where(~gaps(column))
+    is_rarely_filled = len(filled.numbers) < len(rows.numbers) and 0 < filled.patient_count < cell
+    return is_rarely_filled or singles_out(column.values[filled.numbers], cell, filled.patients)
 
 
 def _could_pick_rare_label(site: SiteTable, train: Rows, offer: Offer) -> bool:
     """Return whether the job is unsafe for some choice of the rare labels, given the common ones."""
     label, positive = train.label, site.design.positive
-    counts = zip(label.levels, np.bincount(label.values[train.numbers]).tolist(), strict=False)
+    sizes = patients_by_code(label.values[train.numbers], train.patients)
+    counts = zip(label.levels, sizes.tolist(), strict=False)
     common = {level: rows for level, rows in counts if rows >= offer.min_cell}
     if common.keys() >= {*label.levels, *site.test.label.levels}:
         return False
@@ -45,4 +48,4 @@ def _could_pick_rare_label(site: SiteTable, train: Rows, offer: Offer) -> bool:
     if "positive" not in offer.chosen:
         return False
     has_both_sides = len({level in positive for level in common}) == 2
-    return not has_both_sides or 2 * sum(common.values()) < len(train.numbers)
+    return not has_both_sides or 2 * sum(common.values()) < int(sizes.sum())

@@ -46,13 +46,12 @@ class StudyTable(SiteTable):
         study: StudyParameters,
         consent: Consent,
         shared: SharedData | None,
-        screen: Callable[[Table, Selection, Mapping[str, Values]], None] | None = None,
+        screen: Callable[[Table, Selection, Mapping[str, Values], Array | None], None] | None = None,
     ) -> None:
         self._study = study
         declared = declared_kinds(config.privacy.columns) if config.privacy else None
         super().__init__(config.data, config.model.name, declared, shared)
         table, rows = self.train.table, self._own_rows()
-        self.offered_rows = rows
         listed = declared.categorical | declared.numeric if declared else frozenset()
         useless = {key for key, each in table.columns.items() if each.kind in UNUSABLE | {Kind.EMPTY}}
         useless -= {key for key in useless & listed if table.columns[key].kind is Kind.EMPTY}
@@ -61,13 +60,15 @@ class StudyTable(SiteTable):
             columns = {key: _values(table, key, rows) for key in sorted(selection.read)}
             groups = {key: _groups(table, key, rows) for key in sorted(selection.grouping)}
             if screen:  # first, since an error of the frame could answer a guess at a value
-                screen(table, selection, columns)
+                screen(table, selection, columns, patients_of(table.patients, rows))
             frame = model_frame(selection, columns, groups, client=config.index, consent=consent, family=_family)
         is_cut = (config.data.max_train_samples or table.rows) < table.rows
         self.frame = replace(
             frame, is_partial=self.holds_out or is_cut, offered_patients=patients_of(table.patients, rows)
         )
         self.train = replace(self.train, numbers=rows[self.frame.rows])
+        if consent.min_cell > 1:
+            self.only_described = _only_described(selection)
         self.features = [*_surveyed(table, selection)]
         # A policy sets references for all jobs. One that the file lacks stays, so that the survey refuses it.
         idle = {*filter(self.offers, table.keys)} - selection.surveyed
@@ -174,6 +175,12 @@ def _groups(table: Table, key: str, rows: Array) -> Values:
         column_of(table, key, "that the study names")
     codes = table.groups[key][rows]
     return Values(np.where(codes < 0, np.nan, codes))
+
+
+def _only_described(selection: Selection) -> frozenset[str]:
+    analysed = (*selection.required, *selection.formula.variables, selection.by, selection.parameters.subset)
+    used = {key for node in analysed if node is not None for key in node.columns}
+    return frozenset(map(name_key, selection.parameters.describe)) - used
 
 
 def _surveyed(table: Table, selection: Selection) -> Iterator[Column]:

@@ -17,7 +17,7 @@ from fedjob_protocol.privacy.settings import DeclaredColumn
 from fedjob_protocol.sums import power_sums
 from fedjob_protocol.tables._open_label import UNSTATED
 from fedjob_protocol.tables.summary import NO, YES, ColumnSummary, Kind, Level, Outcome, SiteSummary
-from fedjob_protocol.tables.totals import COUNTS, SUMS, UNREADABLE, places
+from fedjob_protocol.tables.totals import COUNTS, SUMS, UNREADABLE, places, with_patient_rows
 
 
 def declared_kinds(columns: Sequence[DeclaredColumn] | None) -> Wanted:
@@ -76,9 +76,13 @@ def summary_figures(site: SiteTable, blank: SiteSummary, summary: SiteSummary) -
         own = {name: getattr(told, name) for name in SUMS} | {"is_masked": int(told.is_masked)}
         own |= {told.leak.value: 1} if told.leak else {}
         column = sources.get(place) or train.table.columns[declared.key]
-        own |= _level_figures(declared, told, _rows_by_level(column, train.numbers), fills=place == "outcome/")
+        rows = _rows_by_level(column, train.numbers)
+        if rows and declared.key in site.only_described:  # a flag for a declared value would confirm a guess at it
+            own["unlisted_rare"] = int(told.has_rare)
+            rows.clear()
+        own |= _level_figures(declared, told, rows, fills=place == "outcome/")
         figures |= {place + name: value for name, value in own.items()}
-    return figures
+    return with_patient_rows(figures, summary.patient_rows)
 
 
 def manifest_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> SiteSummary:

@@ -105,6 +105,8 @@ class SiteTable:
 
     unreadable = 0
     """Pictures that cannot be read, or empty texts."""
+    only_described: frozenset[str] = frozenset()
+    """At a site that refuses small groups: keys of the columns that only Table 1 reads, and can leave out instead."""
     label_guess: Literal["Site", "Survey"] | None = None
     """The source of the choice between classes and values, if neither the model nor the settings say."""
 

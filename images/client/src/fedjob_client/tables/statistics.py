@@ -9,9 +9,21 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import ColumnError, RefusedError
+from fedjob_client.tables._gap_leaks import gaps_tell_label
+from fedjob_client.tables._patient_rows import patient_rows
 from fedjob_client.tables._signs import Inspection
-from fedjob_client.tables.cells import as_category
+from fedjob_client.tables._strict.sample import cells_of
+from fedjob_client.tables.cells import as_category, gaps
 from fedjob_client.tables.site_table import Rows, SiteTable
+from fedjob_protocol._patients import (
+    count_patients,
+    counted_unit,
+    differing_patients,
+    patient_total,
+    patients_by_code,
+    patients_of,
+    usual_value,
+)
 from fedjob_protocol.sums import power_sums
 from fedjob_protocol.tables._keys import spelling
 from fedjob_protocol.tables.summary import (
@@ -39,10 +51,11 @@ MAX_SUMMARY_BYTES: Final = 700_000
 """The relay carries 1 MiB, in which the summary is quoted."""
 
 
-def check_rows(rows: int, limits: Disclosure) -> None:
-    """Raise `RefusedError` if the site has too few rows to take part."""
-    if rows < limits.min_rows:
-        raise RefusedError(f"statistics.minRows: this site has fewer than {limits.min_rows} rows to train on")
+def check_rows(rows: int, limits: Disclosure, patients: Array | None = None) -> None:
+    """Raise `RefusedError` if the site has too few patients to take part, given that of each row."""
+    if patient_total(rows, patients) < limits.min_rows:
+        few = f"fewer than {limits.min_rows} {counted_unit(patients)}"
+        raise RefusedError(f"statistics.minRows: this site has {few} to train on")
 
 
 def usable(site: SiteTable) -> list[Column]:
@@ -58,17 +71,23 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         DataError: It has none, or too many columns, or numbers that are too large.
     """
     train, test = site.used(column.key for column in usable(site) if column.key not in question.left_out)
-    check_rows(len(train.numbers), limits)
+    patients = train.patients
+    check_rows(len(train.numbers), limits, patients)
     design, cell = site.design, limits.min_cell
     outcome = None if design.outcome in (Outcome.SURVIVAL, Outcome.NONE) else train.outcome.values[train.numbers]
     inspection = Inspection(site, train, limits, logs=question == Question())
 
     def told(column: Column, label: Array | None = None) -> ColumnSummary:
         own = replace(column, values=column.values[train.numbers])
-        part = _column(own, label, question.known.get(column.key, ()), cell)
+        # Such a column may have rare values at a strict site, whose answer must not confirm a guess at them.
+        known = () if column.key in site.only_described else question.known.get(column.key, ())
+        part = _column(own, label, known, cell, patients)
+        may_leak = design.outcome is not Outcome.NONE and part.missing and part.leak is not Leak.REPEATS
+        if may_leak and gaps_tell_label(gaps(own), train.outcome.values[train.numbers], cell, patients):
+            part = part.model_copy(update={"leak": Leak.SEPARATES})
         if names_all and part.has_rare:  # also of yes and no, to which another site may add a third answer
             coded = as_category(own)
-            part = part.model_copy(update=_levels(coded, coded.values[coded.values >= 0], (), 1))
+            part = part.model_copy(update=_levels(coded, coded.values[coded.values >= 0], (), 1, None))
         return part.model_copy(update=inspection.fields(own, part))
 
     trained = told(train.label)
@@ -81,6 +100,7 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         unreadable=site.unreadable or None,
         incomplete=len(site.train.numbers) + len(site.test.numbers) - len(train.numbers) - len(test.numbers),
         min_cell=cell,
+        patient_rows=patient_rows(site, train, test, limits),
         is_partition=site.config.partition is not None,
         width=None if train.table.has_header or site.settings.columns else len(train.table.keys),
         label=label,
@@ -123,7 +143,9 @@ def _with_held_out(label: ColumnSummary, test: Rows, question: Question, *, name
     return label.model_copy(update={"has_rare": label.has_rare or bool(rare), "has_unknown": has_unknown})
 
 
-def _column(column: Column, label: Array | None, known: tuple[str, ...], cell: int) -> ColumnSummary:
+def _column(
+    column: Column, label: Array | None, known: tuple[str, ...], cell: int, patients: Array | None
+) -> ColumnSummary:
     found = ColumnSummary(key=column.key, name=column.name[:MAX_KEY], kind=column.kind)
     if column.kind in UNUSABLE or not column.key:
         return found
@@ -132,36 +154,44 @@ def _column(column: Column, label: Array | None, known: tuple[str, ...], cell: i
     is_gap = values < 0 if is_category else np.isnan(values)
     if missing := int(np.count_nonzero(is_gap)):
         values, label = values[~is_gap], None if label is None else label[~is_gap]
-    fields: dict[str, object] = {"missing": missing, "leak": None if label is None else _leak(values, label, cell)}
+        patients = patients_of(patients, ~is_gap)
+    leak = None if label is None else _leak(values, label, cell, patients)
+    fields: dict[str, object] = {"missing": missing, "leak": leak}
     if is_category:
-        fields |= _levels(column, values, known, cell)
+        fields |= _levels(column, values, known, cell, patients)
     else:
         if all(((part == 0) | (part == 1)).all() for part in (values[:FIRST_ROWS], values)):
-            fields |= _levels(replace(column, levels=(NO, YES), spellings=(NO, YES)), values.astype(int), known, cell)
+            answers = replace(column, levels=(NO, YES), spellings=(NO, YES))
+            fields |= _levels(answers, values.astype(int), known, cell, patients)
         # Once the count of 0 or of 1 is told, the sums tell nothing more.
-        fields |= _moments(column.key, values, 1 if fields.get("levels") else cell)
+        fields |= _moments(column.key, values, 1 if fields.get("levels") else cell, patients)
     return found.model_copy(update=fields)
 
 
-def _levels(column: Column, codes: Array, known: tuple[str, ...], cell: int) -> dict[str, object]:
-    counts = list(zip(column.levels, column.spellings, np.bincount(codes).tolist(), strict=False))
-    common = tuple(Level(key=key, name=name[:MAX_KEY], rows=rows) for key, name, rows in counts if rows >= cell)
+def _levels(
+    column: Column, codes: Array, known: tuple[str, ...], cell: int, patients: Array | None
+) -> dict[str, object]:
+    having = dict(zip(column.levels, patients_by_code(codes, patients).tolist(), strict=False))
+    counts = zip(column.levels, column.spellings, np.bincount(codes).tolist(), strict=False)
+    common = tuple(Level(key=key, name=name[:MAX_KEY], rows=rows) for key, name, rows in counts if having[key] >= cell)
     if len(common) > MAX_LEVELS:
         raise ColumnError(
             f"column {column.key!r} has more than {MAX_LEVELS} values; list it in data.parameters.numeric"
         )
-    rare = {key for key, _, rows in counts if 0 < rows < cell}
+    rare = {key for key, count in having.items() if 0 < count < cell}
     return {"levels": common, "has_rare": bool(rare), "has_unknown": not rare.issubset(known)}
 
 
-def _moments(key: str, values: Array, cell: int) -> dict[str, object]:
+def _moments(key: str, values: Array, cell: int, patients: Array | None) -> dict[str, object]:
     """Return count and sums, unless they would tell the few values that differ from all the others."""
-    if len(values) < cell:
+    if patient_total(len(values), patients) < cell:
         return {"is_masked": len(values) > 0}
-    first, counts = np.unique(values[: 2 * cell], return_counts=True)
-    usual = float(first[counts.argmax()])
-    others = int(np.count_nonzero(values != usual)) if counts.max() >= cell else cell
-    if counts.max() < cell and len(first) <= 2:
+    # If few rows differ from the usual value, the first rows show which that is.
+    sample = values[: 2 * cell] if patients is None else values
+    usual = float(usual_value(sample, patients))
+    is_common = count_patients(sample == usual, patients) >= cell
+    others = count_patients(values != usual, patients) if is_common else cell
+    if not is_common and len(np.unique(sample)) <= 2:
         return {"is_masked": True}
     try:
         with np.errstate(over="raise"):
@@ -176,7 +206,14 @@ def _moments(key: str, values: Array, cell: int) -> dict[str, object]:
     return {"counted": len(values), "total": total, "squares": squares, "is_masked": 0 < others < cell}
 
 
-def _leak(values: Array, label: Array, cell: int) -> Leak | None:
+def _leak(values: Array, label: Array, cell: int, patients: Array | None) -> Leak | None:
+    if patients is not None:
+        if differing_patients(label, patients) < cell:
+            return None
+        # Otherwise any number that the rows of a patient share would seem to determine the label.
+        rows = np.unique(cells_of([patients, values, label]), return_index=True)[1]
+        values = values[rows]
+        label = label[rows]
     if len(values) < max(LEAK_ROWS, 2 * cell):
         return None
     first = _relation(values[:FIRST_ROWS], label[:FIRST_ROWS], cell)

@@ -27,7 +27,7 @@ from fedjob_client.tables._small_groups import small_groups
 from fedjob_client.tables._strict.examples import check_combinations
 from fedjob_client.tables._strict.history import RowHistory
 from fedjob_client.tables._strict.study import StudyGuard
-from fedjob_client.tables._strict.used_rows import used_rows
+from fedjob_client.tables._strict.used_rows import summed_columns, used_rows
 from fedjob_client.tables._strict.whole_file import WholeFile, read_whole
 from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.cells import as_category, column_of
@@ -44,6 +44,11 @@ from fedjob_client.tables.statistics import check_rows, summarise, usable
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._patients import (
+    counted_unit,
+    has_repeats,
+    patient_total,
+)
 from fedjob_protocol._study.frame import Consent
 from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.algorithms import Algorithm
@@ -51,7 +56,7 @@ from fedjob_protocol.algorithms._averaging import as_algorithm
 from fedjob_protocol.algorithms._loading import load
 from fedjob_protocol.config import ClientConfig, Device, Role
 from fedjob_protocol.errors import Refusal
-from fedjob_protocol.privacy.settings import DeclaredColumn
+from fedjob_protocol.privacy.settings import DeclaredColumn, PrivacyUnit, differential
 from fedjob_protocol.strategies.newton import as_vector
 from fedjob_protocol.tables._examples import noun
 from fedjob_protocol.tables.pooling import own_preparation
@@ -102,6 +107,8 @@ class TableTrainer:
         load_libraries()
         if self._offer and self._offer.strict:
             self._begin_strictly(self._offer, self._offer.strict)
+        if config.role is Role.TRAINER and differential(config.privacy, PrivacyUnit.RECORD):
+            _check_single_records(self.site.train)
         if config.role is Role.EVALUATOR:
             self.site  # noqa: B018 - reports errors at the start
         if config.role is Role.TRAINER and self._is_own and self.site.keeps_gaps and not self._offer:
@@ -169,7 +176,8 @@ class TableTrainer:
         """Answer the survey; with differential privacy, from the manifest."""
         if self.config.privacy and self.config.privacy.differential:
             summary = manifest_summary(self.site, self._declared)
-            check_rows(summary.rows, self.limits)
+            train, _ = self.site.used(column.key for column in usable(self.site))
+            check_rows(summary.rows, self.limits, train.patients)
             return summary
         if self._answered is None or self._answered[0] != question:
             if question.has_values:
@@ -253,7 +261,7 @@ class TableTrainer:
 
     def _begin_strictly(self, offer: Offer, terms: StrictTerms) -> None:
         data, settings = self.config.data, table_settings(self.config.data)
-        self._whole_file = file = read_whole(data, settings, offer)
+        self._whole_file = file = read_whole(data, settings, offer, settings.group)
         file.check_names(terms)
         for name in sorted(offer.chosen & {"categorical", "numeric"}):
             file.check_listed(map(name_key, getattr(settings, name)), terms)
@@ -279,7 +287,8 @@ class TableTrainer:
             remedy = "leave the file as it is while a job runs, or set header in the site's policy"
             raise RefusedError(f"strict: two readings of the site's file give different rows; {remedy}")
         columns = [column_of(table, key, "that the model needs") for key in sorted(keys)]
-        self._history.use(self._whole_file, used_rows(self.site, columns, self.limits.min_cell))
+        file = replace(self._whole_file, summed=summed_columns(self.site, columns))
+        self._history.use(file, used_rows(self.site, columns, self.limits.min_cell))
 
     def _check_declared(self, preparation: Preparation) -> None:
         """Refuse inputs beyond those of the accepted job: the server writes the model, and could add any."""
@@ -323,10 +332,10 @@ class TableTrainer:
                 train, preparation, (as_category(column) if item.levels else column for item, column in found)
             )
         if preparation.is_raw:  # its algorithm needs no matrix of examples
-            check_rows(len(train.numbers), self.limits)
+            check_rows(len(train.numbers), self.limits, train.patients)
             self._check_limits(train, preparation, (), _raw_groups(train, preparation))
             return
-        check_rows(len(dataset.train), self.limits)
+        check_rows(len(dataset.train), self.limits, train.patients)
         if has_rule or not self.traits.trains:
             self._check_limits(train, preparation, (), _groups(dataset, preparation))
         self._check_combinations(train, preparation)
@@ -335,20 +344,22 @@ class TableTrainer:
         # It looks for weighted sums of columns. Trees form none, and need their own consent.
         if self._offer and self._offer.strict and self._study is None and not preparation.is_raw:
             y, cell = train.outcome.values[train.numbers], self._offer.min_cell
-            check_combinations(lambda rows: inputs(train.table, train.numbers[rows], preparation), y, cell)
+            check_combinations(
+                lambda rows: inputs(train.table, train.numbers[rows], preparation), y, cell, train.patients
+            )
 
     def _check_limits(
         self,
         train: Rows,
         preparation: Preparation,
         columns: Iterable[Column],
-        prepared: Iterable[tuple[str, Array]] = (),
+        prepared: Iterable[tuple[str, Array, Array | None]] = (),
     ) -> None:
         if self.traits.fits_regression:
             parameters = len(preparation.terms) + model_traits(self.model_name).has_intercept
             check_parameters(self.config.site_algorithm.name, parameters)
         small = small_groups(self.site, train, columns, self._offer) if self._offer else ()
-        check_limits(self._objections(train, preparation), prepared, self.limits, small)
+        check_limits(self._objections(train, preparation), prepared, self.limits, small, counted_unit(train.patients))
 
     def _objections(self, train: Rows, preparation: Preparation) -> list[str]:
         if self.traits.trains or self.limits == OWN_CLIENT:
@@ -390,8 +401,11 @@ class TableTrainer:
         assert self.dataset is not None
         # Metrics that lack a few rows would give them away beside a report's totals. Those of a training steer it.
         tells_all = self._is_own and not self.traits.trains
-        if self.config.role is Role.TRAINER and not tells_all and len(self.dataset.test) < self.limits.min_cell:
-            few = f"fewer than {self.limits.min_cell} {noun(self.site.design)}"
+        test = self.dataset.test
+        are_few = patient_total(len(test), test.patients) < self.limits.min_cell
+        if self.config.role is Role.TRAINER and not tells_all and are_few:
+            unit = noun(self.site.design) if test.patients is None else "patients"
+            few = f"fewer than {self.limits.min_cell} {unit}"
             remedy = "raise data.parameters.heldOut, or set data.parameters.testPath"
             raise ColumnError(f"{few} to evaluate, so their metrics stay here; {remedy}")
         return self.prepared.evaluate(params, config)
@@ -401,26 +415,36 @@ class TableTrainer:
         return self.prepared.predict(params, inputs)
 
 
+def _check_single_records(train: Rows) -> None:
+    """Refuse noise that is measured for one row if a patient has several."""
+    remedy = "keep one row of each, or use Client"
+    if has_repeats(train.patients):
+        problem = "protects single rows, but by data.parameters.group a patient has several"
+        raise SettingsError(f"privacy.differential: unit Record {problem}; {remedy}")
+    if key := train.table.likely_group:
+        _log.warning("unit Record protects single rows, but by column %r patients have several; %s", key, remedy)
+
+
 def _with_label(kinds: Wanted, label: str, outcome: Outcome) -> Wanted:
     if outcome is Outcome.VALUES:
         return replace(kinds, numeric=kinds.numeric | {label})
     return replace(kinds, categorical=kinds.categorical | {label})
 
 
-def _raw_groups(train: Rows, preparation: Preparation) -> Iterator[tuple[str, Array]]:
+def _raw_groups(train: Rows, preparation: Preparation) -> Iterator[tuple[str, Array, Array | None]]:
     yield from raw_groups(train.table, train.numbers, preparation)
-    yield preparation.design.label, train.outcome.values[train.numbers]
+    yield preparation.design.label, train.outcome.values[train.numbers], train.patients
 
 
-def _groups(dataset: Dataset, preparation: Preparation) -> Iterator[tuple[str, Array]]:
+def _groups(dataset: Dataset, preparation: Preparation) -> Iterator[tuple[str, Array, Array | None]]:
     """Yield each column as the sums see it: a category as codes, a number as it is."""
     x, y, at = dataset.train.x, dataset.train.y, 0
     for feature in needed(preparation):
         width = 1 if feature.levels is None else len(feature.levels) - 1
         part = x[:, at : at + width] @ np.arange(1, width + 1)
-        yield feature.key, part if feature.levels is None else part.astype(int)
+        yield feature.key, part if feature.levels is None else part.astype(int), dataset.train.patients
         at += width
-    yield preparation.design.label, y if preparation.design.time is None else y > 0
+    yield preparation.design.label, y if preparation.design.time is None else y > 0, dataset.train.patients
 
 
 def prepare(trainer: Trainer, preparation: Preparation | None) -> None:

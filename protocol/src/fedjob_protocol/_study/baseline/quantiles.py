@@ -106,11 +106,17 @@ class Quartiles(Task):
 
 
 def _winsorised(samples: Samples, group: int, frame: Frame) -> _Sorted:
-    """Move the few smallest and largest values inwards, so that no thresholds can find a site's extremes."""
-    values = np.sort(samples.values(frame, group))
-    if (tail := min(frame.consent.min_cell - 1, (len(values) - 1) // 2)) < 1:
+    """Move the values of the few most extreme patients inwards, so that no thresholds can find them."""
+    unsorted = samples.values(frame, group)
+    values = np.sort(unsorted)
+    lowest = highest = values
+    if (patients := samples.patients(frame, group)) is not None:
+        owners = patients[np.argsort(unsorted)]
+        lowest = np.sort(values[np.unique(owners, return_index=True)[1]])
+        highest = np.sort(values[::-1][np.unique(owners[::-1], return_index=True)[1]])
+    if (tail := min(frame.consent.min_cell - 1, (len(lowest) - 1) // 2)) < 1:
         return _Sorted(values, -np.inf, np.inf)
-    low, high = values[tail], values[-1 - tail]
+    low, high = lowest[tail], highest[-1 - tail]
     return _Sorted(values.clip(low, high), low if values[0] < low else -np.inf, high if values[-1] > high else np.inf)
 
 

@@ -3,9 +3,13 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
-import numpy as np
-
 from fedjob_protocol._formula.terms import distinct
+from fedjob_protocol._patients import (
+    count_patients,
+    patient_total,
+    patients_by_code,
+    patients_of,
+)
 from fedjob_protocol._study.frame import Frame
 from fedjob_protocol._study.outcome import Outcome
 from fedjob_protocol._study.survival.times import Times, combinations, exact_times, is_stratified_by_site, own_strata
@@ -41,10 +45,14 @@ def shared_times(frame: Frame, outcome: Outcome) -> Times:
     return frame.once(("shared times", outcome), checked)
 
 
-def has_small_group(frame: Frame, *columns: Any) -> bool:
-    """Return whether some combination of values has fewer rows than the site allows."""
+def has_small_group(frame: Frame, *columns: Any, rows: Any = slice(None)) -> bool:
+    """Return whether, in some rows, a combination of values has fewer patients than the site allows."""
     least = frame.consent.min_cell
-    return least > 1 and bool((np.bincount(combinations(columns, len(columns[0]))) < least).any())
+    if least == 1:
+        return False
+    chosen = [column[rows] for column in columns]
+    cells = combinations(chosen, len(chosen[0]))
+    return bool((patients_by_code(cells, patients_of(frame.patients, rows)) < least).any())
 
 
 def _objections(frame: Frame, times: Times) -> Iterator[str]:
@@ -57,7 +65,8 @@ def _objections(frame: Frame, times: Times) -> Iterator[str]:
     if not len(frame):
         return
     least = max(frame.consent.min_cell, 2)  # a site that allows small groups has not thereby allowed exact times
-    allowed_steps = (int(times.has_event.sum()) or len(frame)) // least
+    with_event = count_patients(times.has_event, frame.patients)
+    allowed_steps = (with_event or patient_total(len(frame), frame.patients)) // least
     if max(times.stop.max() - max(times.start.min(), 0), grid) > (allowed_steps + 0.5) * grid:
         yield (
             f"timeGrid {grid:g} amounts to exact times: its steps have fewer than {least} events on average; "
@@ -76,7 +85,7 @@ def _reveals_rows(frame: Frame, times: Times) -> bool:
     inputs = distinct([*(node for term in formula.terms for node in term), *formula.offsets, frame.selection.by])
 
     def is_rare(*columns: Any) -> bool:
-        return has_small_group(frame, *(column[is_summed] for column in (strata, *columns)))
+        return has_small_group(frame, strata, *columns, rows=is_summed)
 
     has_rare_values = is_rare(*(frame.values[node.key].data for node in inputs))
     return has_rare_values and (is_rare(times.stop, times.has_event) or is_rare(times.start))

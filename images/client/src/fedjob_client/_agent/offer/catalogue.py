@@ -10,6 +10,7 @@ from pydantic import ValidationError
 
 from fedjob_client._agent.offer.profiles import NPZ, FileProfile, read_profiles
 from fedjob_client._agent.offer.row_counts import published_rows
+from fedjob_client._agent.offer.withholding import patient_warnings, without_personal_values
 from fedjob_client.data.parameters import first_error
 from fedjob_client.errors import SettingsError
 from fedjob_client.site import BUILT_IN, Site
@@ -34,12 +35,15 @@ def site_offer(policy: Site, state_dir: Path, *, is_sent: bool = True) -> SiteOf
     for name, profile in profiles.items():
         if profile.problem:
             _log.warning("cannot count the rows of %s: %s", name, profile.problem)
+        for warning in patient_warnings(policy, name, profile):
+            _log.warning("%s: %s", name, warning)
     rows = published_rows(policy, profiles, state_dir, remembers=is_sent)
-    return stated_offer(policy, rows, unavailable=unavailable_data(policy, profiles))
+    offer = stated_offer(policy, rows, unavailable=unavailable_data(policy, profiles))
+    return without_personal_values(offer, profiles)
 
 
 def _counted(policy: Site) -> dict[str, FileProfile]:
-    profiles = read_profiles(policy, policy.data.keys() - policy.require.record_privacy.keys(), only_counts=True)
+    profiles = read_profiles(policy, policy.data, only_counts=True)
     if len(profiles) > 1 and all(profile.problem for profile in profiles.values()):
         # One file may have ended the process that read them all.
         return {name: read_profiles(policy, [name], only_counts=True)[name] for name in profiles}

@@ -1,13 +1,16 @@
 """Tell a site's owner what the coordinator sees, what stays at the site, and what to check."""
 
+import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from fedjob_client._agent.offer.catalogue import stated_offer
+from fedjob_client._agent.offer.catalogue import stated_offer, unavailable_data
+from fedjob_client._agent.offer.changes import Change
 from fedjob_client._agent.offer.doubts import Doubts, in_policy_terms
 from fedjob_client._agent.offer.profiles import FileProfile
 from fedjob_client._agent.offer.row_counts import published_rows
+from fedjob_client._agent.offer.withholding import without_personal_values
 from fedjob_client.data.reading._terms import CONTENTS
 from fedjob_client.site import BUILT_IN, Site
 from fedjob_client.site._columns import column_terms
@@ -30,9 +33,11 @@ def described(
     policy: Site, profiles: Mapping[str, FileProfile], state_dir: Path | None, command: Callable[[str], str]
 ) -> list[str]:
     """Return the lines. ``command`` turns a quoted ``KEY=VALUE`` into the words that apply it."""
+    rows = published_rows(policy, profiles, state_dir)
+    offer = stated_offer(policy, rows, unavailable=unavailable_data(policy, profiles))
     sections = {
-        "The coordinator sees:": _seen(stated_offer(policy, published_rows(policy, profiles, state_dir))),
-        "Left out, and hidden from the coordinator and from jobs:": _left_out(policy, profiles),
+        "The coordinator sees:": _seen(without_personal_values(offer, profiles)),
+        "Left out, and hidden from the coordinator and from jobs:": _left_out(policy, profiles, command),
         "Please check (this stays at your site):": (
             f"{name}: {line}" for name in policy.data for line in Doubts(policy, name, command).of(profiles.get(name))
         ),
@@ -48,6 +53,8 @@ def _seen(offer: SiteOffer) -> Iterator[str]:
     for name, data in offer.data.items():
         unit = "examples" if data.format in EXAMPLES else "rows"
         rows = f"no number of {unit}" if data.rows is None else f"about {data.rows:,} {unit}"
+        if data.is_unavailable:
+            rows = "unavailable"
         demand = ", only with differential privacy for records" if data.requires_record_privacy else ""
         yield f"data {name}: {data.format or 'no stated format'}, {rows}{demand}"
         width = min(30, max((len(column.name) for column in data.columns or ()), default=0))
@@ -78,12 +85,15 @@ def _content(column: OfferedColumn) -> str:
     return kind + (f" in {column.unit}" if column.unit else "") + (f": {values}" if values else "")
 
 
-def _left_out(policy: Site, profiles: Mapping[str, FileProfile]) -> Iterator[str]:
+def _left_out(policy: Site, profiles: Mapping[str, FileProfile], command: Callable[[str], str]) -> Iterator[str]:
     for name, profile in profiles.items():
         offered = column_terms(policy, name)
         for column in (column for key, column in profile.columns.items() if offered and key not in offered):
             if column.kind is None:
                 reason = f"cannot be read: {in_policy_terms(column.problem or '', name)}"
+            elif column.caution:
+                key = Change(("data", name, "offer", column.name, "kind"), None).key
+                reason = f"{column.caution}; to offer it: {command(shlex.quote(f'{key}={column.kind}'))}"
             elif column.kind in (Kind.NUMBER, Kind.CATEGORY):
                 reason = "is not offered"
             else:

@@ -7,6 +7,7 @@ from typing import Any
 
 from fedjob_client._agent.offer.changes import Change
 from fedjob_client._agent.offer.profiles import ColumnProfile, FileProfile, min_cell
+from fedjob_client._agent.offer.withholding import patient_warnings
 from fedjob_client._agent.offer.yaml_text import flow
 from fedjob_client.data.reading.keys import name_key, value_key
 from fedjob_client.site import Site
@@ -56,6 +57,8 @@ class Doubts:
         if profile is None:
             return
         yield from (in_policy_terms(line, self.name) for line in (profile.problem, *profile.notes) if line)
+        yield from patient_warnings(self.policy, self.name, profile)
+        yield from self._roles(profile)
         if not profile.columns:
             return
         if not profile.has_header and "columns" not in (self.policy.data[self.name].model_extra or {}):
@@ -64,7 +67,24 @@ class Doubts:
         found = {name: profile.columns[key] for name in offer if (key := name_key(name)) in profile.columns}
         for name in offer:
             yield from self._column(name, offer[name], found.get(name))
-        yield from self._small_groups(profile.rows or 0, found)
+        if profile.patients is None or profile.likely_group is None:  # otherwise, jobs count other units
+            yield from self._small_groups(profile, found)
+
+    def _roles(self, profile: FileProfile) -> Iterator[str]:
+        own = set_parameters(self.policy.data[self.name].model_extra)
+        if "group" in own and profile.likely_group is None and profile.rows is not None:
+            counts = f"{profile.patients or profile.rows:,} in {profile.rows:,} rows"
+            yield f"every limit counts the patients in {own['group']!r} (group): {counts}"
+        elif profile.columns and profile.patients is None:
+            key = Change(("data", self.name, "group"), None).key
+            yield f"each row counts as another patient; if some have several rows, name their column in {key}"
+        split = own.get("split", profile.likely_split)
+        if profile.split_parts_patients:
+            yield f"{split!r} has a patient both in the training and outside it, so jobs cannot use it as the split"
+        elif "split" in own:
+            yield f"{split!r} decides which rows are trained on (split)"
+        elif split is not None:
+            yield f"jobs may train on the test rows of {split!r}; to obey it: {self._own(split, 'split')}"
 
     def _examples(self, reader: str, profile: FileProfile | None) -> Iterator[str]:
         own = set_parameters(self.policy.data[self.name].model_extra)
@@ -81,20 +101,25 @@ class Doubts:
             remedy = self._own("PATTERN", "groupPattern") if is_folder else self._own("COLUMN", "group")
             yield f"if a patient has several examples, keep them together when some are held out: {remedy}"
         if profile and profile.rows is not None:
-            yield from self._classes(profile.rows, profile.label, class_names(own.get("classes")))
+            yield from self._classes(profile, class_names(own.get("classes")))
 
-    def _classes(self, rows: int, label: ColumnProfile | None, listed: tuple[str, ...] | None) -> Iterator[str]:
+    def _classes(self, profile: FileProfile, listed: tuple[str, ...] | None) -> Iterator[str]:
         if (limits := self.policy.statistics) is None:
             return
+        label = profile.label
+        unit = "examples" if profile.patients is None else "patients"
+        if label and label.caution and not listed:
+            remedy = f"if they name no patient, list them: {self._own(['NAME'], 'classes')}"
+            yield f"the label {label.caution}, which the catalogue lacks, but a job would learn; {remedy}"
         if label and listed and {*map(value_key, label.common)} - {*map(value_key, listed)}:
             remedy = self._own([*label.common], "classes")
             yield f"every job is refused, since the data have a class that the policy lacks; to offer it: {remedy}"
         if label and label.has_small_group and not limits.allow_small_groups:
-            yield f"every job is refused, since some class has fewer than {limits.min_cell} examples to train on"
+            yield f"every job is refused, since some class has fewer than {limits.min_cell} {unit} to train on"
             exception = self._set(True, "statistics", "allowSmallGroups")
             yield f"remove that class; or add it to classes, and accept that a job may show its examples: {exception}"
-        if rows < limits.min_rows:
-            yield f"every job is refused, since there are fewer than {limits.min_rows} examples (statistics.minRows)"
+        if (profile.patients or profile.rows or 0) < limits.min_rows:
+            yield f"every job is refused, since there are fewer than {limits.min_rows} {unit} (statistics.minRows)"
 
     def _column(self, name: str, offer: ColumnOffer, column: ColumnProfile | None) -> Iterator[str]:
         if column is None:
@@ -115,7 +140,7 @@ class Doubts:
             yield f"{found}; to convert it: {self._own('NUMBER', 'offer', name, 'factor')}"
         if column.rarely_used:
             values = shortened([*map(repr, column.rarely_used)], 5)
-            yield f"the categories of {name!r} name {values}, which fewer than {min_cell(self.policy)} rows have"
+            yield f"the categories of {name!r} name {values}, which fewer than {min_cell(self.policy)} patients have"
 
     def _repair(self, name: str, offer: ColumnOffer, column: ColumnProfile) -> str:
         if column.kind is None:
@@ -127,19 +152,20 @@ class Doubts:
         kept = offer.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"kind", "categories"})
         return f"; if the file is right: {self._own(description(column) | kept, 'offer', name)}"
 
-    def _small_groups(self, rows: int, columns: Mapping[str, ColumnProfile]) -> Iterator[str]:
+    def _small_groups(self, profile: FileProfile, columns: Mapping[str, ColumnProfile]) -> Iterator[str]:
         if (limits := self.policy.statistics) is None:
             return
-        if rows < limits.min_rows:
+        unit = "rows" if profile.patients is None else "patients"
+        if (profile.patients or profile.rows or 0) < limits.min_rows:
             remedy = f"to take part, although sums may then show your rows: {self._set(1, 'statistics', 'minRows')}"
-            yield f"every job is refused, since the file has fewer than {limits.min_rows} rows; {remedy}"
+            yield f"every job is refused, since the file has fewer than {limits.min_rows} {unit}; {remedy}"
         if limits.allow_small_groups or self.name in self.policy.require.record_privacy:
             return
         small = [name for name, column in columns.items() if column.has_small_group]
         coded = [name for name, column in columns.items() if column.common and column.has_rare and name not in small]
         for names, use in ((small, "such a column"), (coded, "these codes as categories")):
             if names:
-                found = f"fewer than {limits.min_cell} rows have some value of {shortened([*map(repr, names)], 20)}"
+                found = f"fewer than {limits.min_cell} {unit} have some value of {shortened([*map(repr, names)], 20)}"
                 yield f"{found}, so jobs that use {use} are refused"
         if coded and not small:
             yield "jobs that use them as numbers, such as counts, need no change"

@@ -18,6 +18,7 @@ from fedjob_client.data.reading.keys import name_key
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.site import BUILT_IN, Site
 from fedjob_client.site._column_offer import by_name
+from fedjob_client.site._examples import set_parameters
 from fedjob_client.site.offers import EXAMPLES, OUTCOME, _has_parquet, declared_format, is_built_in
 from fedjob_client.site.policy_file import _parsed, _site_of, check_record_rules
 from fedjob_protocol._federation.catalogue import ApprovalMode
@@ -32,15 +33,16 @@ _TEMPLATE: Final = f"""\
 # Edit it here, or with `fedjob-client set KEY=VALUE`; the agent needs no restart.
 # `fedjob-client offer` shows what the coordinator sees.
 
-# Refuse analyses that could single out a row.
+# Refuse analyses that could single out a patient.
 strict: true
 
 # With secureAggregation, the coordinator learns only totals over the sites whose keys you have confirmed.
 require: {{}}
 
+# `group` names the column of the patient, so that every limit counts patients. Without it, each row counts as one.
 # Columns that are not in `offer` do not exist for jobs. The draft leaves out identifiers, dates and text.
 # The coordinator sees the name, kind, unit and categories of each column, and your file has to fit them.
-# `allowRare` accepts further values that fewer than minCell rows have, without naming them.
+# `allowRare` accepts further values that fewer than minCell patients have, without naming them.
 # Of pictures and texts, jobs use only the columns that the entry names, and the coordinator sees label and classes.
 # Rules stay here, such as {{from: NAME_IN_THE_FILE, factor: 0.4536, missingValues: [999]}}.
 data: {{}}
@@ -51,7 +53,7 @@ trainers: []
 algorithms: [FedAvg, Newton, Study]
 
 statistics:
-  # Fewest rows that must have a value before it is named.
+  # Fewest patients who must have a value before it is named.
   minCell: {MIN_CELL}
   # Each of these can show single rows: smaller groups, nearly the rows of an earlier job, exact times of events.
   allowSmallGroups: false
@@ -120,6 +122,8 @@ def with_data(
 ) -> Draft:
     """Add data sets to the text of a policy; raise `ClientError`."""
     changes = [absolute(read_change(setting)) for setting in settings]
+    declined = [each for each in changes if each.value is None and _is_role(each, data)]
+    changes = [each for each in changes if each not in declined]
     # A column, or a part of its description, can only be removed once it has been drafted.
     removals = [each for each in changes if each.value is None and is_offer(each.path[:3]) and each.path[3:]]
     document = changed(
@@ -134,6 +138,11 @@ def with_data(
     for name in examples:
         check_named_texts(policy, name)
     profiles = read_profiles(policy, policy.data)
+    proposals = [change for name in added if name in profiles for change in _roles(policy, name, profiles[name])]
+    if proposals := [change for change in proposals if Change(change.path, None) not in declined]:
+        document = changed(document, proposals)
+        policy = _site_of(document, file)
+        profiles |= read_profiles(policy, {change.path[1] for change in proposals})
     for name in added:
         is_offered = declared_format(policy, name) == TABLE or policy.data[name].name in EXAMPLES
         if is_offered and not (policy.strict and policy.statistics):
@@ -212,6 +221,19 @@ def _entries(data: Mapping[str, str | Path], changes: Sequence[Change]) -> Itera
         yield path
 
 
+def _is_role(change: Change, names: Iterable[str]) -> bool:
+    return any(change.path == ("data", name, role) for name in names for role in ("group", "split"))
+
+
+def _roles(policy: Site, name: str, profile: FileProfile) -> Iterable[Change]:
+    """Propose the columns of the patient and of a given split, unless the owner has settled them."""
+    given = set_parameters(policy.data[name].model_extra).keys()
+    if profile.likely_group is not None and "group" not in given:
+        yield Change(("data", name, "group"), profile.likely_group)
+    if profile.likely_split is not None and not profile.split_parts_patients and not given & {"heldOut", "testPath"}:
+        yield Change(("data", name, "split"), profile.likely_split)
+
+
 def _named_columns(document: Document, names: Iterable[str]) -> Iterable[Change]:
     """Add the columns that other settings name to an offer that is not complete yet, which would hide them."""
     for name in names:
@@ -241,7 +263,7 @@ def _drafted(name: str, entry: Document, profile: FileProfile, *, is_whole: bool
     if lacking := sorted({*given, *ignored} - profile.columns.keys()):
         raise DataError(f"{entry['path']}: has no column {lacking[0]!r} to offer or ignore; correct the name")
     for at, column in profile.columns.items():
-        is_usable = column.kind in (Kind.NUMBER, Kind.CATEGORY) and at not in ignored
+        is_usable = column.kind in (Kind.NUMBER, Kind.CATEGORY) and at not in ignored and not column.caution
         if at in given or (is_usable and not (is_whole and given)):
             spelt, rule = given.get(at, (column.name, {}))
             offer[spelt] = rule if "categories" in rule else description(column) | rule

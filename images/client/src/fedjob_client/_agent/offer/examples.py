@@ -46,7 +46,7 @@ def check_named_texts(policy: Site, name: str) -> None:
 
 def with_classes(entry: Document, profile: FileProfile) -> Document:
     """Add the common classes to an entry that lists none."""
-    common = profile.label.common if profile.label else ()
+    common = profile.label.common if profile.label and not profile.label.caution else ()
     return entry | {"classes": [*common]} if len(common) > 1 and "classes" not in entry else entry
 
 

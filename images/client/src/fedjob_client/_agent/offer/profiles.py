@@ -16,6 +16,8 @@ from fedjob_protocol.tables.summary import TABLE, Kind
 from fedjob_protocol.wire import Line, Message
 
 NPZ: Final = "npz"
+MAX_LISTED: Final = 20
+"""Most values of a column, or classes, that a draft publishes without being asked."""
 READING_SECONDS: Final = 1800.0
 
 
@@ -41,13 +43,19 @@ class ColumnProfile(Message):
     """Why it cannot be read, or how it contradicts the policy."""
     unit: Line | None = None
     common: tuple[int | Line, ...] = ()
-    """Of a category, or of a few codes: the values with at least ``minCell`` rows."""
+    """Of a category, or of a few codes: the values with at least ``minCell`` patients."""
     has_rare: bool = False
     rarely_used: tuple[Line, ...] = ()
-    """The policy's categories that some rows have, but fewer than ``minCell``."""
+    """The policy's categories that some patients have, but fewer than ``minCell``."""
     has_small_group: bool = False
     gap_codes: tuple[int | float, ...] = ()
     """Numbers that may stand for a gap."""
+    caution: Line | None = None
+    """Why a draft leaves it out, although it has numbers or categories."""
+    identifies: bool = False
+    """True if its values seem to stand for patients, so that none may be published."""
+    personal_values: tuple[Line, ...] = ()
+    """The policy's categories that ``minCell`` rows have, but fewer patients."""
 
 
 class FileProfile(Message):
@@ -65,6 +73,14 @@ class FileProfile(Message):
     notes: tuple[Line, ...] = ()
     label: ColumnProfile | None = None
     """The classes of pictures or texts."""
+    patients: int | None = None
+    """Their number, if some have several rows: by the policy's ``group``, or else by `likely_group`."""
+    likely_group: Line | None = None
+    """The column that seems to name the patient, unless the policy names it."""
+    likely_split: Line | None = None
+    """The column that seems to state a split, unless the policy names one."""
+    split_parts_patients: bool = False
+    """True if that column has a patient on both sides."""
 
 
 QUERIES: Final = TypeAdapter(dict[str, FileQuery])
@@ -72,7 +88,7 @@ PROFILES: Final = TypeAdapter(dict[str, FileProfile])
 
 
 def min_cell(policy: Site) -> int:
-    """Return the fewest rows that a value needs to be named."""
+    """Return the fewest patients that a value needs to be named."""
     return (policy.statistics or Disclosure()).min_cell
 
 

@@ -3,18 +3,30 @@
 import re
 import sys
 from collections import Counter
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import numpy as np
 
-from fedjob_client._agent.offer.profiles import NPZ, PROFILES, QUERIES, ColumnProfile, FileProfile, FileQuery
+from fedjob_client._agent.offer.personal_columns import has_names, personal_content, stand_ins
+from fedjob_client._agent.offer.profiles import (
+    MAX_LISTED,
+    NPZ,
+    PROFILES,
+    QUERIES,
+    ColumnProfile,
+    FileProfile,
+    FileQuery,
+)
 from fedjob_client.data._groups import singles_out
 from fedjob_client.data._picture_folders import list_folder
+from fedjob_client.data._split_column import given_split
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.downloads import local_copy
 from fedjob_client.data.npz import read_array
+from fedjob_client.data.reading import _roles
 from fedjob_client.data.reading._margins import _UNIT
 from fedjob_client.data.reading._offered import as_stated, contradiction, value_counts, with_terms
 from fedjob_client.data.reading._recoding import recoded
@@ -30,13 +42,21 @@ from fedjob_client.data.reading.reader import naming
 from fedjob_client.data.reading.table import Column
 from fedjob_client.data.table import TableParameters
 from fedjob_client.errors import ClientError, DataError
+from fedjob_client.site._examples import class_names
 from fedjob_client.site.offers import EXAMPLES
 from fedjob_client.tables._example_table import ExampleTable
 from fedjob_client.tables._signs import missing_codes
 from fedjob_client.tables.cells import gaps
+from fedjob_client.tables.site_table import Rows
+from fedjob_protocol._patients import (
+    has_repeats,
+    patient_total,
+    patients_by_code,
+    patients_of,
+)
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.tables._rules import ENOUGH_ROWS
-from fedjob_protocol.tables.summary import IMAGES, MAX_COLUMNS, NO, YES, Kind
+from fedjob_protocol.tables.summary import IMAGES, MAX_COLUMNS, NO, UNUSABLE, YES, Kind
 from fedjob_protocol.wire import integral
 
 MAX_CODES: Final = 12
@@ -63,25 +83,61 @@ def _file(query: FileQuery) -> FileProfile:
 
 
 def _examples(path: Path, query: FileQuery) -> FileProfile:
-    if query.only_counts and query.format == IMAGES and path.is_dir() and "file" not in query.parameters:
+    has_patients = not query.parameters.keys().isdisjoint({"groupPattern", "group_pattern"})
+    is_folder = query.format == IMAGES and path.is_dir() and "file" not in query.parameters
+    if query.only_counts and is_folder and not has_patients:
         return FileProfile(rows=len(list_folder(path, only_held_out=False, classes=frozenset()).files))  # decodes none
     parameters = {key: value for key, value in query.parameters.items() if key != "classes"}
     site = ExampleTable(DataConfig(name=query.format, path=query.path, parameters=parameters))
     unusable = [f"{site.unreadable} examples cannot be used, and are left out"] if site.unreadable else []
-    found = FileProfile(rows=site.train.table.rows, notes=(*site.train.table.notes, *unusable))
-    if site.train.listing.label is None:
-        return found
-    train, test = (
-        Counter(at.label.levels[code] for code in at.label.values[at.numbers]) for at in (site.train, site.test)
+    table = site.train.table
+    patients = site.train.groups if site.train.listing.has_patients else None
+    likely_group = next((key for key, codes in table.identifiers.items() if _roles.is_repeated(codes)), None)
+    if likely_group is not None:
+        patients = table.identifiers[likely_group].astype(np.uint64)
+    return FileProfile(
+        rows=table.rows,
+        notes=(*table.notes, *table.warnings, *unusable),
+        label=None if site.train.listing.label is None else _classes(site, patients, query),
+        patients=patient_total(table.rows, patients) if has_repeats(patients) else None,
+        likely_group=likely_group,
+        likely_split=table.split_column,
     )
-    column, counts = site.train.label, train + test
-    label = ColumnProfile(
-        name=column.name,
-        common=tuple(_spelt(column, key) for key in column.levels if counts[key] >= query.min_cell),
-        has_rare=any(count < query.min_cell for count in counts.values()),
-        has_small_group=any(train[key] < query.min_cell for key in counts),
+
+
+def _classes(site: ExampleTable, patients: Array | None, query: FileQuery) -> ColumnProfile:
+    """Describe the label of pictures or texts, given the patient of each example in the first file or folder."""
+
+    def counted(rows: Rows, numbers: Array, owners: Array | None) -> Counter[str]:
+        sizes = patients_by_code(rows.label.values[numbers], patients_of(owners, numbers))
+        return +Counter(dict(zip(rows.label.levels, sizes.tolist(), strict=False)))
+
+    train, test = site.train, site.test
+    trained = counted(train, train.numbers, patients)
+    examples = counted(train, train.numbers, None) + counted(test, test.numbers, None)
+    if patients is None:
+        counts = examples
+    elif test.listing is train.listing:
+        counts = counted(train, np.union1d(train.numbers, test.numbers), patients)
+    else:
+        counts = trained
+    listed = class_names(query.parameters.get("classes")) or ()
+    return ColumnProfile(
+        name=train.label.name,
+        common=tuple(_spelt(train.label, key) for key in train.label.levels if counts[key] >= query.min_cell),
+        has_rare=any(counts[key] < query.min_cell for key in examples),
+        has_small_group=any(trained[key] < query.min_cell for key in examples),
+        caution=f"has more than {MAX_LISTED} classes" if len(examples) > MAX_LISTED else None,
+        personal_values=_personal_values(listed, examples, counts, query.min_cell),
     )
-    return found.model_copy(update={"label": label})
+
+
+def _personal_values(
+    listed: Iterable[str], rows: Mapping[str, int], patients: Mapping[str, int], cell: int
+) -> tuple[str, ...]:
+    """Return the listed values that are common only because their patients have several rows."""
+    keys = {name: key_among(value_key(name), rows) for name in listed}
+    return tuple(name for name, key in keys.items() if patients.get(key, 0) < cell <= rows.get(key, 0))
 
 
 def _table(path: Path, query: FileQuery) -> FileProfile:
@@ -89,34 +145,68 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
     outcome = (name_key(name) for name in (settings.label, settings.time, settings.event) if name is not None)
     released = {*query.listed, *outcome}
     expected = frozenset(key for key in (*query.offered, *released) if not key.isdecimal())
-    raw = read_grid(path, settings, Wanted(expected=expected, only=frozenset()), notes)
-    if query.only_counts:
-        return FileProfile(rows=raw.rows)
+    wanted = Wanted(expected=expected, only=frozenset()).with_roles(settings.group, settings.split)
+    raw = read_grid(path, settings, wanted, notes)
     ignored = frozenset(map(name_key, settings.ignore))
-    if not query.offered:
+    if not query.offered and not query.only_counts:
         remedy = "list some in data.parameters.offer, or set data.parameters.name to csv"
         check_limit(len(raw.columns) - len(ignored), MAX_COLUMNS, "columns", remedy)
     terms = {key: ColumnTerms(kind=kind) for key, kind in query.listed.items()} | query.offered
     numeric = frozenset(key for key, each in terms.items() if each.kind is Kind.NUMBER)
-    grid = recoded(raw, settings, Wanted(ignored=ignored, numeric=numeric), [])
+    # The catalogue needs only the columns whose values it lists.
+    published = frozenset(key for key, each in query.offered.items() if each.categories) if query.only_counts else None
+    wanted = replace(wanted, ignored=ignored, numeric=numeric, only=published, allows_idle_rules=query.only_counts)
+    grid = recoded(raw, settings, wanted, [])
+    grid, likely_group = _with_patients(grid, settings, wanted, released, notes)
     keys = [name_key(grid.name(place)) for place in range(len(grid.columns))]
     identifiers = {key for key, each in terms.items() if each.kind is Kind.IDENTIFIER}
     grid = with_terms(grid, {place: terms[key] for place, key in enumerate(keys) if key in identifiers})
-    cells, counts = Columns(grid, settings, notes), Counter(keys)
-    columns = {
-        key: _column(grid, cells, place, terms.get(key), query.min_cell, is_released=key in released)
-        if counts[key] == 1
-        else ColumnProfile(name=grid.name(place), problem="two columns have this name")
-        for place, key in enumerate(keys)
-    }
+    cells = Columns(grid, settings, notes)
+    split = _split_place(grid, cells, wanted.split, query.path)
+    likely_split = split if wanted.split is None and split is not None and keys[split] not in released else None
+    columns = _columns(grid, cells, terms, released, query.min_cell)
+    if split is not None and keys[split] not in released:
+        columns[keys[split]] = columns[keys[split]].model_copy(update={"caution": "marks training and test rows"})
     return FileProfile(
         rows=grid.rows,
         columns=columns,
+        patients=None if grid.patients is None else patient_total(grid.rows, grid.patients),
+        likely_group=likely_group,
+        likely_split=None if likely_split is None else grid.name(likely_split),
+        split_parts_patients=split is not None and _roles.parts_patients(cells.texts(split), grid.patients),
         has_header=grid.header is not None,
         begins_with_row=grid.header is None and grid.line_of(0) == 1,
         has_doubtful_header=bool(raw.header) and settings.header is None and _has_row_as_names(raw),
         notes=tuple(dict.fromkeys(notes)),
     )
+
+
+def _with_patients(
+    grid: Grid, settings: TableParameters, wanted: Wanted, released: Collection[str], notes: list[str]
+) -> tuple[Grid, str | None]:
+    """Return the grid with the policy's patients, or else the likely ones, and `FileProfile.likely_group`."""
+    if wanted.group is not None:
+        place = _roles.place_of(grid, wanted.group, "group")
+        patients = _roles.patient_keys(grid, place, settings, notes)
+        grid = _roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients)
+    identifiers = _roles.identifier_codes(grid, settings)
+    candidates = {place: codes for place, codes in identifiers.items() if name_key(grid.name(place)) not in released}
+    likely = _roles.likely_group(grid, candidates)
+    if grid.patients is not None or likely is None:
+        return grid, None
+    if wanted.group is not None and not _roles.is_repeated(candidates[likely]):
+        return grid, None
+    patients = _roles.patient_keys(grid, likely, settings, [])
+    return _roles.by_patient(grid.changed(likely, kind=Kind.IDENTIFIER), patients), grid.name(likely)
+
+
+def _split_place(grid: Grid, cells: Columns, key: str | None, source: str) -> int | None:
+    """Return the position of the policy's ``split``, or else of a likely one; raise `DataError` for a wrong cell."""
+    if key is None:
+        return _roles.likely_split(grid)
+    place = _roles.place_of(grid, key, "split")
+    given_split(key, cells.texts(place), source, grid.line_of)
+    return place
 
 
 def _has_row_as_names(grid: Grid) -> bool:
@@ -130,29 +220,65 @@ def _has_row_as_names(grid: Grid) -> bool:
     return 3 * len(alike) >= len(grid.columns) and (len(alike) > 1 or "0" in alike[0])
 
 
-def _column(
-    grid: Grid, cells: Columns, place: int, terms: ColumnTerms | None, cell: int, *, is_released: bool
-) -> ColumnProfile:
-    try:
-        column = as_stated(cells, place, terms or ColumnTerms(), is_released=is_released)
-    except DataError as error:
-        return ColumnProfile(name=grid.name(place), problem=str(error))
-    if terms is None and not is_released and cells.patients(place) is not None:  # each may have many rows
-        column = replace(column, kind=Kind.IDENTIFIER)
-    found = ColumnProfile(
-        name=column.name, kind=column.kind, problem=terms and contradiction(column, terms, grid.patients)
-    )
+def _columns(
+    grid: Grid, cells: Columns, terms: Mapping[str, ColumnTerms], released: Collection[str], cell: int
+) -> dict[str, ColumnProfile]:
+    keys = [name_key(grid.name(place)) for place in range(len(grid.columns))]
+    counts = Counter(keys)
+    profiles = {}
+    usable = {}
+    for place, key in enumerate(keys):
+        if counts[key] > 1:
+            profiles[key] = ColumnProfile(name=grid.name(place), problem="two columns have this name")
+            continue
+        try:
+            column = as_stated(cells, place, terms.get(key, ColumnTerms()), is_released=key in released)
+        except DataError as error:
+            profiles[key] = ColumnProfile(name=grid.name(place), problem=str(error))
+            continue
+        if key not in terms and key not in released and cells.patients(place) is not None:  # each may have many rows
+            column = replace(column, kind=Kind.IDENTIFIER)
+        profiles[key] = _column(grid, place, column, terms.get(key), cell)
+        if column.kind in (Kind.NUMBER, Kind.CATEGORY):
+            usable[key] = column
+    suspects = stand_ins(usable, MAX_CODES) if grid.patients is None else set()
+    for key in usable.keys() - {*released}:
+        profiles[key] = _with_caution(profiles[key], usable[key], is_stand_in=key in suspects)
+    return profiles
+
+
+def _with_caution(profile: ColumnProfile, column: Column, *, is_stand_in: bool) -> ColumnProfile:
+    """Add the reason not to offer a column, or not to list its values, if there is one."""
+    is_long = len(column.levels) > MAX_LISTED
+    caution = None
+    if content := personal_content(column):
+        caution = f"seems to have {content}"
+    elif is_stand_in and column.kind is Kind.NUMBER:
+        return profile.model_copy(update={"common": ()})
+    elif is_stand_in:
+        caution = "may stand for patients, since each of its values comes with the same values in other columns"
+    elif is_long:
+        caution = f"has more than {MAX_LISTED} values, which may identify patients"
+    return profile.model_copy(update={"caution": caution, "identifies": has_names(column) or (is_stand_in and is_long)})
+
+
+def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, cell: int) -> ColumnProfile:
+    problem = terms and contradiction(column, terms, grid.patients)
+    found = ColumnProfile(name=column.name, kind=column.kind, problem=problem, identifies=column.kind in UNUSABLE)
     if column.kind not in (Kind.NUMBER, Kind.CATEGORY):
         return found
     values, is_number = column.values[~gaps(column)], column.kind is Kind.NUMBER
     has_levels = not is_number or (not (values % 1).any() and len(np.unique(values)) <= MAX_CODES)
-    rows, listed = value_counts(column, grid.patients) if has_levels else {}, (terms and terms.categories) or ()
+    listed = (terms and terms.categories) or ()
+    rows = value_counts(column, grid.patients) if has_levels or listed else {}
+    patients = patients_of(grid.patients, ~gaps(column))
     figures = {
         "unit": _unit(grid, place, column) if is_number else None,
         "common": tuple(_spelt(column, key) for key, count in rows.items() if count >= cell),
         "has_rare": any(count < cell for count in rows.values()),
         "rarely_used": tuple(name for name in listed if rows.get(key_among(value_key(name), rows), cell) < cell),
-        "has_small_group": len(values) < cell or singles_out(values, cell),
+        "has_small_group": patient_total(len(values), patients) < cell or singles_out(values, cell, patients),
+        "personal_values": _personal_values(listed, value_counts(column, None), rows, cell) if listed else (),
         "gap_codes": _gap_codes(values) if is_number and not column.is_worded else (),
     }
     return found.model_copy(update=figures)

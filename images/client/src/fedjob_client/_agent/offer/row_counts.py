@@ -50,6 +50,7 @@ def published_rows(
         for name, rows in counts.items()
         if name in profiles
         and name not in policy.require.record_privacy
+        and (profiles[name].patients or rows) >= least
         and rows >= max(step := _step(rows, cell), least)
     }
 

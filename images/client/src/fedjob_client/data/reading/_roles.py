@@ -1,7 +1,7 @@
 """Find and read the columns of the patient and of a given split. Imports pyarrow, so import it only after a fork."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 from unicodedata import normalize
@@ -9,7 +9,7 @@ from unicodedata import normalize
 import numpy as np
 
 from fedjob_client.data._listing import keys_of
-from fedjob_client.data._split_column import is_split_column, side_of
+from fedjob_client.data._split_column import Side, is_split_column, side_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading.columns import Columns
 from fedjob_client.data.reading.grid import Grid, distinct, is_text
@@ -95,6 +95,14 @@ def likely_split(grid: Grid) -> int | None:
         if may_be_split and is_split_column(grid.name(place), distinct(cells)[0].to_pylist()):
             return place
     return None
+
+
+def parts_patients(cells: Sequence[str], patients: Array | None) -> bool:
+    """Return whether the cells of a split's column have a patient both in the training and outside it."""
+    if patients is None:
+        return False
+    is_training = np.isin(cells, [cell for cell in set(cells) if side_of(cell) is Side.TRAINING])
+    return bool(np.isin(patients[~is_training], patients[is_training]).any())
 
 
 def _is_named(grid: Grid, place: int, pattern: re.Pattern[str]) -> bool:

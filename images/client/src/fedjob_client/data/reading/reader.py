@@ -96,7 +96,8 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
         likely_split = keys[split_place]
     if wanted.group is not None:
         place = keys.index(wanted.group)
-        identifiers = {place: cells.groups(place)}
+        rivals = {at: codes for at, codes in identifiers.items() if keys[at] == likely_group}
+        identifiers = {place: cells.groups(place), **rivals}
     return Table(
         source=source,
         rows=grid.rows,
@@ -123,18 +124,19 @@ def _with_patients(
     from fedjob_client.data.reading import _roles  # noqa: PLC0415
 
     is_member = wanted.released is not None or wanted.offered is not None
+    patients = None
     if wanted.group is not None:
         place = _roles.place_of(grid, wanted.group, "group", is_secret=is_member)
         if wanted.includes(wanted.group) and wanted.group in wanted.numeric | wanted.categorical:
             raise DataError("the column of data.parameters.group can be neither an input nor the outcome; use another")
         patients = _roles.patient_keys(grid, place, settings, notes)
-        return _roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients), patients, None
+        grid = _roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients)
     likely = _roles.likely_group(grid, identifiers)
-    if likely is None or not _roles.is_repeated(identifiers[likely]):
-        return grid, None, None
+    if grid.patients is not None or likely is None or not _roles.is_repeated(identifiers[likely]):
+        return grid, patients, None
     if is_member:  # even if its policy names no column, a survey must not list the names of its patients
         grid = _roles.by_patient(grid, _roles.patient_keys(grid, likely, settings, []))
-    return grid, None, name_key(grid.name(likely))
+    return grid, patients, name_key(grid.name(likely))
 
 
 def _as_offered(grid: "Grid", places: Mapping[str, int], settings: FileFormat, wanted: Wanted) -> "Grid":

@@ -60,7 +60,7 @@ class Table:
     split: GivenSplit | None = None
     """For `Wanted.split`."""
     likely_group: str | None = None
-    """Without `Wanted.group`: the key of the column that seems to name the patient, if some have several rows."""
+    """The key of a column by which patients seem to have several rows, although by `patients` none has."""
     split_column: str | None = None
     """Without `Wanted.split`: the key of a column that seems to state a split, even an ignored one."""
     warnings: tuple[str, ...] = ()

@@ -15,6 +15,9 @@ from fedjob_client.tables._strict.shapes import has_pole, is_computed_number, is
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.functions import operands, unwrapped
 from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._patients import (
+    patients_by_code,
+)
 
 _THRESHOLDS: Final = ("<", "<=", ">", ">=")
 _CONDITIONS: Final = (*functions.COMPARISONS, "%in%", "is.na", "&", "|")
@@ -25,8 +28,8 @@ class _Threshold(NamedTuple):
     comparison: Node
     is_kink: bool
     """True if the variable only bends there, so that the rows exactly at the threshold are no group."""
-    rows: int
-    """Those above it."""
+    patients: int
+    """Those with a row above it."""
 
 
 def singling_subset(subset: Node, sample: Sample) -> Iterator[Node]:
@@ -51,7 +54,7 @@ def singling_variables(variables: Iterable[Node], sample: Sample) -> Iterator[No
         else:
             thresholds += _thresholds(variable, sample)
     for first, second in combinations(thresholds, 2):
-        if abs(first.rows - second.rows) < sample.cell and _enclose_few(first, second, sample):
+        if abs(first.patients - second.patients) < sample.cell and _enclose_few(first, second, sample):
             yield from (first.variable, second.variable)
 
 
@@ -68,12 +71,12 @@ def _singles_out(node: Node, sample: Sample) -> bool:
 def _is_guess(node: Node, sample: Sample) -> bool:
     """Return whether an expression aims at a value that is not common, in columns that have rare ones."""
     if node.is_call("==", "!=") and not all(each.columns for each in node.arguments):
-        fewest = int((sample.values(node).data == node.is_call("==")).sum())
+        fewest = sample.count(sample.values(node).data == node.is_call("=="))
     elif node.is_call("%in%") or (node.is_call(*functions.FACTORS) and len(node.arguments) > 1):
         (operand,) = operands(node)
         names = functions.literals(node.arguments[1] if node.is_call("%in%") else functions.bound(node)["levels"])
         places = np.nan_to_num(sample.values(operand).positions(operand, names), nan=-1).astype(int)
-        fewest = np.bincount(places + 1, minlength=len(names) + 1)[1:].min(initial=sample.cell)
+        fewest = patients_by_code(places + 1, sample.patients, len(names) + 1)[1:].min(initial=sample.cell)
     else:
         return is_computed_number(node) and has_pole(node, sample) and sample.has_rare_values(node)
     return fewest < sample.cell and sample.has_rare_values(node)
@@ -103,8 +106,9 @@ def _compared(sign: str, left: Node, right: Node | float) -> Node:
 
 def _has_small_side(condition: Node, sample: Sample) -> bool:
     truths = sample.finite(condition)
-    if fewest := min(truths.sum(), len(truths) - truths.sum()):
-        return bool(fewest < sample.cell)
+    answers = sample.values(condition).data
+    if fewest := min(sample.count(answers == 1), sample.count(answers == 0)):
+        return fewest < sample.cell
     if condition.is_call("&", "|"):
         is_explained = any(((sample.finite(each) != 0) == truths.any()).all() for each in condition.arguments)
     else:
@@ -129,8 +133,8 @@ def _is_plain(condition: Node, sample: Sample) -> bool:
 def _thresholds(variable: Node, sample: Sample) -> Iterator[_Threshold]:
     for node in expressions(variable):
         for each in _conditions(node, sample):
-            if each.is_call(*_THRESHOLDS) and 0 < (rows := int(_above(each, sample).sum())) < len(sample.finite(each)):
-                yield _Threshold(variable, each, is_computed_number(node), rows)
+            if each.is_call(*_THRESHOLDS) and 0 < (is_above := _above(each, sample)).sum() < len(sample.finite(each)):
+                yield _Threshold(variable, each, is_computed_number(node), sample.count(is_above))
 
 
 def _above(comparison: Node, sample: Sample) -> Array:
@@ -144,4 +148,4 @@ def _enclose_few(first: _Threshold, second: _Threshold, sample: Sample) -> bool:
     splits_ties_alike = first.is_kink or second.is_kink or one.is_call("<", ">=") == other.is_call("<", ">=")
     if one.columns.isdisjoint(other.columns) or (is_one_point and splits_ties_alike):
         return False
-    return int((_above(one, sample) ^ _above(other, sample)).sum()) < sample.cell and sample.has_rare_values(one)
+    return sample.count(_above(one, sample) ^ _above(other, sample)) < sample.cell and sample.has_rare_values(one)

@@ -4,7 +4,11 @@ from collections.abc import Iterable, Iterator
 
 from fedjob_client.site._studies import in_words
 from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._patients import (
+    patient_total,
+)
 from fedjob_protocol._study.frame import Frame
+from fedjob_protocol._study.inputs.outline import outline_in_words
 from fedjob_protocol.privacy.settings import Privacy, secure_aggregation
 
 
@@ -14,15 +18,18 @@ def study_lines(frame: Frame, survey: Iterable[str], privacy: Privacy | None) ->
     yield f"the study {in_words(selection.parameters)}"
     yield f"it reads the columns {', '.join(sorted(selection.read | selection.grouping))}"
     yield f"rows: {frame.offered} offered, {frame.eligible} in the subset, {len(frame)} complete"
+    if frame.patients is not None:
+        yield f"the limits count the {patient_total(len(frame), frame.patients)} patients of the complete rows"
     masked = ", and only as masked parts of sums" if secure_aggregation(privacy) else ""
     yield f"sent before round 1, about the complete rows{masked}:"
     yield from survey
-    yield "sent in the rounds:"
+    yield "sent after that:"
     yield from (f"  {line}" for line in sent_in_rounds(frame, privacy))
 
 
 def sent_in_rounds(frame: Frame, privacy: Privacy | None) -> Iterator[str]:
     """Yield what the rounds send, and how far masks hide it."""
+    yield from outline_in_words(frame.selection, allows_quantiles=frame.consent.quantiles)
     yield from (line for line, is_sent in _sums(frame).items() if is_sent)
     if secure := secure_aggregation(privacy):
         yield f"all but the number of complete rows is masked, in sums over at least {secure.min_parties} parties"

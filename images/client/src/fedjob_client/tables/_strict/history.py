@@ -7,7 +7,7 @@ import secrets
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -17,8 +17,20 @@ import numpy as np
 from fedjob_client.data._offer import StrictTerms
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.errors import RefusedError
-from fedjob_client.tables._strict.row_sets import RowSet, Usage, are_similar, row_digests, usage_of
+from fedjob_client.tables._strict.row_sets import (
+    PATIENT,
+    RowSet,
+    Usage,
+    are_similar,
+    has_similar_columns,
+    recognising_columns,
+    row_digests,
+    usage_of,
+)
 from fedjob_client.tables._strict.whole_file import WholeFile
+from fedjob_protocol._patients import (
+    counted_unit,
+)
 from fedjob_protocol.process import utc_now
 
 FILE: Final = "_used_rows.sqlite"
@@ -54,27 +66,36 @@ class RowHistory:
             return
         with self._transaction() as database:
             ((key,),) = database.execute("SELECT key FROM secret")
-            usage = cache(lambda columns: usage_of(row_digests(file, json.loads(columns), key), sets))
-            if not self.limits.allow_similar_rows:
-                self._compare(database, usage)
-            columns = json.dumps(file.telling_columns(self.terms))
-            self._store(database, columns, usage(columns))
 
-    def _compare(self, database: sqlite3.Connection, usage: Callable[[str], Usage]) -> None:
+            @cache
+            def usage(columns: str) -> Usage:
+                keys = json.loads(columns)
+                return usage_of(row_digests(file, keys, key), sets, has_patients=PATIENT in keys)
+
+            if not self.limits.allow_similar_rows:
+                self._compare(database, file, usage)
+            for columns in map(json.dumps, recognising_columns(file, self.terms)):
+                self._store(database, columns, usage(columns))
+
+    def _compare(self, database: sqlite3.Connection, file: WholeFile, usage: Callable[[str], Usage]) -> None:
         cell, with_groups = self.limits.min_cell, not self.limits.allow_small_groups
         with closing(database.execute(_JOBS)) as jobs:
             for name, at, data, digest, columns, *content in jobs:
                 if _digest(data, columns, *content) != digest:
                     raise sqlite3.DatabaseError("an entry is damaged")
-                old, is_same_data = _decoded(*content), data == self.terms.data
+                keys = json.loads(columns)
+                if PATIENT in keys and file.patients is None:  # that job also has an entry by row
+                    continue
+                old = replace(_decoded(*content), has_patients=PATIENT in keys)
+                is_same_data = data == self.terms.data or has_similar_columns(file, keys)
                 if are_similar(old, usage(columns), cell, is_same_data=is_same_data, with_groups=with_groups):
                     # The earlier job may be that of another server, so only the site learns its name.
                     _log.warning("the rows are nearly those of the job %s, accepted at %s", name, at)
                     raise RefusedError(
                         f"statistics.allowSimilarRows: the job's rows, or a group of them, differ from earlier ones by "
-                        f"fewer than {cell}, which a subtraction would show; use the same file, subset, thresholds and "
-                        "columns with gaps as before, or write `statistics: {allowSimilarRows: true}` in the site's "
-                        "policy"
+                        f"fewer than {cell} {counted_unit(file.patients)}, which a subtraction would show; use the "
+                        "same file, subset, thresholds and columns with gaps as before, or write "
+                        "`statistics: {allowSimilarRows: true}` in the site's policy"
                     )
 
     def _store(self, database: sqlite3.Connection, columns: str, usage: Usage) -> None:

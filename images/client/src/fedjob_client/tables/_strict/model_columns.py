@@ -10,11 +10,15 @@ import numpy as np
 
 from fedjob_client.data.dataset import Array
 from fedjob_client.tables._strict.leverage import EXACT, concealment
+from fedjob_client.tables._strict.possible_cells import has_all_possible_cells
 from fedjob_client.tables._strict.sample import Sample, cells_of, expressions, is_binary
 from fedjob_client.tables._strict.shapes import is_computed_number
 from fedjob_protocol._formula.functions import Levels, operands, source_column
 from fedjob_protocol._formula.terms import Term, distinct, label
 from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._patients import (
+    patients_by_code,
+)
 from fedjob_protocol._study.design import Column, Design, Factor, coded_columns
 from fedjob_protocol._study.frame import Frame
 from fedjob_protocol._study.parameters import ORDINAL
@@ -28,7 +32,7 @@ class ModelColumns:
 
     def __init__(self, frame: Frame) -> None:
         self._frame, self._formula, self._by = frame, frame.selection.formula, frame.selection.by
-        self.sample = Sample(frame.columns, frame.consent.min_cell).of(frame.rows)
+        self.sample = Sample(frame.columns, frame.consent.min_cell, frame.offered_patients).of(frame.rows)
         self._terms = [*dict.fromkeys(filter(None, map(distinct, self._formula.terms)))]  # .site is constant here
         self._strata = distinct(self._formula.strata)
 
@@ -71,7 +75,7 @@ class ModelColumns:
 
     def _concealment(self, columns: Iterable[Column]) -> float:
         design = Design((Column(), *dict.fromkeys(columns)))
-        return concealment(lambda: (x for _, x in design.blocks(self._frame)), self.sample.cell)
+        return concealment(lambda: (x for _, x in design.blocks(self._frame)), self.sample.cell, self.sample.patients)
 
     @cached_property
     def _columns(self) -> tuple[Column, ...]:
@@ -131,13 +135,19 @@ class ModelColumns:
     def _has_small_cell(self, factors: Term) -> bool:
         codes, cluster = [*map(self._codes, factors)], self._formula.cluster
         cells = cells_of(codes)
+        sizes = patients_by_code(cells, self.sample.patients)
         if cluster and cluster.columns:  # the visits of one patient are no group
-            cells = cells[np.unique(cells_of([cells, self._frame.clusters]), return_index=True)[1]]
-        sizes = np.bincount(cells)
-        # Two conditions of the job that meet in no row may be a guess that has missed.
-        guesses = [own for each, own in zip(factors, codes, strict=True) if source_column(each) is None]
-        is_miss = len(guesses) > 1 and cells_of(guesses).max() + 1 < math.prod(len(np.unique(at)) for at in guesses)
-        return bool(sizes.min() < self.sample.cell or is_miss)
+            sizes = np.minimum(sizes, patients_by_code(cells, self._frame.clusters.astype(np.uint64)))
+        return bool(sizes.min() < self.sample.cell) or self._is_miss(factors)
+
+    def _is_miss(self, factors: Term) -> bool:
+        """Return whether conditions of the job meet in no row although they could, as a guess that has missed."""
+        guesses = [each for each in factors if source_column(each) is None]
+        if len(guesses) < 2:
+            return False
+        codes = [*map(self._codes, guesses)]
+        has_empty_cell = cells_of(codes).max() + 1 < math.prod(len(np.unique(each)) for each in codes)
+        return has_empty_cell and not has_all_possible_cells(guesses, self.sample)
 
 
 def _is_whole(values: Array) -> bool:

@@ -11,21 +11,45 @@ from fedjob_protocol._formula.evaluation import evaluate
 from fedjob_protocol._formula.functions import operands
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._formula.values import Values
+from fedjob_protocol._patients import (
+    count_patients,
+    counted_unit,
+    patient_total,
+    patients_by_code,
+    patients_of,
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """The columns that a study reads, and the fewest rows that a group may have."""
+    """The columns that a study reads, and the fewest patients that a group may have."""
 
     columns: Mapping[str, Values]
     cell: int
+    patients: Array | None = None
+    """A hash of each row's patient; ``None`` if each row is another."""
 
     def __len__(self) -> int:
         return len(next(iter(self.columns.values())).data)
 
     def of(self, rows: Any) -> "Sample":
         """Return some of the rows."""
-        return Sample({key: values.of(rows) for key, values in self.columns.items()}, self.cell)
+        columns = {key: values.of(rows) for key, values in self.columns.items()}
+        return Sample(columns, self.cell, patients_of(self.patients, rows))
+
+    @property
+    def patient_count(self) -> int:
+        """The number of patients in all rows."""
+        return patient_total(len(self), self.patients)
+
+    @property
+    def unit(self) -> str:
+        """The word for what `count` counts."""
+        return counted_unit(self.patients)
+
+    def count(self, flags: Array) -> int:
+        """Return the number of patients who have a flagged row."""
+        return count_patients(np.broadcast_to(flags, len(self)), self.patients)
 
     def values(self, node: Node) -> Values:
         """Compute an expression; raise `FormulaError`."""
@@ -39,7 +63,9 @@ class Sample:
     def has_rare_values(self, node: Node) -> bool:
         """Return whether the columns of an expression leave anything to guess. Its constants play no part."""
         data = np.array([self.columns[key].data for key in node.columns])
-        return bool((np.bincount(cells_of(data[:, ~np.isnan(data).any(axis=0)])) < self.cell).any())
+        is_complete = ~np.isnan(data).any(axis=0)
+        sizes = patients_by_code(cells_of(data[:, is_complete]), patients_of(self.patients, is_complete))
+        return bool((sizes < self.cell).any())
 
 
 def expressions(node: Node) -> Iterator[Node]:

@@ -9,6 +9,10 @@ from fedjob_client.tables._strict.sample import Sample, expressions
 from fedjob_protocol._formula.evaluation import evaluate
 from fedjob_protocol._formula.functions import levels, operands
 from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._patients import (
+    patient_total,
+    patients_of,
+)
 
 LOGARITHMS: Final = ("log", "log2", "log10", "log1p")
 MILD_DEGREE: Final = 4
@@ -20,12 +24,18 @@ LARGEST: Final = 1e100
 
 
 def is_dominated(call: Node, sample: Sample) -> bool:
-    """Return whether fewer rows than a group needs have nearly all the spread of computed numbers."""
+    """Return whether fewer patients than a group needs have nearly all the spread of computed numbers."""
     values, few = sample.finite(call), sample.cell - 1
-    if len(values) <= few or np.abs(values).max() > LARGEST:
+    patients = patients_of(sample.patients, np.isfinite(sample.values(call).data))
+    if patient_total(len(values), patients) <= few or np.abs(values).max() > LARGEST:
         return len(values) > 0
-    squares = np.partition(np.square(values - np.median(values)), -few)
-    share = MILD_SHARE if _degree(call) <= MILD_DEGREE else STEEP_SHARE * (1 - few / len(values)) ** 2
+    if patients is None:
+        squares = np.square(values - np.median(values))
+    else:
+        _, first_rows, owners = np.unique(patients, return_index=True, return_inverse=True)
+        squares = np.bincount(owners, np.square(values - np.median(values[first_rows])))
+    squares = np.partition(squares, -few)
+    share = MILD_SHARE if _degree(call) <= MILD_DEGREE else STEEP_SHARE * (1 - few / len(squares)) ** 2
     return bool(squares[:-few].sum() < share * squares.sum())
 
 

@@ -7,6 +7,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_client.data._offer import Offer
+from fedjob_client.data.dataset import Array
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.keys import name_key, value_key
 from fedjob_client.data.reading.table import Table
@@ -21,6 +22,9 @@ from fedjob_protocol._formula.functions import operands, unwrapped
 from fedjob_protocol._formula.terms import distinct, label
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._formula.values import Values
+from fedjob_protocol._patients import (
+    patient_total,
+)
 from fedjob_protocol._study.frame import Frame
 from fedjob_protocol._study.parameters import Selection
 from fedjob_protocol._study.survival.consent import objections
@@ -38,38 +42,37 @@ class StudyGuard:
     limits: Disclosure
     settings: TableParameters
 
-    def screen(self, table: Table, selection: Selection, columns: Mapping[str, Values]) -> None:
+    def screen(self, table: Table, selection: Selection, columns: Mapping[str, Values], patients: Array | None) -> None:
         """Check the expressions before the frame is built, whose errors and counts of gaps could answer a guess."""
-        sample, formula, subset = Sample(columns, self.offer.min_cell), selection.formula, selection.parameters.subset
+        sample = Sample(columns, self.offer.min_cell, patients)
+        formula = selection.formula
+        subset = selection.parameters.subset
         self._check_outcome(table, selection, sample)
         if subset:
-            _refuse_singling(singling_subset(subset, sample), sample.cell)
+            _refuse_singling(singling_subset(subset, sample), sample)
             sample = sample.of(np.nan_to_num(sample.values(subset).data) != 0)
-        self._check_rows(len(sample))
+        self._check_rows(len(sample), sample.patients)
         if not len(sample):
             return
         _check_dates(formula.variables, sample)
-        _refuse_singling(
-            singling_variables((at for at in selection.required if at.kind == "Call"), sample), sample.cell
-        )
+        _refuse_singling(singling_variables((at for at in selection.required if at.kind == "Call"), sample), sample)
         # An error tells of a negative time, and the census of a negative outcome.
         outcome = formula.outcome if unwrapped(formula.outcome).is_call("+", "-") else None
-        _refuse_singling(
-            (at for at in distinct([formula.start, formula.time, outcome]) if turns(at, sample)), sample.cell
-        )
+        _refuse_singling((at for at in distinct([formula.start, formula.time, outcome]) if turns(at, sample)), sample)
 
     def check(self, frame: Frame, small: Collection[str]) -> None:
         """Check the columns that are built. ``small`` are the keys of the file's columns that have small groups."""
-        self._check_rows(len(frame))
+        self._check_rows(len(frame), frame.patients)
         if not len(frame):  # all its sums are zero
             return
         self._check_model(frame)
         model, ratio = ModelColumns(frame), self.limits.max_parameter_ratio
         if len(frame) < frame.eligible:
-            _refuse_singling(singling_variables(frame.selection.formula.variables, model.sample), model.sample.cell)
+            _refuse_singling(singling_variables(frame.selection.formula.variables, model.sample), model.sample)
         rules = [*objections(frame), *_site_estimates(frame, self.limits)]
-        if model.parameters > ratio * len(frame):
-            excess = f"the model has more than {ratio:g} parameters for each row of this site"
+        if model.parameters > ratio * model.sample.patient_count:
+            unit = model.sample.unit.removesuffix("s")
+            excess = f"the model has more than {ratio:g} parameters for each {unit} of this site"
             rules.append(f"statistics.maxParameterRatio: {excess}; use fewer terms, or raise it in the site's policy")
         if model.sample.cell > 1 and (found := _small_groups(frame, model, small)):
             rules.append(f"statistics.allowSmallGroups: {found}, {_EXCEPTION}")
@@ -86,12 +89,13 @@ class StudyGuard:
                 found = f"the model has categories for column {key!r}, which has none at this site"
                 raise RefusedError(f"strict: {found}; list it in data.parameters.categorical")
 
-    def _check_rows(self, rows: int) -> None:
+    def _check_rows(self, rows: int, patients: Array | None) -> None:
         if not rows and self.offer.min_cell == 1:  # otherwise, accepting none but not one would confirm a guess
             return
-        if rows < (least := max(self.limits.min_rows, self.offer.min_cell)):
+        if patient_total(rows, patients) < (least := max(self.limits.min_rows, self.offer.min_cell)):
+            unit = "complete rows" if patients is None else "patients with complete rows"
             raise RefusedError(
-                f"statistics.minRows: this site has fewer than {least} complete rows for the study; widen the subset, "
+                f"statistics.minRows: this site has fewer than {least} {unit} for the study; widen the subset, "
                 "leave the site out, or, if its rows may be shown, write "
                 "`statistics: {minRows: 1, allowSmallGroups: true, maxParameterRatio: 100}` in its policy"
             )
@@ -128,9 +132,9 @@ def _named(texts: Iterable[str]) -> str:
     return shortened([text if len(text) <= 50 else f"{text[:47]}..." for text in dict.fromkeys(texts)], 3)
 
 
-def _refuse_singling(nodes: Iterator[Node], cell: int) -> None:
-    if cell > 1 and (texts := [node.text for node in nodes]):
-        found = f"{_named(texts)} could single out fewer than {cell} rows, or test for a rare value"
+def _refuse_singling(nodes: Iterator[Node], sample: Sample) -> None:
+    if sample.cell > 1 and (texts := [node.text for node in nodes]):
+        found = f"{_named(texts)} could single out fewer than {sample.cell} {sample.unit}, or test for a rare value"
         remedy = "use wider groups, a threshold instead of a value, or a gentler function"
         raise RefusedError(f"statistics.allowSmallGroups: {found}; {remedy}, {_EXCEPTION}")
 
@@ -162,7 +166,7 @@ def _site_estimates(frame: Frame, limits: Disclosure) -> Iterator[str]:
 
 
 def _small_groups(frame: Frame, model: ModelColumns, small: Collection[str]) -> str | None:
-    cell, cluster, unit = model.sample.cell, frame.selection.formula.cluster, "rows"
+    cell, cluster, unit = model.sample.cell, frame.selection.formula.cluster, model.sample.unit
     if cluster and cluster.columns:
         unit = "clusters"
         if frame.clusters.max() + 1 < cell:
@@ -171,5 +175,6 @@ def _small_groups(frame: Frame, model: ModelColumns, small: Collection[str]) -> 
         remedy = "join values, use fewer terms" + (", widen the subset" if frame.selection.parameters.subset else "")
         return f"fewer than {cell} {unit} have some value of {_named(names)}; {remedy}"
     if model.isolates_rows():
-        return f"together, the columns single out fewer than {cell} rows; remove one that nearly follows from others"
+        few = f"fewer than {cell} {model.sample.unit}"
+        return f"together, the columns single out {few}; remove one that nearly follows from others"
     return None

@@ -14,6 +14,9 @@ from fedjob_client.tables._strict.sample import is_binary
 from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.cells import gaps
 from fedjob_client.tables.site_table import SiteTable
+from fedjob_protocol._patients import (
+    count_patients,
+)
 from fedjob_protocol.tables.summary import Kind, Outcome
 
 MAX_GROUPS: Final = 100
@@ -25,14 +28,21 @@ def used_rows(site: SiteTable, columns: Sequence[Column], cell: int) -> list[Row
     train, test = site.used(column.key for column in columns)
     rows = train.numbers
     sets = [RowSet(ANALYSED, rows)]
-    if site.design.outcome is not Outcome.NONE and site.settings.test_path is None and len(test.numbers) >= cell:
+    if site.design.outcome is not Outcome.NONE and site.settings.test_path is None and test.patient_count >= cell:
         sets += [RowSet(ANALYSED, np.union1d(rows, test.numbers)), RowSet(GROUP, test.numbers)]
     groups = (
         ModelColumns(site.frame).groups() if isinstance(site, StudyTable) else _groups([train.outcome, *columns], rows)
     )
-    sets += islice((RowSet(GROUP, rows[flags]) for flags in groups if cell <= flags.sum() < len(rows)), MAX_GROUPS)
+    parts = (flags for flags in groups if not flags.all() and count_patients(flags, train.patients) >= cell)
+    sets += islice((RowSet(GROUP, rows[flags]) for flags in parts), MAX_GROUPS)
     filled = (RowSet(f"values of {each.key}", rows[~is_gap[rows]]) for each in columns if (is_gap := gaps(each)).any())
     return [*sets, *islice(filled, MAX_GROUPS)]
+
+
+def summed_columns(site: SiteTable, columns: Sequence[Column]) -> frozenset[str]:
+    """Return the keys of a job's inputs and outcome."""
+    outcome = filter(None, (site.design.label, site.design.time))
+    return frozenset({*outcome, *(column.key for column in columns)})
 
 
 def _groups(columns: Sequence[Column], rows: Array) -> Iterator[Array]:

@@ -10,7 +10,7 @@ from xxhash import xxh3_64_intdigest
 from fedjob_client.data._offer import Offer, StrictTerms
 from fedjob_client.data.dataset import Array, Split, path_of
 from fedjob_client.data.reading.keys import name_key
-from fedjob_client.data.reading.options import FileFormat, Wanted
+from fedjob_client.data.reading.options import Cell, FileFormat, Wanted
 from fedjob_client.data.reading.reader import naming
 from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import ColumnError, DataError, RefusedError
@@ -31,6 +31,10 @@ class WholeFile:
     cells: Mapping[str, Array]
     """By the keys in the file: a code for each cell that does not depend on how the file was saved.
     Identifiers and text are left out, since an export may number or spell them anew."""
+    patients: Array | None = None
+    """A hash of each row's patient, if the policy names that column."""
+    summed: frozenset[str] = frozenset()
+    """Those of `keys` that the present job sums."""
 
     def telling_columns(self, terms: StrictTerms) -> list[str]:
         """Return the columns that tell rows apart. A constant one may be the date of the export."""
@@ -56,9 +60,10 @@ class WholeFile:
             raise ColumnError(f"{found}; correct the name, or ask the site to offer it")
 
 
-def read_whole(data: DataConfig, form: FileFormat, offer: Offer) -> WholeFile:
+def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | None) -> WholeFile:
     """Read a local file of ``table`` or ``csv``; raise `DataError`."""
     from fedjob_client.data.reading._recoding import recoded  # noqa: PLC0415
+    from fedjob_client.data.reading._roles import patient_keys, place_of  # noqa: PLC0415
     from fedjob_client.data.reading.columns import Columns  # noqa: PLC0415 - pyarrow, only after a fork
     from fedjob_client.data.reading.formats import read_grid  # noqa: PLC0415
 
@@ -66,9 +71,13 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer) -> WholeFile:
     # A column that cannot be read is an error only if it is asked for.
     wanted = Wanted(expected=names, only=frozenset(), allows_short_rows=data.name != TABLE)
     wanted = offer.strict.limited(wanted) if offer.strict else wanted
+    wanted = wanted.with_roles(group)
+    patients = None
     with naming(str(data.path)):
         grid = read_grid(path_of(data), form, wanted, [])
         renamed = recoded(grid, form, wanted, [])
+        if wanted.group is not None:
+            patients = patient_keys(renamed, place_of(renamed, wanted.group, "group", is_secret=True), form, [])
     in_file, keys = (tuple(name_key(each.name(at)) for at in range(len(each.columns))) for each in (grid, renamed))
     columns, cells = Columns(grid, form, []), {}  # without recode, so that a new rule changes no row
     for place, key in enumerate(in_file):
@@ -77,7 +86,7 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer) -> WholeFile:
                 cells[key] = _codes(column)
             elif column.kind is Kind.DATE and (days := columns.days(place)) is not None:
                 cells[key] = _number_codes(days)
-    return WholeFile(rows=grid.rows, keys=keys, keys_in_file=in_file, cells=cells)
+    return WholeFile(rows=grid.rows, keys=keys, keys_in_file=in_file, cells=cells, patients=patients)
 
 
 def of_examples(split: Split) -> WholeFile:

@@ -1,0 +1,79 @@
+"""Find the columns that may identify patients, although the reader takes them for numbers or categories. Pure."""
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+import numpy as np
+
+from fedjob_client.data.dataset import Array
+from fedjob_client.data.reading.kinds import _PERSON, _words
+from fedjob_client.data.reading.table import Column
+from fedjob_protocol.tables.summary import Kind
+
+_NAME: Final = re.compile(rf"({_PERSON} ?)?((full|first|last|given|family|fore|sur|vor|nach) ?)?name|initials")
+_CONTACT: Final = re.compile(
+    r"(.* )?(zip ?(code)?|post(al)? ?code|plz|postleitzahl|add?resse?|street|(tele)?phone|telefon|e ?mail)"
+)
+_BIRTH: Final = re.compile(r"(.* )?(born|birth ?(day|date|dt)?|dob|geboren|geburtstag)")
+_LARGEST_MEASURE: Final = 10_000
+"""Above a year of birth, and a weight at birth in grams."""
+_SAMPLE_ROWS: Final = 300
+_SAMPLE_RUN: Final = 10
+
+
+def has_names(column: Column) -> bool:
+    """Return whether a column's name says that it has the names of people."""
+    return column.kind is Kind.CATEGORY and bool(_NAME.fullmatch(_words(column.name)))
+
+
+def personal_content(column: Column) -> str | None:
+    """Return what a column of numbers or categories seems to have, if its name says that this is personal."""
+    words = _words(column.name)
+    largest = np.nanmax(column.values)
+    if has_names(column):
+        return "names"
+    if _CONTACT.fullmatch(words) and largest > 1:  # not only whether a patient has one
+        return "postcodes or contact details"
+    if _BIRTH.fullmatch(words) and largest > _LARGEST_MEASURE:
+        return "dates of birth"
+    return None
+
+
+def stand_ins(columns: Mapping[str, Column], most_codes: int) -> set[str]:
+    """Return the keys of the columns whose values behave like patients with several rows, whatever their names.
+
+    Each value of such a column always comes with the same values in two or more other columns, of which one has nearly
+    as many values, as an age or a height does. A code and its label are only two columns, and so do not count.
+    """
+    codes = {key: np.unique(column.values, return_inverse=True)[1] for key, column in columns.items()}
+    keys = [key for key in codes if codes[key].any()]
+    if len(keys) < 3:
+        return set()
+    matrix = np.column_stack([codes[key] for key in keys])
+    sizes = matrix.max(axis=0) + 1
+    sample = matrix[_sample_rows(len(matrix))]
+    suspects = set()
+    for place, key in enumerate(keys):
+        has_list = columns[key].kind is Kind.CATEGORY or sizes[place] <= most_codes
+        if not has_list or not 3 <= sizes[place] <= len(matrix) / 3:
+            continue
+        followers = np.flatnonzero(_follow(sample[:, place], sample) & (sizes <= sizes[place]))
+        followers = followers[followers != place]
+        followers = followers[_follow(matrix[:, place], matrix[:, followers])]
+        varied = followers[sizes[followers] > max(2, min(sizes[place] / 2, most_codes))]
+        if len(followers) >= 2 and len(varied):
+            suspects |= {key, *(keys[follower] for follower in varied if sizes[follower] <= most_codes)}
+    return suspects
+
+
+def _sample_rows(rows: int) -> Array:
+    """Return runs of rows from all parts of a file. They rule out most pairs of columns."""
+    starts = np.linspace(0, rows, _SAMPLE_ROWS // _SAMPLE_RUN, endpoint=False).astype(int)
+    return np.unique(np.minimum(starts[:, None] + np.arange(_SAMPLE_RUN), rows - 1))
+
+
+def _follow(leader: Array, others: Array) -> Array:
+    """Return for each of some columns whether it is constant among the rows with the same value of the leader."""
+    _, first_rows, groups = np.unique(leader, return_index=True, return_inverse=True)
+    return np.asarray((others == others[first_rows[groups]]).all(axis=0))

@@ -1,0 +1,57 @@
+"""Keep values that identify patients out of the catalogue, even if the policy lists them. Pure."""
+
+from collections.abc import Iterator, Mapping
+
+from fedjob_client._agent.offer.changes import Change
+from fedjob_client._agent.offer.profiles import ColumnProfile, FileProfile
+from fedjob_client.data.reading.keys import name_key
+from fedjob_client.site import Site
+from fedjob_client.site._columns import offered_columns
+from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
+
+
+def without_personal_values(offer: SiteOffer, profiles: Mapping[str, FileProfile]) -> SiteOffer:
+    """Return an offer without the values of few patients, and without those that could not be checked in the file."""
+    checked = {name: _data_set(data, profiles[name]) for name, data in offer.data.items() if name in profiles}
+    return offer.model_copy(update={"data": {**offer.data, **checked}})
+
+
+def patient_warnings(policy: Site, name: str, profile: FileProfile) -> Iterator[str]:
+    """Yield a line for each way in which a policy fails to protect the patients of a data set."""
+    entry = Change(("data", name), None).key
+    if profile.patients is not None and profile.likely_group is not None:
+        problem = f"patients seem to have several rows, and the limits count rows until {entry}.group names them"
+        yield f"{problem}; set it to {profile.likely_group!r}"
+    if profile.patients is not None and name in policy.require.record_privacy:
+        yield "require.recordPrivacy protects single rows, but patients have several; keep one row of each"
+    for column_name, offered in offered_columns(policy.data[name]).items():
+        column = profile.columns.get(name_key(column_name))
+        if column is None or not offered.categories:
+            continue
+        if column.identifies:
+            remedy = f"remove it from {entry}.offer, or if that is a mistake, list it in {entry}.categorical"
+            yield f"{column_name!r} seems to identify patients, so the catalogue leaves it out; {remedy}"
+        elif column.personal_values:
+            yield f"the catalogue leaves out values of {column_name!r} that few patients have; remove them from {entry}"
+    if profile.label and profile.label.personal_values:
+        yield f"the catalogue leaves out classes that few patients have; remove them from {entry}.classes"
+
+
+def _data_set(data: OfferedDataSet, profile: FileProfile) -> OfferedDataSet:
+    if data.requires_record_privacy and profile.patients is None:  # its offer must not depend on a single row
+        return data
+    columns = []
+    for offered in data.columns or ():
+        column = profile.columns.get(name_key(offered.name))
+        if column is None or column.kind is None:
+            columns.append(offered.model_copy(update={"categories": None}))
+        elif not (column.identifies and offered.categories):
+            columns.append(offered.model_copy(update={"categories": _common(offered.categories, column)}))
+    classes = None if profile.problem else data.classes
+    if profile.label is not None:
+        classes = _common(classes, profile.label)
+    return data.model_copy(update={"columns": tuple(columns) or None, "classes": classes})
+
+
+def _common(listed: tuple[str, ...] | None, column: ColumnProfile) -> tuple[str, ...] | None:
+    return tuple(value for value in listed or () if value not in column.personal_values) or None

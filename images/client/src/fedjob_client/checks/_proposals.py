@@ -1,0 +1,41 @@
+"""Propose the parameters ``group`` and ``split`` for a table, for `fedjob init`."""
+
+from fedjob_client.data.dataset import path_of
+from fedjob_client.data.reading.keys import name_key
+from fedjob_client.data.reading.options import Wanted
+from fedjob_client.data.reading.reader import read_table
+from fedjob_client.errors import DataError
+from fedjob_client.tables._study_table import StudyTable
+from fedjob_client.tables.site_table import SiteTable
+from fedjob_protocol._patients import count_patients, patient_total
+
+
+def proposed_roles(site: SiteTable) -> dict[str, str]:
+    """Return the keys of the columns that seem to have these roles, unless the job gives them another."""
+    settings = site.settings
+    table = site.train.table
+    if site.design.data_set:
+        return {}
+    taken = {site.design.label, site.design.time, *map(name_key, (*settings.categorical, *settings.numeric))}
+    is_split_settled = isinstance(site, StudyTable) or settings.model_fields_set & {"held_out", "test_path"}
+    if isinstance(site, StudyTable):
+        taken |= site.frame.selection.parameters.selection().read
+    roles = {}
+    if table.likely_group and table.likely_group not in taken and settings.group is None and settings.user is None:
+        roles["group"] = table.likely_group
+    if table.split_column and table.split_column not in taken and not is_split_settled:
+        roles["split"] = table.split_column
+    if len(roles) == 2 and _parts_patients(site, roles["group"], roles["split"]):
+        del roles["group"]  # a split by time may mean that; the survey goes on warning of it
+    return roles
+
+
+def _parts_patients(site: SiteTable, group: str, split: str) -> bool:
+    try:
+        table = read_table(path_of(site.config), site.settings, Wanted(only=frozenset()).with_roles(group, split))
+    except DataError:  # only a job that names these columns has to report it
+        return False
+    assert table.split is not None
+    held_out = count_patients(table.split.is_held_out, table.patients)
+    trained = count_patients(~table.split.is_held_out, table.patients)
+    return held_out + trained > patient_total(table.rows, table.patients)

@@ -1,0 +1,72 @@
+"""Find how many rows a report has to hide, so that none of its cells describes only a few patients."""
+
+import math
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+
+from fedjob_client.data.dataset import Array
+from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.tables._strict.sample import cells_of, is_binary
+from fedjob_client.tables.site_table import Rows, SiteTable
+from fedjob_protocol._patients import (
+    has_repeats,
+    patients_by_code,
+    patients_of,
+    usual_value,
+)
+from fedjob_protocol.tables.summary import MIN_CELL, UNUSABLE, Kind
+
+if TYPE_CHECKING:
+    from fedjob_protocol._study.frame import Frame
+
+MAX_PATIENT_ROWS: Final = 1 << 15
+"""A secure sum has room for no more."""
+
+
+def patient_rows(site: SiteTable, train: Rows, test: Rows, limits: Disclosure) -> int | None:
+    """Return `SiteSummary.patient_rows`: the most rows per patient in any cell that has few patients, rounded up."""
+    if not (has_repeats(train.patients) or has_repeats(test.patients)):
+        return None
+    if not limits.allow_small_groups:  # the site refuses or withholds such cells itself
+        return 1
+    most = 1.0
+    for cells, patients in _partitions(site, train, test):
+        sizes = patients_by_code(cells, patients)
+        is_small = (sizes > 0) & (sizes < max(limits.min_cell, MIN_CELL))
+        most = (np.bincount(cells)[is_small] / sizes[is_small]).max(initial=most)
+    return min(1 << math.ceil(math.log2(most)), MAX_PATIENT_ROWS)
+
+
+def _partitions(site: SiteTable, train: Rows, test: Rows) -> Iterator[tuple[Array, Array | None]]:
+    """Yield the ways in which a report divides rows, each as the cell and the patient of each row."""
+    patients = train.patients
+    frame: Frame | None = getattr(site, "frame", None)
+    if frame is not None:
+        variables = [(values.data, values.kind == "Category") for values in frame.values.values()]
+        by = frame.selection.by
+        arms = None if by is None else cells_of([frame.values[by.key].data])
+        yield np.isin(np.arange(frame.offered), frame.rows).astype(int), frame.offered_patients
+    else:
+        columns = [column for column in (train.outcome, *site.features) if column.kind not in UNUSABLE]
+        variables = [(column.values[train.numbers], column.kind is Kind.CATEGORY) for column in columns]
+        arms = None
+        if test.outcome.kind is Kind.CATEGORY:
+            yield test.outcome.values[test.numbers], test.patients
+    for values, is_category in variables:
+        for cells in _cells(values, patients, is_category=is_category):
+            yield cells, patients
+            if arms is not None:
+                yield cells_of([arms, cells]), patients
+
+
+def _cells(values: Array, patients: Array | None, *, is_category: bool) -> Iterator[Array]:
+    is_gap = np.isnan(values)
+    yield is_gap.astype(int)
+    if is_category or is_binary(values[~is_gap]):
+        yield cells_of([values])
+        return
+    is_usual = values == usual_value(values[~is_gap], patients_of(patients, ~is_gap))
+    if 2 * is_usual.sum() > (~is_gap).sum():  # the mean then tells the others
+        yield (is_usual | is_gap).astype(int)
