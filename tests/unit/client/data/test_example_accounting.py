@@ -52,6 +52,10 @@ def test_a_file_of_held_out_examples_needs_no_split(tmp_path):
     data = alone("texts", jsonl(tmp_path / "a.jsonl", ROWS), split="stage", testPath=str(other))
     assert (sides(data.train), sides(data.test)) == (SIDES[:20], ["other"] * 9)
     assert len(alone("texts", other, split="stage", testPath=str(other)).test) == 9
+    root = folders(tmp_path / "pictures")
+    assert len(alone("images", root, split="stage", testPath=str(root)).test) == 45
+    with pytest.raises(ClientError, match="a folder has no column"):
+        alone("images", root, split="stage")
 
 
 @pytest.mark.parametrize(

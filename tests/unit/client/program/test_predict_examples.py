@@ -35,8 +35,13 @@ class Plain:
         return np.array([[1 - (light := np.mean(picture) / 255), light] for picture in inputs])
 
 
-def a_server(folder, data, classes=(), **parameters):
-    design = Design(outcome=Outcome.CLASSES if classes else Outcome.NONE, label="label" * bool(classes), data_set=data)
+def a_server(folder, data, classes=(), window=None, **parameters):
+    design = Design(
+        outcome=Outcome.CLASSES if classes else Outcome.NONE,
+        label="label" * bool(classes),
+        data_set=data,
+        window=window,
+    )
     metadata = Preparation(design=design, features=(), classes=classes).metadata
     (folder / "model").write_bytes(encode({"w": np.zeros(1, np.float32)}, metadata))
     config = a_config(
@@ -72,6 +77,12 @@ async def test_each_picture_gets_its_class_as_the_sites_spell_it(tmp_path):
         assert "omit size" in (await send(call, ("1.png", png(0)), path="/predict?size=8x8"))["detail"]
         assert "takes pictures as the files of a form" in (await ask(call, inputs=[[0.5]]))["detail"]
         assert "no held-out examples here" in (await ask(call, samples=1))["detail"]
+
+
+async def test_a_picture_gets_the_window_of_the_model(tmp_path):
+    Image.new("I;16", (3, 2), 1080).save(file := io.BytesIO(), "PNG")
+    async with a_server(tmp_path, "images", ("dark", "light"), window=(1000, 1100)) as call:
+        assert (await send(call, ("1.png", file.getvalue())))["probabilities"][0] == pytest.approx([0.2, 0.8])
 
 
 async def test_held_out_pictures_come_from_all_classes_and_in_parts(tmp_path):

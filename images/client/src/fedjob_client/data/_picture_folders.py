@@ -88,8 +88,7 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
         if len(each) > depth + 1 or os.path.splitext(each[-1])[1].lower() in SUFFIXES  # noqa: PTH122
     ]
     _check_classes(root, files, depth, classes)
-    if not only_held_out:
-        notes += _left_out(root, kept, files)
+    notes += _left_out(root, kept, files)
     subfolders = _subfolders(files, depth)
     if subfolders:
         notes.append("folders within a class are merged; if they are patients, set data.parameters.groupPattern")

@@ -117,7 +117,7 @@ def _of_folder(path: Path, settings: ImagesParameters, *, only_held_out: bool) -
         raise ColumnError(f"{path}: {problem}", problem)
     named = range(settings.classes) if isinstance(settings.classes, int) else settings.classes or ()
     folder = list_folder(path, only_held_out=only_held_out, classes=frozenset(map(value_key, named)))
-    if settings.split is not None and not (folder.is_split or only_held_out):
+    if settings.split is not None and settings.test_path is None and not folder.is_split:
         problem = "a folder has no column for data.parameters.split; put the classes into folders train and test"
         raise ColumnError(f"{path}: {problem}", problem)
     paths, key = [file.path for file in folder.files], name_key("label" if settings.label is None else settings.label)
