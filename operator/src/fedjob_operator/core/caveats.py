@@ -29,8 +29,9 @@ MAX_NAMED: Final = 3
 MESSAGES: Final[Mapping[Notice, str]] = {
     Notice.SECRET_NOISE: "a privacy library is in use at {}; its random numbers come from the operating system, "
     "so the digest is not reproducible",
-    Notice.ROUNDED: "rounding loses a part of the update of {}, whose log names the tensors; steps are rounded to "
-    "multiples of 9.3e-10 and to the model's type: raise the learning rate, or scale these tensors to about 1",
+    Notice.ROUNDED: "rounding loses a part of the update of {}, whose log names the tensors or channels; steps "
+    "and means are rounded to multiples of 9.3e-10 and to the model's type: raise the learning rate, or scale these "
+    "values to about 1",
     Notice.TENSORS_MISSING: "the model lacks tensors that training changes at {}, whose log names them; to share them, "
     "start a new job from this model with spec.model.initFrom",
 }

@@ -68,6 +68,10 @@ class Layout:
 
         return {name: total(name, channel) for name, channel in self.channels.items()}
 
+    def tensor_names(self, channel: str) -> list[str]:
+        """Return the names of a channel's tensors in an upload."""
+        return [spec.name for spec in self._specs(channel)]
+
     def _name(self, channel: str, tensor: str | None = None) -> str:
         """Name a tensor of the upload. A plain update has the names of the model."""
         return channel if tensor is None else tensor if len(self.channels) == 1 else f"{channel}/{tensor}"

@@ -1,10 +1,11 @@
 """A client's half of a round: give the job's algorithm its site, and encode what it contributes."""
 
+import logging
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping, MutableMapping
 from contextlib import contextmanager
-from functools import cached_property
+from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -14,11 +15,12 @@ from fedjob_client.local._site_cache import SiteCache
 from fedjob_client.local.encoding import EncodedUpdate, encode_update
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.personal import Folder
+from fedjob_client.local.rounding import rounded_channels
 from fedjob_client.tables._rows import PreparedRows, smallest_group
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Params, Trainer
 from fedjob_protocol.accumulator import Sums
-from fedjob_protocol.aggregator_api import TrainingReport
+from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError, Query, Training
 from fedjob_protocol.algorithms._checkpoint import restored
 from fedjob_protocol.algorithms._step import RoundStep
@@ -27,6 +29,8 @@ from fedjob_protocol.algorithms._tracebacks import is_raised_by_engine
 
 Train: TypeAlias = Callable[[Params | None, float], tuple[Training, TrainingReport]]
 """Runs the trainer with a correction of its gradients, and the weight of a proximal term."""
+
+_log = logging.getLogger(__name__)
 
 
 @contextmanager
@@ -39,6 +43,13 @@ def _as_client_errors() -> Iterator[None]:
         if error.__cause__ is None and is_raised_by_engine(error):
             raise _MisuseError(str(error), *getattr(error, "__notes__", ())) from None
         raise TrainerError(str(error)) from error.__cause__
+
+
+@lru_cache(maxsize=16)  # once, not for every client and round
+def _warn_of_rounding(channel: str) -> None:
+    _log.warning(
+        "the values of the channel %r are so small that rounding changes them; multiply them by a constant", channel
+    )
 
 
 class ClientSite:
@@ -92,13 +103,29 @@ class ClientSite:
         """
         began = time.perf_counter()
         with _as_client_errors():
-            tensors = self._step(algorithm, number).answer(self)
+            step = self._step(algorithm, number)
+            tensors = step.answer(self)
             if self._traits.keeps_memory:
                 self._keep_memory(number)
-        if self._trained is not None:
-            return encode_update(tensors, self._trained[0].examples, self._trained[1])
-        report = TrainingReport(train_seconds=round(time.perf_counter() - began, 6), machine=machine)
-        return encode_update(tensors, self._examples(), report)
+        if self._trained is None:
+            examples = self._examples()
+            report = TrainingReport(train_seconds=round(time.perf_counter() - began, 6), machine=machine)
+        else:
+            training, report = self._trained
+            examples = training.examples
+        if self._traits.has_site_code and examples:  # a plain update is checked with its training
+            report = self._with_rounding_noticed(report, step, tensors)
+        return encode_update(tensors, examples, report)
+
+    def _with_rounding_noticed(self, report: TrainingReport, step: RoundStep, tensors: Params) -> TrainingReport:
+        update = dict(self._trained[0].update) if self._trained else {}
+        channels = rounded_channels(step.layout, tensors, update, self._base.params, step.state.round)
+        for channel in channels:
+            _warn_of_rounding(channel)
+        notices = report.notices or ()
+        if not channels or Notice.ROUNDED in notices:
+            return report
+        return report.model_copy(update={"notices": (*notices, Notice.ROUNDED)})
 
     def _step(self, algorithm: Algorithm, number: int) -> RoundStep:
         base, self._traits = self._base, algorithm.traits
