@@ -9,6 +9,7 @@ import torch
 from torch import nn
 
 from fedjob_client.errors import Cancelled, TrainerError, end_of_traceback, raised_by_user
+from fedjob_client.torch import _stepper
 from fedjob_client.torch._ranks.parts import parts_of
 from fedjob_client.torch._ranks.processes import processes
 from fedjob_client.trainer import TrainConfig
@@ -79,6 +80,16 @@ def test_two_ranks_give_the_update_of_one_device(kind, settings):
     ties = 1 / 23 if settings.get("mixed_precision") == "BFloat16" else 0  # two logits of 8 bits may be equal
     assert two.metrics["accuracy"] == pytest.approx(one.metrics["accuracy"], abs=ties + 1e-6)
     assert kind is Net or not two.delta["never.weight"].any()
+
+
+@pytest.mark.parametrize("batches", [1, 9])
+def test_two_ranks_repeat_a_step_that_overflows(batches, monkeypatch):
+    settings = {"epochs": 1, "gradient_accumulation": batches}
+    expected = trained(Net(a_context()), 1, **settings)
+    monkeypatch.setattr(_stepper, "FIRST_SCALE", 2.0**25)
+    repeated = trained(Net(a_context()), 2, mixed_precision="Float16", **settings)
+    np.testing.assert_allclose(flat(repeated), flat(expected), atol=2e-4)
+    assert repeated.num_examples == 23
 
 
 @pytest.mark.parametrize("size", [5, 11])

@@ -7,8 +7,8 @@ from torch import nn
 from torch.utils.data import DataLoader, TensorDataset
 
 from fedjob_client._watched import WatchedConfig, unread_training
-from fedjob_client.errors import SettingsError
-from fedjob_client.torch import TorchTrainer
+from fedjob_client.errors import NonFiniteError, SettingsError
+from fedjob_client.torch import TorchTrainer, _stepper
 from fedjob_client.trainer import TrainConfig
 from tests.unit.client.builders import a_context
 
@@ -68,6 +68,43 @@ def test_the_scaled_loss_leaves_the_proximal_term_as_it_is():
     np.testing.assert_allclose(
         flat(trained(mixed_precision="Float16", **settings)), flat(trained(**settings)), atol=2e-4
     )
+
+
+class Steep(Net):
+    """Its gradients overflow at the first scale. It changes its batch, and has statistics."""
+
+    def make_model(self):
+        return nn.Sequential(nn.BatchNorm1d(5), super().make_model())
+
+    def forward(self, batch):
+        return self.model(batch[0].add_(1)), batch[1]
+
+    def loss(self, outputs, targets):
+        return 4096 * super().loss(outputs, targets)
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [{}, {"local_steps": 1}, {"gradient_accumulation": 2}, {"gradient_accumulation": 9}, {"correction": {}}],
+    ids=str,
+)
+def test_float16_repeats_a_step_as_if_it_had_begun_with_a_lower_scale(settings, monkeypatch):
+    settings = {"batch_size": 8, "learning_rate": 2e-5, "mixed_precision": "Float16"} | settings
+    repeated = trained(Steep, **settings)
+    monkeypatch.setattr(_stepper, "FIRST_SCALE", 1.0)
+    expected = trained(Steep, **settings)
+    np.testing.assert_array_equal(flat(repeated), flat(expected))
+    assert (repeated.metrics, repeated.step_sizes) == (expected.metrics, expected.step_sizes)
+    assert repeated.num_examples == 23
+
+
+def test_float16_refuses_a_step_that_overflows_at_every_scale():
+    class Huge(Net):
+        def forward(self, batch):
+            return self.model(batch[0] * 1e6), batch[1]
+
+    with pytest.raises(NonFiniteError, match=r"not finite at any scale.*use BFloat16"):
+        trained(Huge, mixed_precision="Float16")
 
 
 def test_float16_refuses_parameters_that_it_cannot_scale():

@@ -1,8 +1,10 @@
 """One epoch of the default loop of a `TorchTrainer`, and its metrics."""
 
+import copy
 import math
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
@@ -44,13 +46,18 @@ class Loop:
 
     def __init__(self, trainer: Any, stepper: Stepper) -> None:
         self._trainer, self._stepper = trainer, stepper
+        self._repeatable: list[Any] = []
+        """With Float16: copies of the batches since the last step, since ``forward`` may change them."""
 
     def epoch(self, loader: Iterable[Any]) -> tuple[Means, int]:
         """Return the metrics of an epoch, and the number of rows that it has left out. The last step ends it."""
         self._trainer.model.train()
         sums, skipped = Means(), 0
         for batch in loader:
+            if self._stepper.may_overflow:
+                self._repeatable.append(_backup(batch))
             if self._train(batch, sums):
+                self._repeat_overflowed_step()
                 if self._stepper.is_done:
                     break
                 continue
@@ -60,8 +67,18 @@ class Loop:
         self._end_epoch(sums)
         return sums, skipped
 
-    def _train(self, batch: Any, sums: Means) -> bool:
-        """Train on a batch, and return whether that was possible."""
+    def _repeat_overflowed_step(self) -> None:
+        """Take a step again with ever lower scales. Metrics and buffers have counted its batches already."""
+        while self._stepper.has_overflowed:
+            with values_restored(self._trainer.model.buffers()):
+                for batch in self._repeatable:
+                    self._train(_backup(batch), None)
+                self._stepper.step()
+        if not self._stepper.is_accumulating:
+            self._repeatable.clear()
+
+    def _train(self, batch: Any, sums: Means | None) -> bool:
+        """Train on a batch, and return whether that was possible. Without ``sums``, compute no metrics."""
         trainer = self._trainer
         forward, rows = partial(trainer.forward, on_device(trainer.device, batch)), trainer.count(batch)
         with self._stepper.batch():
@@ -71,11 +88,13 @@ class Loop:
             return False
         outputs, targets = result
         self._stepper.backward(loss, rows)
-        sums.add({"loss": loss.detach(), **trainer.metrics(outputs.detach(), targets)}, rows)
+        if sums is not None:
+            sums.add({"loss": loss.detach(), **trainer.metrics(outputs.detach(), targets)}, rows)
         return True
 
     def _end_epoch(self, sums: Means) -> None:  # noqa: ARG002 - several ranks add theirs
         self._stepper.step()
+        self._repeat_overflowed_step()
 
 
 def _in_double(value: Any) -> Any:
@@ -94,3 +113,26 @@ def on_device(device: Any, batch: Any) -> Any:
     if isinstance(batch, tuple | list):
         return [on_device(device, item) for item in batch]
     return batch
+
+
+def _backup(batch: Any) -> Any:
+    """Return a deep copy of a batch. Of a tensor that is a slice, ``deepcopy`` alone would copy the whole."""
+    if isinstance(batch, torch.Tensor):
+        return batch.detach().clone().requires_grad_(batch.requires_grad)
+    if type(batch) in (tuple, list):
+        return type(batch)(map(_backup, batch))
+    if type(batch) is dict:
+        return {name: _backup(item) for name, item in batch.items()}
+    return copy.deepcopy(batch)
+
+
+@contextmanager
+def values_restored(tensors: Iterable[Any]) -> Iterator[None]:
+    """Undo what a block writes into some tensors."""
+    saved = [(tensor.detach(), tensor.detach().clone()) for tensor in tensors if tensor.layout == torch.strided]
+    try:
+        yield
+    finally:
+        for tensor, values in saved:
+            if 0 not in tensor.stride():  # an expanded tensor cannot be written
+                tensor.copy_(values)

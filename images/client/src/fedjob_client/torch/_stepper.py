@@ -6,12 +6,14 @@ from typing import Any, Final
 
 import torch
 
-from fedjob_client.errors import SettingsError
+from fedjob_client.errors import NonFiniteError, SettingsError
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol.training import Precision
 
 FIRST_SCALE: Final = 1024.0
-"""Each round begins with it. PyTorch's default would skip the first steps of every round, until it has come down."""
+"""Each round begins with it. PyTorch's default would overflow at the start of most rounds."""
+SMALLEST_SCALE: Final = 2.0**-24
+"""The smallest number of 16 bits. Gradients that still overflow do so at any scale."""
 _TYPES: Final = {Precision.BFLOAT16: torch.bfloat16, Precision.FLOAT16: torch.float16}
 
 
@@ -35,6 +37,8 @@ class Stepper:
         """Examples of each batch since the last step."""
         self.around_step: Callable[[], AbstractContextManager[float]] = lambda: nullcontext(1.0)
         """Completes the gradients of a step, and gives a factor for them."""
+        self.has_overflowed = False
+        """True if the last step was not taken. Its batches have to come again, for the lower scale of Float16."""
         self._scaler: Any = None
         if self._precision is Precision.BFLOAT16 and device.type == "cuda" and not torch.cuda.is_bf16_supported():
             raise SettingsError("training.mixedPrecision: this GPU has no BFloat16; use Float16")
@@ -66,6 +70,16 @@ class Stepper:
         return scale * examples / self._expected
 
     @property
+    def may_overflow(self) -> bool:
+        """True if a step may have to be repeated."""
+        return self._scaler is not None
+
+    @property
+    def is_accumulating(self) -> bool:
+        """True if batches wait for their step."""
+        return bool(self._sizes)
+
+    @property
     def is_due(self) -> bool:
         """True if the last batch has completed its group."""
         return len(self._sizes) == self._batches
@@ -87,12 +101,23 @@ class Stepper:
                 if item.grad is not None:
                     item.grad.mul_(factor)
         self._sizes.clear()
-        self._steps += 1
         if self._scaler:
-            self._scaler.step(self.optimizer)
-            self._scaler.update()
-        else:
+            self._unscale()
+        if not self.has_overflowed:
+            self._steps += 1
             self.optimizer.step()
+
+    def _unscale(self) -> None:
+        """Divide the gradients by the scale, and halve that if any of them is not finite."""
+        scale = self._scaler.get_scale()
+        self._scaler.unscale_(self.optimizer)
+        self._scaler.update()
+        self.has_overflowed = self._scaler.get_scale() < scale
+        if self.has_overflowed and scale <= SMALLEST_SCALE:
+            raise NonFiniteError(
+                "training.mixedPrecision: with Float16, the gradients of a step are not finite at any scale of the "
+                "loss; use BFloat16 or a lower learningRate, or look for NaN and values above 65,504 in the data"
+            )
 
     @property
     def _expected(self) -> int:

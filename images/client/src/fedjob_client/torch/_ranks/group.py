@@ -94,7 +94,7 @@ class Rank:
         self._unchecked = CHECKED_BATCHES if distributed.get_rank() == 0 else 0
         self._buckets = _buckets([item for item in trainer.model.parameters() if item.requires_grad])
 
-    def add_gradient(self, part: Any, weight: float, sums: Means, *, is_last: bool) -> None:
+    def add_gradient(self, part: Any, weight: float, sums: Means | None, *, is_last: bool) -> None:
         """Add the gradient of a part's weighted loss, if there is a part; with ``is_last``, average over the ranks."""
         trainer, found = self._trainer, []
 
@@ -109,6 +109,8 @@ class Rank:
 
         with nullcontext() if is_last else self._wrapped.no_sync():
             self._wrapped(weighted_loss).backward()
+        if sums is None:
+            return
         for outputs, targets, loss in found:
             sums.add({"loss": loss, **trainer.metrics(outputs, targets)}, trainer.count(part))
             if self._unchecked:

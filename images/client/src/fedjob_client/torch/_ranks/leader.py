@@ -107,7 +107,7 @@ class _SplitLoop(Loop):
         stepper.around_step = self._around_step
 
     @override
-    def _train(self, batch: Any, sums: Means) -> bool:
+    def _train(self, batch: Any, sums: Means | None) -> bool:
         count, stepper = self._trainer.count, self._stepper
         parts = [part for part in parts_of(batch, self._ranks, count, min_rows=self._min_rows) if count(part)]
         if len(parts) < 2:
@@ -119,17 +119,17 @@ class _SplitLoop(Loop):
             stepper.step()
         return True
 
-    def _add_gradients(self, weighted: Sequence[tuple[Any, float]], sums: Means, *, is_last: bool) -> None:
+    def _add_gradients(self, weighted: Sequence[tuple[Any, float]], sums: Means | None, *, is_last: bool) -> None:
         first, *rest = list(weighted) + [(None, 0.0)] * (self._ranks - len(weighted))
         for rank, (part, weight) in enumerate(rest, 1):
-            processes().tell(rank, Part(part=part, weight=weight, is_last=is_last))
+            processes().tell(rank, Part(part=part, weight=weight, is_last=is_last, has_metrics=sums is not None))
         self._own.add_gradient(*first, sums, is_last=is_last)
         self._is_averaged = is_last
 
     @contextmanager
     def _around_step(self) -> Iterator[float]:
         if not self._is_averaged:  # the step's last batch was not split, or the epoch has ended early
-            self._add_gradients([], Means(), is_last=True)
+            self._add_gradients([], None, is_last=True)
         self._is_averaged = False
         yield self._ranks  # from the mean of the ranks to their sum
         self._own.share_weights()

@@ -34,6 +34,8 @@ class Part:
     part: Any
     weight: float
     is_last: bool
+    has_metrics: bool
+    """False if the part is repeated."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

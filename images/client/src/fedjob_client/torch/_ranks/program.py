@@ -66,7 +66,9 @@ def _follow(connection: Connection, rank: Rank) -> None:
     sums = Means()
     while not isinstance(message := receive(connection), End):
         if isinstance(message, Part):
-            rank.add_gradient(message.part, message.weight, sums, is_last=message.is_last)
+            rank.add_gradient(
+                message.part, message.weight, sums if message.has_metrics else None, is_last=message.is_last
+            )
             if message.is_last:
                 rank.share_weights()
         else:
