@@ -11,6 +11,7 @@ import numpy as np
 from fedjob_client._lifecycle.attributes import unwrapped
 from fedjob_client.builtin import EVALUATION_ROWS, BuiltinTrainer
 from fedjob_client.data.dataset import Split
+from fedjob_client.errors import TrainerError
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Array, Params, Trainer
 
@@ -113,13 +114,15 @@ class _ForwardWatcher:
     def __call__(self, batch: Any) -> Any:
         result, part = self._forward(batch), None
         # A user's outputs may have any form.
-        with suppress(AttributeError, IndexError, RuntimeError, StopIteration, TypeError, ValueError):
+        with suppress(AttributeError, IndexError, RuntimeError, TrainerError, TypeError, ValueError):
             part = self._of_texts(batch, *result) if self._has_tokens else self._of_rows(batch, *result)
         self._parts.append(part)
         return result
 
     def _of_rows(self, batch: Any, outputs: Any, targets: Any) -> tuple[Array, ...] | None:
-        if len(outputs) != _rows(batch):  # tokens or pixels, which are not independent
+        from fedjob_client.torch._counting import default_count  # noqa: PLC0415 - imports PyTorch
+
+        if len(outputs) != default_count(batch):  # tokens or pixels, which are not independent
             return None
         outputs = outputs.detach().cpu().double()
         if self._trainer.task == "regression":
@@ -147,9 +150,3 @@ class _ForwardWatcher:
             return Outcomes(values={"loss": first})
         is_pretrained = isinstance(self._trainer, _loaded("fedjob_client._pretrained.classifier", "Classifier"))
         return _of_classes(first, self._trainer.data.test.y if is_pretrained and not len(others[0]) else others[0])
-
-
-def _rows(batch: Any) -> int:
-    if isinstance(batch, Mapping):
-        return _rows(next(iter(batch.values())))
-    return _rows(batch[0]) if isinstance(batch, tuple | list) else len(batch)

@@ -21,7 +21,9 @@ from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.gpu import gpu_slot, named
 from fedjob_client.randomness import seed_training
 from fedjob_client.torch import _single_rows, fates, state_dict
+from fedjob_client.torch._classification import default_loss, default_metrics, default_probabilities
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
+from fedjob_client.torch._counting import default_count, with_checked_counts
 from fedjob_client.torch._difference import Start
 from fedjob_client.torch._loop import Loop
 from fedjob_client.torch._loop import Means as Means  # noqa: PLC0414 - released here
@@ -177,30 +179,34 @@ class TorchTrainer:
         return self.model(self.__in_own_type(x)), y
 
     def count(self, batch: Any) -> int:
-        """Return the number of examples in a batch, by default the length of its first tensor."""
-        if isinstance(batch, Mapping):
-            return self.count(next(iter(batch.values())))
-        return self.count(batch[0]) if isinstance(batch, tuple | list) else len(batch)
+        """Return the number of examples in a batch, by default the length of its first tensor.
+
+        The default is compared with the loader, and a batch that contradicts it is refused.
+        """
+        return default_count(batch)
 
     def loss(self, outputs: Any, targets: Any) -> Any:
         """Return the mean loss of a batch: cross-entropy, or the mean squared error for regression."""
         if self.task == "classification":
-            return torch.nn.functional.cross_entropy(outputs.float(), targets)
+            return default_loss(outputs, targets)
         return torch.nn.functional.mse_loss(outputs.float().reshape(targets.shape), targets)
 
     def metrics(self, outputs: Any, targets: Any) -> Mapping[str, Any]:
-        """Return other mean metrics of a batch by name: the accuracy for classification.
+        """Return other mean metrics of a batch by name: the accuracy, if the outputs have an axis of classes.
 
         Return tensors rather than numbers: they are read at the end of the epoch, so that the GPU does not wait.
         """
         if self.task == "classification":
-            return {"accuracy": (outputs.argmax(-1) == targets).float().mean()}
+            return default_metrics(outputs, targets, has_own_loss=self._fedjob_has_own("loss"))
         return {}
 
     def outputs(self, inputs: Any) -> Any:
         """Return the predictions for a tensor of inputs: class probabilities, or values."""
-        found = self.model(inputs).float()
-        return found.softmax(-1) if self.task == "classification" else found
+        values = self.model(inputs).float()
+        if self.task != "classification":
+            return values
+        has_own_loss = self._fedjob_has_own("loss", "forward", "fit", "train")  # each may move the axis of classes
+        return default_probabilities(values, len(inputs), has_own_loss=has_own_loss)
 
     def make_up_examples(self) -> Sequence[Any]:
         """Return at least three invented items like those of the loader's dataset, for differential privacy.
@@ -242,7 +248,7 @@ class TorchTrainer:
         loader = self.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
         parameters = [item for item in self.model.parameters() if item.requires_grad]
         size = self._fedjob_epoch_size(loader) if config.local_steps else None
-        loader = in_whole_batches(loader)
+        loader = in_whole_batches(with_checked_counts(loader, self, config.batch_size))
         stepper = Stepper(self.__new_optimizer(parameters, config), parameters, self.device, config)
         sums, skipped = Means(), 0
         with self.__default_loop(stepper, config) as loop:
@@ -321,7 +327,8 @@ class TorchTrainer:
         with named("evaluating on the GPU"), torch.no_grad(), reproducible():
             self.load(params)
             self.model.eval()
-            for batch in in_whole_batches(self.make_loader("test", config.batch_size, torch.Generator())):
+            loader = self.make_loader("test", config.batch_size, torch.Generator())
+            for batch in in_whole_batches(with_checked_counts(loader, self, config.batch_size)):
                 outputs, targets = self.forward(on_device(self.device, batch))
                 sums.add({"loss": self.loss(outputs, targets), **self.metrics(outputs, targets)}, self.count(batch))
             if sums.count == 0:

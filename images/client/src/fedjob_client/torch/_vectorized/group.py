@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from fedjob_client._vectorized import StackedUpdates
 from fedjob_client.gpu import named
-from fedjob_client.torch._vectorized.comparison import compare
+from fedjob_client.torch._vectorized.comparison import compare_first_batches
 from fedjob_client.torch._vectorized.layout import Layout
 from fedjob_client.torch._vectorized.optimizer import Optimizer
 from fedjob_client.torch._vectorized.recording import Library
@@ -66,16 +66,18 @@ class TorchGroup:
             self._layout = layout = Layout.of(trainer, params)
             name = ("recordings", self._kind, *layout.keys)
             self._library: Library = trainer.context.once(name, lambda: Library(self._kind))
+            self._library.check_trusted()
             self._optimizer = Optimizer(trainer, layout, config)
             check_parameters(layout.tensors(trainer.model))
             if not self._library.is_checked:
                 self._library.code.reach(trainer)  # refuses hooks also for a client without examples
-                self._library.is_checked = compare(trainer, layout, self._library, config.batch_size)
+                self._library.is_checked = compare_first_batches(trainer, layout, self._library, config.batch_size)
         self.width = WIDTH if sum(ref.span for ref in layout.refs) <= self._limits.weights else 1
 
     def lane(self, trainer: Any, config: TrainConfig) -> Lane:
         """List a client's steps. Take them at once if it gains nothing from the others, or if they are too many."""
         check_trainer(trainer, config)
+        self._library.check_trusted()
         if type(trainer) is not self._kind:
             raise refusal(
                 f"the clients have trainers of the classes {self._kind.__name__} and {type(trainer).__name__}"
@@ -102,6 +104,7 @@ class TorchGroup:
 
     def train(self, lanes: Sequence[Lane]) -> StackedUpdates:
         """Train the clients that have not trained alone, and return the updates of all."""
+        self._library.check_trusted()
         training = Training(self._layout, self._optimizer)
         with named("training on the GPU"), reproducible():
             if len(lanes) == 1 and lanes[0].values is not None:

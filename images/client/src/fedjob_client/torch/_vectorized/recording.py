@@ -11,6 +11,7 @@ import numpy as np
 import torch
 import xxhash
 
+from fedjob_client.errors import SettingsError
 from fedjob_client.torch._single_rows import SINGLE_VALUE
 from fedjob_client.torch._vectorized.batches import copied, described
 from fedjob_client.torch._vectorized.layout import Layout
@@ -18,6 +19,7 @@ from fedjob_client.torch._vectorized.program import Program, Ref
 from fedjob_client.torch._vectorized.reach import Code, Reach
 from fedjob_client.torch._vectorized.recorder import Recorder
 from fedjob_client.torch._vectorized.refusals import refusal
+from fedjob_client.torch._vectorized.sampling import Sampling
 from fedjob_client.torch.fates import _unread
 from fedjob_client.torch.tensors import fingerprint
 
@@ -47,14 +49,28 @@ class Library:
         self.code = Code.of(kind)
         self.is_checked = False
         """True once a step has been compared with the loop's."""
+        self.sampling = Sampling()
+        self._rejection: str | None = None
         self._shelves: dict[Any, dict[Any, Recording]] = {}
         self._programs: dict[bytes, Program] = {}
         self._calls = 0
+
+    def reject(self, cause: str, remedy: str | None = None) -> SettingsError:
+        """Return the refusal for a wrong replay. It holds for all clients, since most steps are not compared."""
+        error = refusal(cause, remedy)
+        self._rejection = str(error)
+        return error
+
+    def check_trusted(self) -> None:
+        """Raise `SettingsError` if any replay was found to be wrong."""
+        if self._rejection:
+            raise SettingsError(self._rejection)
 
     def shelf(self, reach: Reach) -> dict[Any, Recording]:
         """Return the recordings for trainers like one, by the description of the batch."""
         if self._calls > KEPT_CALLS:
             self._shelves, self._programs, self._calls = {}, {}, 0
+            self.sampling.forget_programs()
         return self._shelves.setdefault(reach.tokens, {})
 
     def record(self, trainer: Any, layout: Layout, reach: Reach, batch: Any, rows: int) -> Recording:

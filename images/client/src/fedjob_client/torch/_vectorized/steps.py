@@ -7,8 +7,10 @@ import torch
 
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.randomness import seed_training
+from fedjob_client.torch._counting import with_checked_counts
 from fedjob_client.torch._loop import on_device
 from fedjob_client.torch._vectorized.batches import copied, described, indexed_epoch, is_indexed, watched_epoch
+from fedjob_client.torch._vectorized.comparison import Comparison
 from fedjob_client.torch._vectorized.layout import Layout
 from fedjob_client.torch._vectorized.program import Draw, Program, block_of
 from fedjob_client.torch._vectorized.reach import Reach
@@ -71,6 +73,8 @@ class Steps:
         loader = trainer.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
         size = trainer._fedjob_epoch_size(loader) if config.local_steps else None  # noqa: SLF001 - as in fit
         self._is_indexed = is_indexed(loader)
+        self._library.sampling.begin_training(trainer.context.index, config.round, self._certain_batches(loader))
+        loader = with_checked_counts(loader, trainer, config.batch_size)
         for epoch in range(config.local_steps or config.epochs):
             before = self._count
             batches = indexed_epoch(loader) if self._is_indexed else watched_epoch(loader, trainer.model)
@@ -87,6 +91,14 @@ class Steps:
         if versions != [item._version for item in state]:  # noqa: SLF001 - also after a recording, which undoes its writes
             self._layout.check_loaded(trainer.model)
         self.examples = (size or self._count + self._skipped) if self._count else 0
+
+    def _certain_batches(self, loader: Any) -> int:
+        """Return a number of batches that the training will reach, if it has any."""
+        size = self._trainer._fedjob_epoch_size(loader)  # noqa: SLF001 - as in fit
+        if not size:
+            return 1
+        full_batches: int = max(size // loader.batch_size, 1)
+        return min(full_batches, self._config.local_steps or full_batches)
 
     def _epoch(self, batches: Iterator[Any], epoch: int) -> Iterator[Batch | Flush]:
         config, group = self._config, self._config.gradient_accumulation or 1
@@ -137,8 +149,23 @@ class Steps:
         program = recording.program
         if not program.is_skipped:
             self._check_slots(tuple(program.gradients))
+            if self._library.sampling.takes(program.key):
+                self._compare(recording, batch, rows)
         inputs = [*map(block_of, tensors), *map(self._constant, recording.constants), *map(_drawn, program.draws)]
         return Batch(program, inputs, rows, epoch)
+
+    def _compare(self, recording: Recording, batch: Any, rows: int) -> None:
+        library = self._library
+        comparison = Comparison(
+            trainer=self._trainer,
+            layout=self._layout,
+            library=library,
+            reach=self._reach,
+            recording=recording,
+            batch=batch,
+            rows=rows,
+        )
+        comparison.check(moves_weights=library.sampling.is_new(recording.program.key))
 
     def _check_slots(self, slots: tuple[int, ...]) -> None:
         if self._slots not in (None, slots):  # each parameter would need its own count of steps

@@ -1,0 +1,126 @@
+"""The default number of examples in a batch, and its comparison with the number that the loader has drawn."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sized
+from typing import Any, Final
+
+import numpy as np
+import torch
+from torch.utils.data import DataLoader, TensorDataset, default_collate
+
+from fedjob_client.errors import TrainerError
+
+MAX_FIELDS: Final = 4
+"""A batch that is a list of more tensors may have one for each example, instead of ``x, y, mask``."""
+SEQUENCE_AXES: Final = 3
+"""Time, examples and features. Axis 1 of an image has its channels."""
+_REMEDY: Final = "write the method count(self, batch), which returns the number of examples in a batch"
+
+
+def default_count(batch: Any) -> int:
+    """Return the length of a batch's first tensor, or else the number of its texts."""
+    for tensor in _tensors(batch):
+        return len(tensor)
+    for items in _lists(batch):
+        if items and all(isinstance(item, str | bytes) for item in items):
+            return len(items)
+    raise TrainerError(f"a batch has no tensor whose rows could be counted; {_REMEDY}")
+
+
+def with_checked_counts(loader: Iterable[Any], trainer: Any, batch_size: int) -> Iterable[Any]:
+    """Return a loader that raises `TrainerError` at a batch which the default ``count`` would get wrong."""
+    is_declared = trainer._fedjob_has_own("count") or "count" in vars(trainer)  # noqa: SLF001 - a part of the trainer
+    if is_declared or _stacks_rows(loader):
+        return loader
+    return _CheckedLoader(loader, batch_size)
+
+
+class _CheckedLoader:
+    def __init__(self, loader: Any, batch_size: int) -> None:
+        self._loader = loader
+        self._batch_size = batch_size
+
+    def __iter__(self) -> Iterator[Any]:
+        return self._compared_with_sampler() if _has_known_sizes(self._loader) else self._compared_with_labels()
+
+    def _compared_with_sampler(self) -> Iterator[Any]:
+        left = len(self._loader.sampler)
+        for batch in self._loader:
+            drawn = min(left, self._loader.batch_size)
+            left -= drawn
+            if default_count(batch) != drawn and not _is_restacked(batch, drawn):
+                raise _miscounted(batch, f"the loader has drawn {drawn} examples from its dataset")
+            yield batch
+
+    def _compared_with_labels(self) -> Iterator[Any]:
+        """Compare the first batch of a loader that tells no sizes. Its last tensor usually has the labels."""
+        for number, batch in enumerate(self._loader):
+            if number == 0:
+                lengths = [len(tensor) for tensor in _tensors(batch)]
+                has_full_labels = lengths[-1:] == [self._batch_size]
+                if has_full_labels and lengths[0] != self._batch_size and lengths[0] not in lengths[1:]:
+                    raise _miscounted(batch, f"its last one has that of the batch size, {self._batch_size}")
+            yield batch
+
+
+def _miscounted(batch: Any, evidence: str) -> TrainerError:
+    return TrainerError(f"the first tensor of a batch has the length {default_count(batch)}, but {evidence}; {_REMEDY}")
+
+
+def _stacks_rows(loader: Any) -> bool:
+    if type(loader) is not DataLoader:
+        return False
+    return type(loader.dataset) is TensorDataset and loader.collate_fn is default_collate
+
+
+def _has_known_sizes(loader: Any) -> bool:
+    if not isinstance(loader, DataLoader) or type(loader).__iter__ is not DataLoader.__iter__:
+        return False
+    return bool(loader.batch_size) and isinstance(loader.sampler, Sized)
+
+
+def _is_restacked(batch: Any, drawn: int) -> bool:
+    """Return whether a batch has a row for each example, after its ``collate_fn`` has dropped some or cut them up.
+
+    All tensors then have one length, and the drawn examples show neither on axis 1 nor as the items of a list.
+    """
+    tensors = list(_tensors(batch))
+    if not tensors:
+        return default_count(batch) < drawn
+    if not all(isinstance(tensor, torch.Tensor | np.ndarray) for tensor in tensors):
+        return False
+    if len(set(map(len, tensors))) > 1:
+        return False
+    may_be_sequences = any(tensor.ndim <= SEQUENCE_AXES for tensor in tensors)
+    if may_be_sequences and all(tensor.shape[1:2] == (drawn,) for tensor in tensors):
+        return False
+    for items in _lists(batch):
+        holds_first = next(_tensors(items), None) is tensors[0]
+        are_fields = items is batch and len(items) <= MAX_FIELDS and any(item is tensors[0] for item in items)
+        if holds_first and len(items) == drawn and not are_fields:
+            return False
+    return True
+
+
+def _tensors(batch: Any) -> Iterator[Any]:
+    """Yield the tensors and arrays that have rows, and other objects with a length, such as a batch of graphs."""
+    if isinstance(batch, torch.Tensor):
+        if batch.ndim:
+            yield batch
+    elif isinstance(batch, tuple | list | Mapping):
+        for item in _items(batch):
+            yield from _tensors(item)
+    elif isinstance(batch, Sized) and not isinstance(batch, str | bytes) and getattr(batch, "ndim", 1):
+        yield batch
+
+
+def _lists(batch: Any) -> Iterator[Any]:
+    if isinstance(batch, tuple | list):
+        yield batch
+    if isinstance(batch, tuple | list | Mapping):
+        for item in _items(batch):
+            yield from _lists(item)
+
+
+def _items(container: Any) -> Iterable[Any]:
+    items: Iterable[Any] = container.values() if isinstance(container, Mapping) else container
+    return items

@@ -1,0 +1,43 @@
+"""Choose the steps that are compared with the trainer's own. Comparing all would be slower than the ordinary loop."""
+
+import random
+from collections import Counter
+from typing import Final
+
+FIRST_USES: Final = 8
+"""A new program is compared this often, also with moved weights."""
+SHARE: Final = 1 / 64
+"""The chance of every other step. A fixed interval could meet the same batch in each round."""
+
+
+class Sampling:
+    """The choice of one process, for one class of trainer. It affects no result that is not refused."""
+
+    def __init__(self) -> None:
+        self._random = random.Random(0)  # noqa: S311 - no secret
+        self._uses = Counter[bytes]()
+        self._clients: set[int] = set()
+        self._round: int | None = None
+        self._countdown = 0
+        """Batches up to the one that was chosen for the current training."""
+
+    def begin_training(self, client: int, round_number: int, batches: int) -> None:
+        """Choose one of the next ``batches`` if the client or the round is new."""
+        is_new = client not in self._clients or round_number != self._round
+        self._countdown = self._random.randint(1, batches) if is_new else 0
+        self._clients.add(client)
+        self._round = round_number
+
+    def is_new(self, program: bytes) -> bool:
+        """Return whether a program is in its first uses."""
+        return self._uses[program] <= FIRST_USES
+
+    def takes(self, program: bytes) -> bool:
+        """Count a batch, and return whether to compare it."""
+        self._uses[program] += 1
+        self._countdown -= 1
+        return self._countdown == 0 or self.is_new(program) or self._random.random() < SHARE
+
+    def forget_programs(self) -> None:
+        """Treat all programs as new."""
+        self._uses.clear()
