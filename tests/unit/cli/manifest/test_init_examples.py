@@ -27,7 +27,7 @@ def folder(tmp_path):
         ("--images north --table a.jsonl --base a/b", "--table is not for pictures and texts"),
         ("--images north --model mlp --base a/b", "--model is not for pictures and texts"),
         ("--texts a.jsonl --time-grid 0 --base a/b", "--time-grid is not for pictures and texts"),
-        ("--table a.jsonl --label y --group id", "--group is for fine-tuning"),
+        ("--table a.jsonl --label y --text note", "--text is for fine-tuning"),
         ("--federation heart --images north --base a/b", "--images is not for fine-tuning in a federation"),
         ("--federation heart --lora", "name the model to fine-tune with --base"),
         ("--lora", "--lora is for fine-tuning"),

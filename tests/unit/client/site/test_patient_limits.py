@@ -5,6 +5,8 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from fedjob_client._baseline.figures import Evaluated, confusions
+from fedjob_client._baseline.outcomes import Outcomes
 from fedjob_client.checks._rehearsal import rehearse
 from fedjob_client.errors import ColumnError
 from fedjob_client.models.ranking import class_metrics, class_sums
@@ -124,6 +126,17 @@ def test_rates_and_bins_rest_on_enough_patients():
     assert class_metrics(probabilities, y, 5, owners).keys() == {"specificity"}
     sizes = [int(rows) for name, rows in class_sums(probabilities, y, 5, owners).items() if name[:2] == "n/"]
     assert [len({*members}) for members in np.split(owners, np.cumsum(sizes)[:-1])] == [5, 8]
+
+
+def test_a_confusion_matrix_hides_the_errors_of_few_patients():
+    owners = np.repeat(np.arange(20, dtype=np.uint64), 6)
+    y = (owners >= 10) * 1
+    predicted = (owners >= 8) * 1
+    is_right = (predicted == y) * 1.0
+    outcomes = Outcomes(y=y, predicted=predicted, classes=2, values={"accuracy": is_right})
+    model = Evaluated({"accuracy": is_right.mean()}, outcomes)
+    assert confusions(model, model, 5).alone[0] == (50, 10)
+    assert confusions(model, model, 5, owners).alone[0] == (50, None)
 
 
 def test_a_leaf_needs_the_rows_of_enough_patients():

@@ -190,11 +190,10 @@ def _with_patients(
         patients = _roles.patient_keys(grid, place, settings, notes)
         grid = _roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients)
     identifiers = _roles.identifier_codes(grid, settings)
-    candidates = {place: codes for place, codes in identifiers.items() if name_key(grid.name(place)) not in released}
-    likely = _roles.likely_group(grid, candidates)
+    likely = _roles.likely_group(grid, identifiers, released)
     if grid.patients is not None or likely is None:
         return grid, None
-    if wanted.group is not None and not _roles.is_repeated(candidates[likely]):
+    if wanted.group is not None and not _roles.is_repeated(identifiers[likely]):
         return grid, None
     patients = _roles.patient_keys(grid, likely, settings, [])
     return _roles.by_patient(grid.changed(likely, kind=Kind.IDENTIFIER), patients), grid.name(likely)

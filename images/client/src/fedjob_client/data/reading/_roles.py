@@ -1,7 +1,7 @@
 """Find and read the columns of the patient and of a given split. Imports pyarrow, so import it only after a fork."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 from unicodedata import normalize
@@ -72,12 +72,14 @@ def identifier_codes(grid: Grid, form: FileFormat) -> dict[int, Array]:
     return identifiers
 
 
-def likely_group(grid: Grid, identifiers: Mapping[int, Array]) -> int | None:
+def likely_group(grid: Grid, identifiers: Mapping[int, Array], released: Collection[str | int]) -> int | None:
     """Return the position of the identifier that most likely names the patient.
 
-    A column such as ``id`` counts only if it repeats, since it may number the visits.
+    A column such as ``id`` counts only if it repeats, since it may number the visits. ``released`` are the keys of
+    the columns that a policy declares to be ordinary ones.
     """
-    filled = [place for place, codes in identifiers.items() if (codes < 0).mean() <= MAX_WITHOUT_ID]
+    candidates = [place for place in identifiers if name_key(grid.name(place)) not in released]
+    filled = [place for place in candidates if (identifiers[place] < 0).mean() <= MAX_WITHOUT_ID]
     ids = [place for place in filled if _is_named(grid, place, _PERSON_ID)]
     repeating = [place for place in filled if is_repeated(identifiers[place])]
     return min(ids or repeating, key=lambda place: identifiers[place].max(), default=None)

@@ -131,7 +131,7 @@ def _with_patients(
             raise DataError("the column of data.parameters.group can be neither an input nor the outcome; use another")
         patients = _roles.patient_keys(grid, place, settings, notes)
         grid = _roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients)
-    likely = _roles.likely_group(grid, identifiers)
+    likely = _roles.likely_group(grid, identifiers, wanted.released or ())
     if grid.patients is not None or likely is None or not _roles.is_repeated(identifiers[likely]):
         return grid, patients, None
     if is_member:  # even if its policy names no column, a survey must not list the names of its patients
