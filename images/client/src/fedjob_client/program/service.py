@@ -231,6 +231,7 @@ class Service:
     def _load(self, config: ClientConfig) -> Loaded:
         if self.guard is None:
             return load_job(config, self.settings)
+        self.guard.pending_rows.writes.clear()  # of an earlier try, which has failed
         return JobLoader(config, self.settings, _make_history=self.guard.pending_rows.history).load(config)
 
     def _refused(self, error: ClientError, why: str) -> Refusal:
