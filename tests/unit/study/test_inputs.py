@@ -86,6 +86,7 @@ MISTAKES = {
     "listed word": ("y ~ 1", "smoking %in% c('never', 'current')", respelt, ["'smoking' lacks a value"]),
     "codes": ("y ~ 1", "sex == 1", lambda table: {"sex": table["sex"] + 1}, ["'sex' seems to have the codes"]),
     "999": ("y ~ 1", "kg > 70", in_first(6, "kg", "999"), ["'kg' has a number such as"]),
+    "constant": ("y ~ 1", "kg < 200", in_first(len(ROW), "kg", "0"), ["'kg' is constant there"]),
     "gaps": ("y ~ 1", "kg > 20", in_first(90, "kg", "NA"), [SHARE]),
     "early date": (f"y ~ {AGE}", None, in_first(8, "born", "1900-01-01"), ["'born' has a date such as"]),
     "zero date": (f"y ~ {AGE}", None, in_first(12, "born", "1970-01-01"), ["'born' has a date such as"]),
@@ -150,6 +151,18 @@ def test_sites_of_any_size_do_not_differ_by_chance(tmp_path, is_masked):
     study = Study(formula=f"y ~ {AGE} + I(glucose^2)", subset="visits > 0 & smoking != 'current' & status != 2")
     tables = [clinic(rows, rows) for rows in (4, 9, 15, 25, 40, 100, 900, 2000)]
     assert compared(tmp_path, tables, study, is_masked=is_masked).warnings == []
+
+
+@MASKS
+def test_a_heap_that_ends_at_a_quartile_is_no_difference(tmp_path, is_masked):
+    tables = [clinic(0) | {"months": np.where(early > ROW, 2 * ROW, 120)} for early in (30, 32, 50)]
+    assert compared(tmp_path, tables, Study(formula="y ~ 1", subset="months > 6"), is_masked=is_masked).warnings == []
+
+
+def test_listing_a_placeholder_as_missing_ends_its_warning():
+    table = clinic(0) | in_first(8, "born", "1900-01-01")(clinic(0))
+    end = simulate(Study(formula=f"y ~ {AGE}"), [table], parameters={"recode": {"born": {"missing": ["1900-01-01"]}}})
+    assert (end.warnings, end.results[0].flow.analysed) == ((), len(ROW) - 8)
 
 
 def test_a_term_does_not_repeat_the_warning_about_its_column():

@@ -85,6 +85,7 @@ class _Outliner:
         is_code = np.isin(numbers, missing_codes(numbers[np.isfinite(numbers)]))
         fields: dict[str, object] = {"has_missing_code": self._may_flag(node, is_code)}
         sample = self._sample(numbers)
+        fields["is_constant"] = bool(len(sample) >= 4 * self._common and sample[0] == sample[-1])
         if len(np.unique(sample)) <= MOST_CODES:
             fields["coding"] = _coding(sample, self._common)
             fields |= self._value_hashes(node, values, named_values)

@@ -34,8 +34,7 @@ def is_placeholder_date(days: Array) -> Array:
     is_origin = np.isin(dates, _ORIGINS)
     # Only the year of a birth may be known, so the heap must exceed that of any other day.
     is_doubtful = is_origin & (rows >= max(MIN_CELL, 4 * rows[~is_origin].max(initial=0)))
-    if len(dates) < _TAIL + 1 or dates[len(dates) // 2] > _EARLIEST:  # unless the file is historical
-        is_doubtful |= (dates < _EARLIEST) | (dates > _LATEST)
+    is_doubtful |= (dates < _EARLIEST) | (dates > _LATEST)
     latest = _count_isolated(dates, rows)
     earliest = _count_isolated(-dates[::-1], rows[::-1])
     is_doubtful[len(dates) - latest :] = True
@@ -53,7 +52,9 @@ def _count_isolated(dates: Array, rows: Array) -> int:
         tail = dates[:first][-_TAIL:]
         # The step from the largest value of an exponential tail to the next is about the mean excess in that tail.
         steps = gap / (tail.mean() - tail[0])
-        is_heap = beyond <= 2 and rows[first:].max() >= max(_HEAP, 3 * np.median(rows[:first][-_TAIL:]))
+        if first < _TAIL and gap < 50 * _YEAR:  # few dates say little about their spacing
+            continue
+        is_heap = beyond <= 2 and rows[first:].max() >= max(_HEAP, 2 * rows[:first][-_TAIL:].max())
         if is_heap and steps > 1.5 and steps * rows[first:].sum() > 10:
             return beyond
         if gap > 25 * _YEAR and steps > 10:

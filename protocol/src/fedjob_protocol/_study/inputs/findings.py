@@ -9,7 +9,7 @@ from fedjob_protocol._study.survival.doubts import competing_events
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables import _warnings
 from fedjob_protocol.tables._rules import CODINGS
-from fedjob_protocol.tables._warnings import CHECK_UNIT, RECODE, SOME_SITE
+from fedjob_protocol.tables._warnings import _AS_GAP, CHECK_UNIT, RECODE, SOME_SITE
 from fedjob_protocol.tables.mismatches import Findings
 
 
@@ -53,7 +53,9 @@ def _input_warnings(study_input: StudyInput, position: int, sites: Mapping[str, 
         yield _warnings.missing_code(where, name)
     if where := having(InputFlag.PLACEHOLDER_DATE):
         problem = "has a date such as 1900-01-01 or 9999-12-31 that stands out from all its others"
-        yield f"{where}: column {name} {problem}; if that stands for a gap, list it under missing in {RECODE}"
+        yield f"{where}: column {name} {problem}; if that stands for a gap, {_AS_GAP}"
+    if where := having(InputFlag.CONSTANT):
+        yield f"{where}: column {name} is constant there; if its value stands for a gap, {_AS_GAP}"
     if having(InputFlag.CENSORED_CODES):
         yield competing_events(study_input.name)
     codings = {coding: having(coding).replace(SOME_SITE, "one or more sites") for coding in CODINGS if having(coding)}
@@ -64,7 +66,7 @@ def _input_warnings(study_input: StudyInput, position: int, sites: Mapping[str, 
         problem = f"lacks a value that the subset names ({values}), and has one that other sites lack"
         yield f"{where}: column {name} {problem}; if they mean the same, spell them alike with {RECODE}"
     elif where := having(InputFlag.FAR):
-        problem = f"{where}: {_subject(study_input)} has a median or spread far from that of the others"
+        problem = f"{where}: {_subject(study_input)} has a median far from that of the others"
         if study_input.kind is InputKind.SUBSET_COLUMN:
             yield f"{problem} before the subset applies; {CHECK_UNIT}"
         else:

@@ -39,6 +39,7 @@ class InputFlag(StrEnum):
     MISSING_CODE = "missing_code"
     PLACEHOLDER_DATE = "placeholder_date"
     CENSORED_CODES = "censored_codes"
+    CONSTANT = "constant"
     FAR = "far"
     NEARLY_FAR = "nearly_far"
     OTHER_SPELLING = "other_spelling"
@@ -108,13 +109,23 @@ def _differences(
         yield outline.coding
     if _has_other_spelling(outline, pooled):
         yield InputFlag.OTHER_SPELLING
-    if outline.quartiles and usual:
+    if usual is None:
+        return
+    if outline.is_constant and abs(usual.median) > usual.interquartile_range:  # a rare count is 0 by chance
+        yield InputFlag.CONSTANT
+    if outline.quartiles and _have_other_medians(outline.quartiles, usual):
         here = _as_sample(outline.quartiles)
         elsewhere = _as_sample(usual)
         if is_far(here, elsewhere, is_time=pooled.input.is_time):
             yield InputFlag.FAR
         elif is_far(here, elsewhere, NEARLY_FAR, is_time=pooled.input.is_time):
             yield InputFlag.NEARLY_FAR
+
+
+def _have_other_medians(first: Quartiles, second: Quartiles) -> bool:
+    """The range alone is no evidence: it differs widely by chance if three quarters of the patients have one value."""
+    wider_range = max(first.interquartile_range, second.interquartile_range)
+    return abs(first.median - second.median) > wider_range / 5
 
 
 def _has_other_spelling(outline: InputOutline, pooled: PooledInput) -> bool:
@@ -153,7 +164,7 @@ def _as_sample(quartiles: Quartiles) -> Sample:
 
 def _without(total: Quartiles | None, part: Quartiles | None) -> Quartiles | None:
     if total is None or part is None:
-        return None
+        return total
     return mean_quartiles(
         total.patients - part.patients,
         total.patients * total.median - part.patients * part.median,

@@ -33,6 +33,8 @@ class InputOutline(Answer):
     quartiles: Quartiles | None = None
     is_withheld: bool = False
     """True if it has numbers, but the site's limits allow no quartiles."""
+    is_constant: bool = False
+    """True if it is a column of the subset in which nearly all patients have the same number."""
     has_missing_code: bool = False
     """True if enough analysed patients have a number such as 999."""
     has_placeholder_date: bool = False
@@ -74,7 +76,7 @@ def outline_in_words(selection: Selection, *, allows_quantiles: bool) -> Iterato
     if InputKind.SUBSET_COLUMN in kinds:
         yield (
             "to compare the sites, of the subset's columns in all rows, also the excluded ones: "
-            "the first and last of a few codes, and a short hash of each common value, but no sum"
+            "whether they are constant, the first and last of a few codes, and a short hash of each common value"
         )
     if kinds and allows_quantiles:
         yield (
