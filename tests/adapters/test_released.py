@@ -2,9 +2,10 @@
 
 import pytest
 
+import fedjob
 from tests.released.examples import WITH_ADAPTERS, assert_released_digest
 from tests.released.modules import lost_names
-from tests.released.releases import RELEASES
+from tests.released.releases import RELEASES, SINCE_0_3, roughly
 from tests.released.surface import ADAPTERS, broken, imports
 
 EXAMPLES = [(each, name) for each in RELEASES for name in each.read("examples.json") if name.startswith(WITH_ADAPTERS)]
@@ -23,3 +24,11 @@ def test_an_example_gives_the_released_digest(release, name, tmp_path):
 @pytest.mark.parametrize("release", RELEASES, ids=str)
 def test_the_adapters_keep_their_import_paths(release):
     assert list(lost_names(release, of_adapters=True)) == []
+
+
+@pytest.mark.parametrize("release", SINCE_0_3, ids=str)
+def test_trainers_continue_with_their_stored_optimizers(release, tmp_path):
+    folder = release.restore(tmp_path / "optimizers", "optimizers")
+    model = fedjob.open(folder / "interrupted").resume().model()
+    weights = {name: values.tolist() for name, values in model.items()}
+    assert weights == roughly(release.read("optimizers/expected.json"))

@@ -16,6 +16,7 @@ from tests.support.runs import fedjob
 from tests.support.tcp_ports import free_port
 
 WITH_ADAPTERS = ("50-", "52-", "54-", "55-")
+ONLY_ON_CLUSTERS = ("35-federation/job.yaml", "61-trees/cluster.yaml")
 # With over-selection, the fastest clients decide the digest. These settings take that race away.
 WITHOUT_RACE = {"32-participation.yaml": ("spec.roundPolicy.overSelect=0", "spec.minClients=20")}
 
@@ -24,7 +25,8 @@ def manifests(checkout):
     """Return the examples that `fedjob run` runs."""
     folder = checkout / "examples"
     files = (file for file in sorted(folder.rglob("*.yaml")) if "kind: FederatedJob" in file.read_text())
-    return [str(file.relative_to(folder)) for file in files]
+    names = (str(file.relative_to(folder)) for file in files)
+    return [name for name in names if name not in ONLY_ON_CLUSTERS]
 
 
 def run_example(release, name, folder, *, python=sys.executable, python_path="", settings=()):

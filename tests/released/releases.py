@@ -7,6 +7,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
 from filelock import FileLock
 
 from tests.support.kubectl import command
@@ -14,7 +15,7 @@ from tests.support.repository import DISTRIBUTIONS, ROOT
 
 HERE = Path(__file__).resolve().parent
 PLACEHOLDER = "/recorded"
-"""Stands in a recorded ``job.json`` for the folder in which it was written."""
+"""Stands in a recorded file for the folder in which it was written."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,17 +74,28 @@ class Release:
 RELEASES = [Release(file.parent.name) for file in sorted(HERE.glob("*/commit"))]
 SINCE_0_2 = RELEASES[1:]
 """The releases with the Python API, studies, hosts, privacy, submitted code and records on claims."""
+SINCE_0_3 = RELEASES[2:]
+"""The releases with formulas, trees, Scaffold, declared state and federations."""
 
 
 def replace_folder(root: Path, old: str, new: str) -> None:
-    """Change the absolute paths in the jobs below a folder."""
-    for file in root.rglob("job.json"):
+    """Change the absolute paths in the jobs, policies and audit logs below a folder."""
+    for file in [*root.rglob("job.json"), *root.rglob("site.yaml"), *root.rglob("audit.jsonl")]:
         file.write_text(file.read_text().replace(old, new))
 
 
 def contents(folder: Path) -> dict[Path, bytes | None]:
     """Return every file and folder below a folder."""
     return {path.relative_to(folder): path.read_bytes() if path.is_file() else None for path in folder.rglob("*")}
+
+
+def roughly(value):
+    """Allow for the last bits of another CPU."""
+    if isinstance(value, dict):
+        return {name: roughly(each) for name, each in value.items()}
+    if isinstance(value, list):
+        return [*map(roughly, value)]
+    return pytest.approx(value, rel=1e-5) if isinstance(value, float) else value
 
 
 def kept(today, recorded):

@@ -23,6 +23,7 @@ PUBLIC = {
     "fedjob_client.errors": ["Cancelled", "ClientError", "DataError", "TrainerError"],
     "fedjob_client.settings": ["Settings"],
     "fedjob_client.sklearn": None,
+    "fedjob_client.testing": None,
     "fedjob_client.trainer": None,
     "fedjob_protocol.aggregator_api": ["Verdict"],
     "fedjob_protocol.algorithms": None,
@@ -38,6 +39,7 @@ PUBLIC = {
 }
 """Public names by module; ``None``: all that the module defines."""
 ADAPTERS = {"fedjob_client.torch": None, "fedjob_client.flower": ["App"]}
+AGENT_COMMANDS = "approve compare confirm export jobs join keys leave offer predict reject rotate service set show"
 PROGRAMS = (
     "fedjob_aggregator",
     "fedjob_client",
@@ -45,6 +47,7 @@ PROGRAMS = (
     "fedjob_client key",
     "fedjob_client ledger create",
     "fedjob_client ledger show",
+    *(f"fedjob_client {name}" for name in AGENT_COMMANDS.split()),
     "fedjob_operator",
 )
 NEEDS = " needs "
@@ -168,6 +171,12 @@ def routes(program, document):
                     yield from fields(content.get("schema"), f"{route} {name}", document, is_input=name == "body")
 
 
+def resource(file, path):
+    for version in yaml.safe_load(file.read_bytes())["spec"]["versions"]:
+        yield from fields(version["schema"]["openAPIV3Schema"], f"{path} {version['name']}", {})
+        yield from (f"{path} column {column['name']}" for column in version["additionalPrinterColumns"])
+
+
 def surface(root):
     """Yield the whole surface. `make verify` checks that the generated files read here match the code."""
     yield from imports(PUBLIC)
@@ -183,16 +192,17 @@ def surface(root):
             schema = parameters.model_json_schema()
             yield from fields(schema, f"{kind.lower()} {name}", schema)
     reference = root / "docs/reference"
-    for program in ("aggregator", "client"):
+    for program in ("aggregator", "client", "hub"):
         yield from routes(program, json.loads((reference / f"{program}.openapi.json").read_bytes()))
     for page in ("metrics", "reasons", "errors"):
         for name, rest in re.findall(r"^\| `([\w-]+)` \|(.*)", (reference / f"{page}.md").read_text(), re.MULTILINE):
             yield f"{page} {name}"
             if page == "metrics":
                 yield from (f"{page} {name} {word}" for word in re.findall(r"\w+", " ".join(rest.split("|")[:2])))
-    for version in yaml.safe_load((root / "crds/federatedjobs.fedjob.dev.yaml").read_bytes())["spec"]["versions"]:
-        yield from fields(version["schema"]["openAPIV3Schema"], f"crd {version['name']}", {})
-        yield from (f"crd column {column['name']}" for column in version["additionalPrinterColumns"])
+    yield from resource(root / "crds/federatedjobs.fedjob.dev.yaml", "crd")
+    yield from resource(root / "crds/federations.fedjob.dev.yaml", "federation crd")
+    schema = importlib.import_module("fedjob_client.site.policy").SiteFile.model_json_schema()
+    yield from fields(schema, "policy", schema)
     schema = json.loads((root / "charts/fedjob/values.schema.json").read_bytes())
     yield from fields(schema, "chart schema", schema, is_input=False)
     yield from keys(yaml.safe_load((root / "charts/fedjob/values.yaml").read_bytes()), "chart values")

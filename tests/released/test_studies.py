@@ -7,20 +7,11 @@ import sys
 import pytest
 
 from tests.released.outputs import STUDY_COMMANDS, command_keys
-from tests.released.releases import SINCE_0_2, kept
+from tests.released.releases import SINCE_0_2, kept, roughly
 from tests.released.surface import broken
 from tests.support.runs import PROGRAMS
 
 pytestmark = pytest.mark.parametrize("release", SINCE_0_2, ids=str)
-
-
-def roughly(value):
-    """Allow for the last bits of another CPU."""
-    if isinstance(value, dict):
-        return {name: roughly(each) for name, each in value.items()}
-    if isinstance(value, list):
-        return [*map(roughly, value)]
-    return pytest.approx(value, rel=1e-5) if isinstance(value, float) else value
 
 
 @pytest.mark.parametrize(

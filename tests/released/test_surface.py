@@ -12,8 +12,10 @@ from tests.support.runs import PROGRAMS
 EXAMPLES = [(each, name) for each in RELEASES for name in each.read("examples.json")]
 
 
-def test_names_flags_routes_and_fields_are_kept(release):
-    assert broken((release.folder / "surface.txt").read_text().splitlines(), surface(ROOT)) == []
+def test_names_flags_routes_and_fields_are_kept():
+    today = set(surface(ROOT))
+    for release in RELEASES:
+        assert broken((release.folder / "surface.txt").read_text().splitlines(), today) == [], release
 
 
 def test_the_keys_of_json_output_are_kept(release, stored):

@@ -11,7 +11,10 @@ from pathlib import Path
 from tests.released.examples import manifests, run_example
 from tests.released.modules import defined_names
 from tests.released.outputs import output_keys
+from tests.released.recording.algorithms import write_algorithms
 from tests.released.recording.clients import write_clients
+from tests.released.recording.federation import write_federation
+from tests.released.recording.optimizers import write_optimizers
 from tests.released.recording.sites import write_sites
 from tests.released.recording.stored import write_stored
 from tests.released.recording.studies import write_studies
@@ -27,7 +30,8 @@ def written_by(write, release, path):
 
 
 def surface(release, path):
-    path.write_text(command(release.programs(".dev") / "python", "-P", HERE / "surface.py", release.checkout()))
+    python = release.programs(".dev") / "python"
+    path.write_text(command(python, "-P", HERE / "surface.py", release.checkout(), seconds=600))
 
 
 def modules(release, path):
@@ -63,6 +67,9 @@ PARTS = {
     "studies": partial(written_by, write_studies),
     "clients": partial(written_by, write_clients),
     "sites": partial(written_by, write_sites),
+    "algorithms": partial(written_by, write_algorithms),
+    "federation": partial(written_by, write_federation),
+    "optimizers": partial(write_optimizers, ADAPTERS),
     "surface.txt": surface,
     "modules.txt": modules,
     "outputs.txt": outputs,

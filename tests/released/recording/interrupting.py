@@ -1,5 +1,6 @@
 """Kill a release's run at an exact step."""
 
+import os
 import tempfile
 from pathlib import Path
 
@@ -25,11 +26,12 @@ Service.{step} = held
 """
 
 
-def interrupt(*words, cwd, step, number):
+def interrupt(*words, cwd, step, number, python_path=""):
     """Run a program until its aggregator gets a request for a round: ``open_round`` or ``unmask``."""
     with tempfile.TemporaryDirectory() as scratch:
         Path(scratch, "sitecustomize.py").write_text(HOLD.format(step=step, number=number))
-        with started(*words, cwd=cwd, PYTHONPATH=scratch) as (process, output):
+        folders = os.pathsep.join(filter(None, [scratch, python_path]))
+        with started(*words, cwd=cwd, PYTHONPATH=folders) as (process, output):
             wait_until(lambda: Path(scratch, "held").exists() or process.poll() is not None, output)
             assert process.poll() is None, output()
             children = psutil.Process(process.pid).children(recursive=True)

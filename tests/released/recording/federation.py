@@ -1,0 +1,35 @@
+"""Let a release write the folders of a hub and its sites, with their history of rows, and an unused invitation."""
+
+from tests.released.federation import NAME, PORT, Federation
+from tests.released.recording.folders import finish
+from tests.released.serving import SITES
+from tests.support.federations import write_patients
+
+
+def write_federation(programs, folder):
+    """Write the folders after a masked study, with the release's answers about them."""
+    with Federation(folder, dict.fromkeys(["hub", *SITES], programs)) as federation:
+        federation.serve(f"--url=https://localhost:{PORT}")
+        federation.output("hub", "federation", "invite", NAME, *SITES)
+        for seed, site in enumerate(SITES):
+            write_patients(folder / site / "patients.csv", seed, rows=80)
+            federation.join(
+                site, f"../hub/{site}.invitation", "--data=patients=patients.csv", "--yes", "--approval=Policy"
+            )
+        code = federation.ask(SITES[-1], "keys")["code"]
+        for site in SITES:
+            federation.output(site, "confirm", code)
+        federation.draft("first", "weight ~ age + sex")
+        federation.output("hub", "run", "first.yaml", "--dir=first")
+        reports = [federation.report_at(site, "first") for site in SITES]
+        federation.output("hub", "federation", "invite", NAME, "hill")
+        expected = {
+            "report": reports[0],
+            "overview": federation.ask("hub", "federation", "show", NAME),
+            "keys": federation.ask("north", "keys"),
+            "jobs": federation.ask("north", "jobs"),
+        }
+    # The hub's own .gitignore would keep its throwaway keys out of the record.
+    for file in [*folder.rglob("*.log"), *folder.rglob("*.lock"), *folder.rglob(".gitignore")]:
+        file.unlink()
+    finish(folder, expected)
