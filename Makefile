@@ -4,6 +4,7 @@ SHELL := /bin/sh
 VENV := .venv
 BIN := $(VENV)/bin
 ADAPTERS := .venv-adapters
+LOWEST := .cache/lowest
 # Tests also wait for their processes, so two cores keep three workers busy.
 WORKERS ?= $(if $(filter 1 2,$(shell getconf _NPROCESSORS_ONLN)),3,4)
 # Run tests in parallel, with work stealing. These tests must not reach your cluster.
@@ -11,7 +12,13 @@ PYTEST := KUBECONFIG=/dev/null $(BIN)/python -m pytest --numprocesses $(WORKERS)
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 QUICK := -m "not slow"
-SUITES := test test-slow test-contract test-install test-stores test-adapters test-compile test-references test-r test-api test-platforms test-chart e2e test-faults e2e-faults
+SUITES := test test-slow test-contract test-install test-stores test-adapters test-lowest test-compile test-references test-r test-api test-platforms test-chart e2e test-faults e2e-faults
+TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,torch torch_steps torch_tensors vectorized_refusals record_gradients \
+  pretrained chat_tokens unusual_bases) tests/adapters/test_released.py::test_trainers_continue_with_their_stored_optimizers
+REFUSAL_TESTS := $(addprefix tests/unit/client/,approval offer site) tests/integration/agent/test_running.py \
+  $(patsubst %,tests/integration/federation/test_%.py,budget code mandates)
+LOWEST_TESTS := $(addprefix tests/unit/,protocol client/data client/tables controller/kube repo/test_library_internals.py) \
+  tests/contract tests/released/test_algorithms.py tests/released/test_federation.py
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
 COMPILERS := .cache/image-client-cuda .cache/cuda13
 SEAWEEDFS := .cache/seaweedfs
@@ -71,7 +78,7 @@ run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconf
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
 
 ##@ Work on it
-.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-r test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify docs docs-serve dist requirements bench clean
+.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-r test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-torch test-refusals test-lowest test-chart e2e e2e-faults generate verify docs docs-serve dist requirements bench clean
 init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
@@ -125,6 +132,9 @@ test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or pri
 test-slow: $(VENV)/.dev ## Run the tests that `make test` leaves out for their time
 	$(PYTEST) -m slow tests/unit tests/integration tests/released tests/portable $(ARGS)
 
+test-refusals: $(VENV)/.dev ## Run the part of test-slow that is about what a site refuses
+	$(PYTEST) -m slow $(REFUSAL_TESTS) $(ARGS)
+
 test-contract: $(VENV)/.dev ## Run each algorithm in processes, on hosts and at members; masked; killed (one: ARGS="-k Scaffold")
 	$(PYTEST) tests/contract $(ARGS)
 
@@ -147,6 +157,13 @@ test-crd: $(VENV)/.dev ## Run the quick part of test-api: the CRD, the releases'
 
 test-adapters: $(ADAPTERS)/.dev ## Run the PyTorch and Flower tests in a separate environment (5 GB; all: QUICK=)
 	$(ADAPTERS)/bin/python -m pytest --numprocesses 2 --dist worksteal $(QUICK) tests/adapters $(ARGS)
+
+test-torch: $(ADAPTERS)/.dev ## Run a quick set of the PyTorch tests (same environment)
+	$(ADAPTERS)/bin/python -m pytest --numprocesses 2 --dist worksteal -m "not slow" $(TORCH_TESTS) $(ARGS)
+
+test-lowest: $(LOWEST)/.dev ## Run jobs, readers and the quick PyTorch set on the lowest declared versions (5 GB; needs Linux and Python 3.11)
+	KUBECONFIG=/dev/null $(LOWEST)/bin/python -m pytest --numprocesses 2 --dist worksteal -m "not slow" \
+	  -W ignore::DeprecationWarning $(LOWEST_TESTS) $(TORCH_TESTS) $(ARGS)
 
 test-chart: $(VENV)/.dev ## Run the tests of the chart (needs helm; with KUBEBUILDER_ASSETS also on an API server)
 	$(BIN)/python -m pytest tests/chart $(ARGS)
@@ -195,7 +212,7 @@ clean: ## Remove the virtual environments and caches
 .PHONY: release-record release-version release-images release-sign release-chart release-packages
 release-version: $(VENV)/.dev ## Write a new version into all files: NEW=0.2.0 (needs helm)
 	@test -n "$(NEW)" || { echo "name the new version: make release-version NEW=0.2.0"; exit 1; }
-	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/routes.py README.md charts 'docs/*.md' examples images ':!docs/reference/compatibility.md' ':!docs/reference/upgrading.md' ':!docs/reference/performance.md' ':!images/*/src/*' \
+	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/routes.py README.md charts 'docs/*.md' examples images ':!docs/reference/compatibility.md' ':!docs/reference/upgrading.md' ':!docs/reference/performance.md' ':!docs/concepts/reliability.md' ':!images/*/src/*' \
 	  | xargs sed -i.old "s/$$(sed 's/\./\\./g' VERSION)/$(NEW)/g"
 	find VERSION protocol README.md charts docs examples images -name '*.old' -delete
 	$(MAKE) --no-print-directory generate dist
@@ -251,6 +268,13 @@ $(ADAPTERS)/.dev: requirements/adapters.txt $(PROJECTS)
 	@# Only a few of its 12,000 modules are imported, so compile them on demand.
 	$(call INSTALL,$(ADAPTERS)) --no-compile --require-hashes -r requirements/adapters.txt
 	$(call INSTALL,$(ADAPTERS)) --no-build-isolation $(DISTRIBUTIONS:%=-e ./%)
+	@touch $@
+
+$(LOWEST)/.dev: PYTHON = python3.11
+$(LOWEST)/.dev: requirements/lowest.txt $(PROJECTS)
+	$(CREATE) $(LOWEST)
+	$(call INSTALL,$(LOWEST)) --no-compile --require-hashes -r requirements/lowest.txt
+	$(call INSTALL,$(LOWEST)) --no-build-isolation $(DISTRIBUTIONS:%=-e ./%)
 	@touch $@
 
 .cache/%/.installed: requirements/%.txt

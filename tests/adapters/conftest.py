@@ -2,13 +2,15 @@
 
 import os
 import warnings
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 os.environ["FLWR_TELEMETRY_ENABLED"] = "0"
 
-with warnings.catch_warnings():
+# The environment of `make test-lowest` has no Flower.
+with warnings.catch_warnings(), suppress(ModuleNotFoundError):
     warnings.simplefilter("ignore")  # its dependencies warn about each other on import
     import flwr.serverapp  # noqa: F401
 

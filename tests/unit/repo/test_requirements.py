@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 from hatchling.builders.wheel import WheelBuilder
+from packaging.requirements import Requirement
+from packaging.version import Version
 
 from fedjob_protocol.routes import __version__
 from tests.support.repository import DISTRIBUTIONS, ROOT, files
@@ -16,8 +18,9 @@ RUN, DEV, ADAPTERS = "requirements/run.txt", "requirements/dev.txt", "requiremen
 PLUGIN = "tests/support/device_plugin/requirements.txt"
 REFERENCES = "requirements/references.txt"
 DOCS = "requirements/docs.txt"
+LOWEST = "requirements/lowest.txt"
 PROJECTS = [".", *DISTRIBUTIONS]
-FILES = [RUN, DEV, ADAPTERS, PLUGIN, REFERENCES, DOCS]
+FILES = [RUN, DEV, ADAPTERS, PLUGIN, REFERENCES, DOCS, LOWEST]
 PIN = re.compile(r"^([a-z0-9][a-z0-9.-]*)==([^ ;:/\\]+)( ;[^:/\\]+)?( \\)?$")
 HASH = re.compile(r"^    --hash=sha256:[0-9a-f]{64}( \\)?$")
 
@@ -106,12 +109,36 @@ def test_the_root_and_cli_are_the_same_distribution_with_all_programs():
         ("kubernetes", {"kopf"}),
         ("opacus", {"opacus"}),
         ("plot", {"matplotlib"}),
-        ("pretrained", {"huggingface-hub", "peft", "pillow", "timm", "torch", "torchvision", "transformers"}),
+        (
+            "pretrained",
+            {
+                "huggingface-hub",
+                "peft",
+                "pillow",
+                "protobuf",
+                "sentencepiece",
+                "timm",
+                "torch",
+                "torchvision",
+                "transformers",
+            },
+        ),
         ("tensorboard", {"tensorboardx"}),
     ],
 )
 def test_an_extra_adds_its_libraries(extra, names):
     assert required(metadata(".").optional_dependencies[extra]) == names
+
+
+def test_each_declared_lowest_version_is_the_one_that_is_tested():
+    """If another library needs a later version, raise our bound to it."""
+    core = metadata(".")
+    extras = [libraries for extra, libraries in core.optional_dependencies.items() if not extra.startswith("cuda")]
+    tested = pins(LOWEST)
+    for library in map(Requirement, chain(core.dependencies, *extras)):
+        for bound in library.specifier:
+            if bound.operator == ">=":
+                assert {*map(Version, tested[library.name])} == {Version(bound.version)}, library.name
 
 
 def test_the_developers_packages_are_pinned():
