@@ -6,8 +6,8 @@ kind: Namespace
 metadata:
   name: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -22,8 +22,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -49,8 +49,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -69,8 +69,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/part-of: fedjob
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: fedjob-0.4.0
   name: federatedjobs.fedjob.dev
 spec:
   group: fedjob.dev
@@ -3701,6 +3701,8 @@ spec:
                           - Update
                           - Evaluation
                           - Comparison
+                          - InputSurvey
+                          - InputComparison
                           type: string
                         seal:
                           description: Digest of the parties and their inputs.
@@ -3712,7 +3714,7 @@ spec:
                       - clients
                       - seal
                       type: object
-                    maxItems: 4
+                    maxItems: 6
                     type: array
                     x-kubernetes-list-type: atomic
                   purpose:
@@ -3722,6 +3724,8 @@ spec:
                     - Update
                     - Evaluation
                     - Comparison
+                    - InputSurvey
+                    - InputComparison
                     type: string
                   roster:
                     description: 'For a survey or an evaluation: digest of this attempt''s
@@ -4116,8 +4120,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/part-of: fedjob
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: fedjob-0.4.0
   name: federations.fedjob.dev
 spec:
   group: fedjob.dev
@@ -4539,8 +4543,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-operator-jobs
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -4598,8 +4602,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-admin
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -4625,8 +4629,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-edit
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -4652,8 +4656,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-view
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -4679,8 +4683,8 @@ kind: ClusterRoleBinding
 metadata:
   name: fedjob-operator-jobs
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -4699,8 +4703,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -4728,8 +4732,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -4747,8 +4751,8 @@ metadata:
   name: fedjob-operator-metrics
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -4769,8 +4773,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -4786,8 +4790,8 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: fedjob-0.3.0
-        app.kubernetes.io/version: "0.3.0"
+        helm.sh/chart: fedjob-0.4.0
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/part-of: fedjob
         app.kubernetes.io/name: fedjob-operator
@@ -4805,10 +4809,10 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: fedjob.invalid/operator:0.3.0
+        image: fedjob.invalid/operator:0.4.0
         imagePullPolicy: IfNotPresent
         args:
-        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.3.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.3.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.3.0\"},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"template\":{}}"
+        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.4.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.4.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.4.0\"},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"template\":{}}"
         - --log-level=info
         - --log-format=text
         env:
@@ -4867,8 +4871,8 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: fedjob-operator.fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -4918,8 +4922,8 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: fedjob-operator.fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.3.0
-    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: fedjob-0.4.0
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator

@@ -4,7 +4,7 @@ from typing import Final
 
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 """Version of all packages, equal to the file VERSION. Metadata cannot tell it: several distributions hold this file."""
 
 PROTOCOL_VERSION = 1
