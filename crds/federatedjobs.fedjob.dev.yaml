@@ -118,18 +118,6 @@ spec:
                           message: is only for checkpoint Round
                           reason: FieldValueForbidden
                           fieldPath: .round
-                        - rule: self.name == oldSelf.name
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          fieldPath: .name
-                        - rule: self.checkpoint == oldSelf.checkpoint
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          fieldPath: .checkpoint
-                        - rule: has(self.round) == has(oldSelf.round) && (!has(self.round) || self.round == oldSelf.round)
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          fieldPath: .round
                       claim:
                         description: A safetensors file on a volume.
                         type: object
@@ -148,15 +136,6 @@ spec:
                         required:
                         - name
                         - path
-                        x-kubernetes-validations:
-                        - rule: self.name == oldSelf.name
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          fieldPath: .name
-                        - rule: self.path == oldSelf.path
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          fieldPath: .path
                       file:
                         description: A safetensors file in an object store (s3://, gs://, az://), or, with `fedjob run`, a
                           local file.
@@ -171,18 +150,6 @@ spec:
                       message: is only for `fedjob run`; on a cluster use federatedJob or claim, or the URL of an object
                       reason: FieldValueForbidden
                       fieldPath: .file
-                    - rule: has(self.federatedJob) == has(oldSelf.federatedJob)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .federatedJob
-                    - rule: has(self.claim) == has(oldSelf.claim)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .claim
-                    - rule: has(self.file) == has(oldSelf.file) && (!has(self.file) || self.file == oldSelf.file)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .file
                   maxBytes:
                     description: Maximum size of the model in bytes. Default 8589934592 (8 GiB).
                     type: integer
@@ -191,27 +158,6 @@ spec:
                     default: 8589934592
                 required:
                 - name
-                x-kubernetes-validations:
-                - rule: self.name == oldSelf.name
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .name
-                - rule: self.parameters == oldSelf.parameters
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .parameters
-                - rule: self.exclude == oldSelf.exclude
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .exclude
-                - rule: has(self.initFrom) == has(oldSelf.initFrom)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .initFrom
-                - rule: self.maxBytes == oldSelf.maxBytes
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .maxBytes
               data:
                 description: The data that clients train on. Required unless each group has its own data or a custom trainer.
                   Immutable.
@@ -274,19 +220,6 @@ spec:
                       message: is only for Shards
                       reason: FieldValueForbidden
                       fieldPath: .shardsPerClient
-                    - rule: self.scheme == oldSelf.scheme
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .scheme
-                    - rule: has(self.alpha) == has(oldSelf.alpha) && (!has(self.alpha) || self.alpha == oldSelf.alpha)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .alpha
-                    - rule: has(self.shardsPerClient) == has(oldSelf.shardsPerClient) && (!has(self.shardsPerClient) || self.shardsPerClient
-                        == oldSelf.shardsPerClient)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .shardsPerClient
                   parameters:
                     description: 'Parameters of the dataset, such as the names of arrays or columns. Default: the dataset''s
                       defaults.'
@@ -305,33 +238,6 @@ spec:
                     maximum: 9007199254740991
                 required:
                 - name
-                x-kubernetes-validations:
-                - rule: self.name == oldSelf.name
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .name
-                - rule: has(self.path) == has(oldSelf.path) && (!has(self.path) || self.path == oldSelf.path)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .path
-                - rule: has(self.partition) == has(oldSelf.partition)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .partition
-                - rule: self.parameters == oldSelf.parameters
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .parameters
-                - rule: has(self.maxTrainSamples) == has(oldSelf.maxTrainSamples) && (!has(self.maxTrainSamples) || self.maxTrainSamples
-                    == oldSelf.maxTrainSamples)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .maxTrainSamples
-                - rule: has(self.maxTestSamples) == has(oldSelf.maxTestSamples) && (!has(self.maxTestSamples) || self.maxTestSamples
-                    == oldSelf.maxTestSamples)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .maxTestSamples
               training:
                 description: 'Local training of a client in one round. Immutable. Default: one epoch of SGD.'
                 type: object
@@ -376,15 +282,6 @@ spec:
                         additionalProperties:
                           type: number
                         default: {}
-                    x-kubernetes-validations:
-                    - rule: self.name == oldSelf.name
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .name
-                    - rule: self.parameters == oldSelf.parameters
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .parameters
                     default:
                       name: SGD
                       parameters: {}
@@ -444,63 +341,6 @@ spec:
                         default: {}
                     required:
                     - name
-                    x-kubernetes-validations:
-                    - rule: self.name == oldSelf.name
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .name
-                    - rule: self.parameters == oldSelf.parameters
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .parameters
-                x-kubernetes-validations:
-                - rule: self.epochs == oldSelf.epochs
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .epochs
-                - rule: self.batchSize == oldSelf.batchSize
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .batchSize
-                - rule: self.learningRate == oldSelf.learningRate
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .learningRate
-                - rule: self.parameters == oldSelf.parameters
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .parameters
-                - rule: has(self.localSteps) == has(oldSelf.localSteps) && (!has(self.localSteps) || self.localSteps == oldSelf.localSteps)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .localSteps
-                - rule: has(self.mixedPrecision) == has(oldSelf.mixedPrecision) && (!has(self.mixedPrecision) || self.mixedPrecision
-                    == oldSelf.mixedPrecision)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .mixedPrecision
-                - rule: has(self.gradientAccumulation) == has(oldSelf.gradientAccumulation) && (!has(self.gradientAccumulation)
-                    || self.gradientAccumulation == oldSelf.gradientAccumulation)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .gradientAccumulation
-                - rule: has(self.updateType) == has(oldSelf.updateType) && (!has(self.updateType) || self.updateType == oldSelf.updateType)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .updateType
-                - rule: has(self.localBaseline) == has(oldSelf.localBaseline) && (!has(self.localBaseline) || self.localBaseline
-                    == oldSelf.localBaseline)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .localBaseline
-                - rule: has(self.vectorize) == has(oldSelf.vectorize) && (!has(self.vectorize) || self.vectorize == oldSelf.vectorize)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .vectorize
-                - rule: has(self.learningRateSchedule) == has(oldSelf.learningRateSchedule)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .learningRateSchedule
                 default:
                   epochs: 1
                   batchSize: 32
@@ -667,49 +507,6 @@ spec:
                       growsModel:
                         description: The shapes of the model's tensors may change from round to round. Default false.
                         type: boolean
-                    x-kubernetes-validations:
-                    - rule: self.trains == oldSelf.trains
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .trains
-                    - rule: self.hasSiteCode == oldSelf.hasSiteCode
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .hasSiteCode
-                    - rule: self.needsAllSites == oldSelf.needsAllSites
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .needsAllSites
-                    - rule: self.stopsItself == oldSelf.stopsItself
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .stopsItself
-                    - rule: self.readsEachSite == oldSelf.readsEachSite
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .readsEachSite
-                    - rule: self.keepsMemory == oldSelf.keepsMemory
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .keepsMemory
-                    - rule: self.needsSgd == oldSelf.needsSgd
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .needsSgd
-                    - rule: self.fitsRegression == oldSelf.fitsRegression
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .fitsRegression
-                    - rule: has(self.hasQueries) == has(oldSelf.hasQueries) && (!has(self.hasQueries) || self.hasQueries ==
-                        oldSelf.hasQueries)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .hasQueries
-                    - rule: has(self.growsModel) == has(oldSelf.growsModel) && (!has(self.growsModel) || self.growsModel ==
-                        oldSelf.growsModel)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .growsModel
                 x-kubernetes-validations:
                 - rule: '!has(self.parameters.beta1) || !(self.name in [''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'',
                     ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'
@@ -785,31 +582,6 @@ spec:
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.trimFraction
-                - rule: self.name == oldSelf.name
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .name
-                - rule: self.weighting == oldSelf.weighting
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .weighting
-                - rule: self.maxWeightRatio == oldSelf.maxWeightRatio
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .maxWeightRatio
-                - rule: has(self.maxExamples) == has(oldSelf.maxExamples) && (!has(self.maxExamples) || self.maxExamples ==
-                    oldSelf.maxExamples)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .maxExamples
-                - rule: self.parameters == oldSelf.parameters
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .parameters
-                - rule: has(self.traits) == has(oldSelf.traits)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .traits
                 default:
                   name: FedAvg
                   weighting: Examples
@@ -871,28 +643,6 @@ spec:
                     - Wait
                     - Fail
                     default: Wait
-                x-kubernetes-validations:
-                - rule: has(self.clientsPerRound) == has(oldSelf.clientsPerRound) && (!has(self.clientsPerRound) || self.clientsPerRound
-                    == oldSelf.clientsPerRound)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .clientsPerRound
-                - rule: self.overSelect == oldSelf.overSelect
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .overSelect
-                - rule: has(self.minReports) == has(oldSelf.minReports) && (!has(self.minReports) || self.minReports == oldSelf.minReports)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .minReports
-                - rule: self.maxAttempts == oldSelf.maxAttempts
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .maxAttempts
-                - rule: self.onQuorumLoss == oldSelf.onQuorumLoss
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .onQuorumLoss
                 default:
                   overSelect: 0
                   deadlineSeconds: 3600
@@ -922,7 +672,8 @@ spec:
               startupDeadlineSeconds:
                 description: Time limit for starting the job, in seconds. After that, all pods are deleted, and the next attempt
                   follows after 1, 2, 4 … at most 30 minutes. If a running job waits this long for missing clients, it deletes
-                  the pods of the other clients, and creates them again after the same time. May be changed. Default 900.
+                  the pods of the other clients, and creates them again after the same time. A job whose spec or templates
+                  are refused fails after this time, unless it is corrected. May be changed. Default 900.
                 type: integer
                 minimum: 1
                 maximum: 31536000
@@ -1066,19 +817,6 @@ spec:
                             message: is only for Shards
                             reason: FieldValueForbidden
                             fieldPath: .shardsPerClient
-                          - rule: self.scheme == oldSelf.scheme
-                            message: cannot be changed
-                            reason: FieldValueForbidden
-                            fieldPath: .scheme
-                          - rule: has(self.alpha) == has(oldSelf.alpha) && (!has(self.alpha) || self.alpha == oldSelf.alpha)
-                            message: cannot be changed
-                            reason: FieldValueForbidden
-                            fieldPath: .alpha
-                          - rule: has(self.shardsPerClient) == has(oldSelf.shardsPerClient) && (!has(self.shardsPerClient)
-                              || self.shardsPerClient == oldSelf.shardsPerClient)
-                            message: cannot be changed
-                            reason: FieldValueForbidden
-                            fieldPath: .shardsPerClient
                         parameters:
                           description: 'Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset
                             `table`, and for `images` and `texts` with a built-in model, give only the parameters that differ.
@@ -1095,34 +833,6 @@ spec:
                           type: integer
                           minimum: 1
                           maximum: 9007199254740991
-                      x-kubernetes-validations:
-                      - rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        fieldPath: .name
-                      - rule: has(self.path) == has(oldSelf.path) && (!has(self.path) || self.path == oldSelf.path)
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        fieldPath: .path
-                      - rule: has(self.partition) == has(oldSelf.partition)
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        fieldPath: .partition
-                      - rule: has(self.parameters) == has(oldSelf.parameters) && (!has(self.parameters) || self.parameters
-                          == oldSelf.parameters)
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        fieldPath: .parameters
-                      - rule: has(self.maxTrainSamples) == has(oldSelf.maxTrainSamples) && (!has(self.maxTrainSamples) ||
-                          self.maxTrainSamples == oldSelf.maxTrainSamples)
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        fieldPath: .maxTrainSamples
-                      - rule: has(self.maxTestSamples) == has(oldSelf.maxTestSamples) && (!has(self.maxTestSamples) || self.maxTestSamples
-                          == oldSelf.maxTestSamples)
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        fieldPath: .maxTestSamples
                     volumeClaimTemplates:
                       description: 'PersistentVolumeClaims created for each pod and kept when it restarts. Immutable. Default:
                         none.'
@@ -1176,11 +886,6 @@ spec:
                               maxLength: 253
                           required:
                           - name
-                          x-kubernetes-validations:
-                          - rule: self.name == oldSelf.name
-                            message: cannot be changed
-                            reason: FieldValueForbidden
-                            fieldPath: .name
                         federation:
                           description: 'Name of a federation, whose sites approve the job and take part through its hub. The
                             job can have no other external group. Default: none.'
@@ -1197,28 +902,11 @@ spec:
                         message: is not for a federation; to go on without some sites, set spec.minClients and spec.roundPolicy.minReports
                         reason: FieldValueForbidden
                         fieldPath: .minClients
-                      - rule: '!has(self.federation) || self.members.size() == oldSelf.members.size()'
-                        message: cannot be changed in a federation, whose sites approve the list; start a new job
-                        reason: FieldValueForbidden
-                        fieldPath: .members
-                      - rule: oldSelf.members.size() == 0 || (self.members.join(',') + ',').startsWith(oldSelf.members.join(',')
-                          + ',')
+                      - rule: has(self.federation) || has(oldSelf.federation) || oldSelf.members.size() == 0 || (self.members.join(',')
+                          + ',').startsWith(oldSelf.members.join(',') + ',')
                         message: 'names can only be added at the end: the position is the client''s index'
                         reason: FieldValueInvalid
                         fieldPath: .members
-                      - rule: self.minClients == oldSelf.minClients
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        fieldPath: .minClients
-                      - rule: has(self.tokenSecretRef) == has(oldSelf.tokenSecretRef)
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        fieldPath: .tokenSecretRef
-                      - rule: has(self.federation) == has(oldSelf.federation) && (!has(self.federation) || self.federation
-                          == oldSelf.federation)
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        fieldPath: .federation
                   required:
                   - name
                   x-kubernetes-validations:
@@ -1262,40 +950,6 @@ spec:
                     message: must be 0, as device is CPU
                     reason: FieldValueInvalid
                     fieldPath: .gpus
-                  - rule: has(self.maxReplicas) == has(oldSelf.maxReplicas) && (!has(self.maxReplicas) || self.maxReplicas
-                      == oldSelf.maxReplicas)
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    fieldPath: .maxReplicas
-                  - rule: has(self.clientsPerPod) == has(oldSelf.clientsPerPod) && (!has(self.clientsPerPod) || self.clientsPerPod
-                      == oldSelf.clientsPerPod)
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    fieldPath: .clientsPerPod
-                  - rule: has(self.trainer) == has(oldSelf.trainer) && (!has(self.trainer) || self.trainer == oldSelf.trainer)
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    fieldPath: .trainer
-                  - rule: self.device == oldSelf.device
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    fieldPath: .device
-                  - rule: self.backoffLimit == oldSelf.backoffLimit
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    fieldPath: .backoffLimit
-                  - rule: has(self.data) == has(oldSelf.data)
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    fieldPath: .data
-                  - rule: self.volumeClaimTemplates == oldSelf.volumeClaimTemplates
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    fieldPath: .volumeClaimTemplates
-                  - rule: has(self.external) == has(oldSelf.external)
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    fieldPath: .external
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - name
@@ -1366,27 +1020,6 @@ spec:
                 required:
                 - configMap
                 - digest
-                x-kubernetes-validations:
-                - rule: self.configMap == oldSelf.configMap
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .configMap
-                - rule: self.digest == oldSelf.digest
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .digest
-                - rule: self.groups == oldSelf.groups
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .groups
-                - rule: self.torch == oldSelf.torch
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .torch
-                - rule: self.fallback == oldSelf.fallback
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .fallback
               objectStore:
                 description: 'Credentials for object stores. Immutable. Default: the pod''s credentials, such as its workload
                   identity.'
@@ -1405,11 +1038,6 @@ spec:
                         maxLength: 253
                     required:
                     - name
-                    x-kubernetes-validations:
-                    - rule: self.name == oldSelf.name
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .name
                 required:
                 - secretRef
               privacy:
@@ -1433,11 +1061,6 @@ spec:
                         minimum: 3
                         maximum: 100
                         default: 3
-                    x-kubernetes-validations:
-                    - rule: self.minParties == oldSelf.minParties
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .minParties
                     nullable: true
                   differential:
                     description: 'Differential privacy. Default: none.'
@@ -1480,27 +1103,6 @@ spec:
                     - unit
                     - noiseMultiplier
                     - maxEpsilon
-                    x-kubernetes-validations:
-                    - rule: self.unit == oldSelf.unit
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .unit
-                    - rule: self.clipNorm == oldSelf.clipNorm
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .clipNorm
-                    - rule: self.noiseMultiplier == oldSelf.noiseMultiplier
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .noiseMultiplier
-                    - rule: self.delta == oldSelf.delta
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .delta
-                    - rule: self.maxEpsilon == oldSelf.maxEpsilon
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .maxEpsilon
                     nullable: true
                   columns:
                     description: 'For the dataset `table` with secureAggregation or differential: the model''s input columns.
@@ -1557,22 +1159,6 @@ spec:
                   message: are only for secureAggregation or differential
                   reason: FieldValueForbidden
                   fieldPath: .columns
-                - rule: has(self.tls) == has(oldSelf.tls) && (!has(self.tls) || self.tls == oldSelf.tls)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .tls
-                - rule: has(self.secureAggregation) == has(oldSelf.secureAggregation)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .secureAggregation
-                - rule: has(self.differential) == has(oldSelf.differential)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .differential
-                - rule: has(self.columns) == has(oldSelf.columns) && (!has(self.columns) || self.columns == oldSelf.columns)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .columns
               aggregator:
                 description: 'The program that stores the model. Immutable except for its template. Default: one, with 1Gi
                   of storage.'
@@ -1597,11 +1183,6 @@ spec:
                         - Majority
                         - None
                         default: Majority
-                    x-kubernetes-validations:
-                    - rule: self.ack == oldSelf.ack
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .ack
                     default:
                       ack: Majority
                   storage:
@@ -1650,11 +1231,6 @@ spec:
                             - Retain
                             - Delete
                             default: Retain
-                        x-kubernetes-validations:
-                        - rule: self.whenDeleted == oldSelf.whenDeleted
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          fieldPath: .whenDeleted
                         default:
                           whenDeleted: Retain
                     x-kubernetes-validations:
@@ -1674,28 +1250,6 @@ spec:
                       message: is only for new volumes, but claimName selects an existing one
                       reason: FieldValueForbidden
                       fieldPath: .storageClassName
-                    - rule: self.size == oldSelf.size
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .size
-                    - rule: has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) ||
-                        self.storageClassName == oldSelf.storageClassName)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .storageClassName
-                    - rule: has(self.claimName) == has(oldSelf.claimName) && (!has(self.claimName) || self.claimName == oldSelf.claimName)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .claimName
-                    - rule: has(self.continueFrom) == has(oldSelf.continueFrom) && (!has(self.continueFrom) || self.continueFrom
-                        == oldSelf.continueFrom)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .continueFrom
-                    - rule: has(self.readOnly) == has(oldSelf.readOnly) && (!has(self.readOnly) || self.readOnly == oldSelf.readOnly)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .readOnly
                     default:
                       size: 1Gi
                       retentionPolicy:
@@ -1710,10 +1264,6 @@ spec:
                   message: is one volume, but each aggregator needs its own; remove it
                   reason: FieldValueForbidden
                   fieldPath: .storage.claimName
-                - rule: self.replicas == oldSelf.replicas
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .replicas
                 default:
                   replicas: 1
                   replication:
@@ -1817,19 +1367,6 @@ spec:
                           message: is only for Shards
                           reason: FieldValueForbidden
                           fieldPath: .shardsPerClient
-                        - rule: self.scheme == oldSelf.scheme
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          fieldPath: .scheme
-                        - rule: has(self.alpha) == has(oldSelf.alpha) && (!has(self.alpha) || self.alpha == oldSelf.alpha)
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          fieldPath: .alpha
-                        - rule: has(self.shardsPerClient) == has(oldSelf.shardsPerClient) && (!has(self.shardsPerClient) ||
-                            self.shardsPerClient == oldSelf.shardsPerClient)
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          fieldPath: .shardsPerClient
                       parameters:
                         description: 'Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset
                           `table`, and for `images` and `texts` with a built-in model, give only the parameters that differ.
@@ -1846,34 +1383,6 @@ spec:
                         type: integer
                         minimum: 1
                         maximum: 9007199254740991
-                    x-kubernetes-validations:
-                    - rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .name
-                    - rule: has(self.path) == has(oldSelf.path) && (!has(self.path) || self.path == oldSelf.path)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .path
-                    - rule: has(self.partition) == has(oldSelf.partition)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .partition
-                    - rule: has(self.parameters) == has(oldSelf.parameters) && (!has(self.parameters) || self.parameters ==
-                        oldSelf.parameters)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .parameters
-                    - rule: has(self.maxTrainSamples) == has(oldSelf.maxTrainSamples) && (!has(self.maxTrainSamples) || self.maxTrainSamples
-                        == oldSelf.maxTrainSamples)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .maxTrainSamples
-                    - rule: has(self.maxTestSamples) == has(oldSelf.maxTestSamples) && (!has(self.maxTestSamples) || self.maxTestSamples
-                        == oldSelf.maxTestSamples)
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      fieldPath: .maxTestSamples
                   gpus:
                     description: GPUs of the evaluator. May be changed while the job is suspended. Default 0.
                     type: integer
@@ -1894,18 +1403,6 @@ spec:
                   message: has a mode more than once
                   reason: FieldValueInvalid
                   fieldPath: .modes
-                - rule: self.periodRounds == oldSelf.periodRounds
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .periodRounds
-                - rule: self.modes == oldSelf.modes
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .modes
-                - rule: has(self.data) == has(oldSelf.data)
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .data
                 default:
                   periodRounds: 1
                   modes:
@@ -1931,15 +1428,6 @@ spec:
                 required:
                 - metric
                 - mode
-                x-kubernetes-validations:
-                - rule: self.metric == oldSelf.metric
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .metric
-                - rule: self.mode == oldSelf.mode
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  fieldPath: .mode
               stop:
                 description: 'Conditions to stop before the last round; require an objective. May be changed. Default: none.'
                 type: object
@@ -1964,8 +1452,9 @@ spec:
                 default: false
               activeDeadlineSeconds:
                 description: 'Time limit of the job, in seconds after the first round was opened and without the time that
-                  it is suspended; then it fails. May be changed. Default: `jobs.activeDeadlineSeconds` of the Helm chart,
-                  which sets no limit unless an administrator changes it.'
+                  it is suspended; then it fails. A limit that is set here also ends a job that is not accepted for this long.
+                  May be changed. Default: `jobs.activeDeadlineSeconds` of the Helm chart, which sets no limit unless an administrator
+                  changes it.'
                 type: integer
                 minimum: 1
                 maximum: 31536000
@@ -2044,8 +1533,8 @@ spec:
               message: without spec.data, each group needs data.name or its own trainer
               reason: FieldValueRequired
               fieldPath: .clientGroups
-            - rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation) || g.external.members.size()
-                > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
+            - rule: '!has(self.roundPolicy.clientsPerRound) || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
                 == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$''))) || [self.clientGroups.map(g,
                 has(g.external) ? [g.external.minClients, g.external.members.size()].max() : (has(g.replicas) ? g.replicas
                 : 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound) == int
@@ -2055,7 +1544,7 @@ spec:
               message: is more than the number of clients
               reason: FieldValueInvalid
               fieldPath: .roundPolicy.clientsPerRound
-            - rule: '!(type(self.roundPolicy.overSelect) == int || self.roundPolicy.overSelect.matches(''^([1-9][0-9]?|100)%$''))
+            - rule: 'self.roundPolicy.overSelect == 0 || !(type(self.roundPolicy.overSelect) == int || self.roundPolicy.overSelect.matches(''^([1-9][0-9]?|100)%$''))
                 || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation) || g.external.members.size()
                 > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
                 == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$''))) || [self.clientGroups.map(g,
@@ -2086,16 +1575,14 @@ spec:
               message: is more than the number of clients
               reason: FieldValueInvalid
               fieldPath: .minClients
-            - rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation) || g.external.members.size()
-                > 0) : has(g.replicas))) || self.clientGroups.map(g, has(g.external) ? [g.external.minClients, g.external.members.size()].max()
-                : (has(g.replicas) ? g.replicas : 0)).sum() > 0'
+            - rule: self.clientGroups.exists(g, has(g.external) || !has(g.replicas) || g.replicas > 0)
               message: 'have no clients: all groups have 0 replicas'
               reason: FieldValueInvalid
               fieldPath: .clientGroups
-            - rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation) || g.external.members.size()
-                > 0) : has(g.replicas))) || self.clientGroups.map(g, has(g.external) ? [g.external.minClients, g.external.members.size()].max()
-                : has(g.maxReplicas) && (!has(g.replicas) || g.maxReplicas > g.replicas) ? g.maxReplicas : has(g.replicas)
-                ? g.replicas : 0).sum() <= 10000'
+            - rule: 'self.clientGroups.map(g, has(g.external) ? [g.external.minClients, g.external.members.size()].max() :
+                has(g.maxReplicas) && (!has(g.replicas) || g.maxReplicas > g.replicas) ? g.maxReplicas : has(g.replicas) ?
+                g.replicas : 0).sum() <= 10000 || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas)))'
               message: have too many clients in total; the limit is 10000
               reason: FieldValueInvalid
               fieldPath: .clientGroups
@@ -2111,83 +1598,6 @@ spec:
               message: needs spec.objective, which selects the metric
               reason: FieldValueInvalid
               fieldPath: .stop.patienceRounds
-            - rule: self.seed == oldSelf.seed
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .seed
-            - rule: has(self.data) == has(oldSelf.data)
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .data
-            - rule: has(self.minClients) == has(oldSelf.minClients) && (!has(self.minClients) || self.minClients == oldSelf.minClients)
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .minClients
-            - rule: self.joinWaitSeconds == oldSelf.joinWaitSeconds
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .joinWaitSeconds
-            - rule: self.lateJoiners == oldSelf.lateJoiners
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .lateJoiners
-            - rule: self.clientPods == oldSelf.clientPods
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .clientPods
-            - rule: self.clientGroups.map(item, item.name) == oldSelf.clientGroups.map(item, item.name)
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .clientGroups
-            - rule: has(self.code) == has(oldSelf.code)
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .code
-            - rule: has(self.objectStore) == has(oldSelf.objectStore)
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .objectStore
-            - rule: has(self.privacy) == has(oldSelf.privacy)
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .privacy
-            - rule: has(self.objective) == has(oldSelf.objective)
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .objective
-            - rule: has(self.managedBy) == has(oldSelf.managedBy) && (!has(self.managedBy) || self.managedBy == oldSelf.managedBy)
-              message: cannot be changed
-              reason: FieldValueForbidden
-              fieldPath: .managedBy
-            - rule: oldSelf.suspend || (self.clientGroups.all(g, oldSelf.clientGroups.all(old, old.name != g.name || (has(g.image)
-                == has(old.image) && (!has(g.image) || g.image == old.image)))))
-              message: image of a group cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              fieldPath: .clientGroups
-            - rule: oldSelf.suspend || (self.clientGroups.all(g, oldSelf.clientGroups.all(old, old.name != g.name || (g.gpus
-                == old.gpus))))
-              message: gpus of a group cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              fieldPath: .clientGroups
-            - rule: oldSelf.suspend || (self.clientGroups.all(g, oldSelf.clientGroups.all(old, old.name != g.name || (has(g.template)
-                == has(old.template) && (!has(g.template) || g.template == old.template)))))
-              message: template of a group cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              fieldPath: .clientGroups
-            - rule: oldSelf.suspend || (has(self.aggregator.template) == has(oldSelf.aggregator.template) && (!has(self.aggregator.template)
-                || self.aggregator.template == oldSelf.aggregator.template))
-              message: cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              fieldPath: .aggregator.template
-            - rule: oldSelf.suspend || (self.evaluation.gpus == oldSelf.evaluation.gpus)
-              message: cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              fieldPath: .evaluation.gpus
-            - rule: oldSelf.suspend || (has(self.evaluation.template) == has(oldSelf.evaluation.template) && (!has(self.evaluation.template)
-                || self.evaluation.template == oldSelf.evaluation.template))
-              message: cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              fieldPath: .evaluation.template
           status:
             description: Observed state of the job.
             type: object
@@ -2576,6 +1986,11 @@ spec:
                   - role
                   - indices
                 x-kubernetes-list-type: atomic
+              acceptedSpec:
+                description: 'On a cluster: the spec that the operator has accepted, with the allowed changes since then,
+                  as JSON text. Pods, reports and model cards follow it; other edits of `spec` have no effect.'
+                type: string
+                maxLength: 1048576
               layout:
                 description: Client indices of the groups, fixed when the job is accepted.
                 type: array
@@ -2920,7 +2335,7 @@ spec:
                         CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored, UnweightedEvaluation,
                         UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned,
                         ObjectiveReversed, ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept,
-                        SiteMissing or Study.
+                        SiteMissing, EditIgnored or Study.
                       type: string
                       maxLength: 1024
                     round:
@@ -3360,7 +2775,7 @@ spec:
                 type: object
                 properties:
                   purpose:
-                    description: Survey, Comparison, Update or Evaluation.
+                    description: The content of the sum.
                     type: string
                     enum:
                     - Survey
@@ -3646,8 +3061,205 @@ spec:
             dash
           reason: FieldValueInvalid
           fieldPath: .metadata.name
-        - rule: self.spec.rounds == oldSelf.spec.rounds || !(has(self.status) && has(self.status.rounds) && has(self.status.rounds.committed))
-            || self.spec.rounds >= self.status.rounds.committed
+        - rule: '[self.?spec.?seed] == [oldSelf.?spec.?seed] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.seed
+        - rule: '[self.?spec.?model] == [oldSelf.?spec.?model] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.model
+        - rule: '[self.?spec.?data] == [oldSelf.?spec.?data] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.data
+        - rule: '[self.?spec.?training] == [oldSelf.?spec.?training] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.training
+        - rule: '[self.?spec.?strategy] == [oldSelf.?spec.?strategy] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.strategy
+        - rule: '[self.?spec.?roundPolicy.?clientsPerRound] == [oldSelf.?spec.?roundPolicy.?clientsPerRound] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.roundPolicy.clientsPerRound
+        - rule: '[self.?spec.?roundPolicy.?overSelect] == [oldSelf.?spec.?roundPolicy.?overSelect] || !has(self.status) ||
+            (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.roundPolicy.overSelect
+        - rule: '[self.?spec.?roundPolicy.?minReports] == [oldSelf.?spec.?roundPolicy.?minReports] || !has(self.status) ||
+            (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.roundPolicy.minReports
+        - rule: '[self.?spec.?roundPolicy.?maxAttempts] == [oldSelf.?spec.?roundPolicy.?maxAttempts] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.roundPolicy.maxAttempts
+        - rule: '[self.?spec.?roundPolicy.?onQuorumLoss] == [oldSelf.?spec.?roundPolicy.?onQuorumLoss] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.roundPolicy.onQuorumLoss
+        - rule: '[self.?spec.?minClients] == [oldSelf.?spec.?minClients] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.minClients
+        - rule: '[self.?spec.?joinWaitSeconds] == [oldSelf.?spec.?joinWaitSeconds] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.joinWaitSeconds
+        - rule: '[self.?spec.?lateJoiners] == [oldSelf.?spec.?lateJoiners] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.lateJoiners
+        - rule: '[self.?spec.?clientPods] == [oldSelf.?spec.?clientPods] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.clientPods
+        - rule: '!has(self.status) || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))
+            || !has(oldSelf.status) || self.status != oldSelf.status || ((self.spec.clientGroups.map(g, g.?name) == oldSelf.spec.clientGroups.map(g,
+            g.?name)) && (self.spec.clientGroups.map(g, g.?maxReplicas) == oldSelf.spec.clientGroups.map(g, g.?maxReplicas))
+            && (self.spec.clientGroups.map(g, g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)) &&
+            (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g, g.?image)
+            == oldSelf.spec.clientGroups.map(g, g.?image)) && (self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
+            g.?trainer)) && (self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) && (oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            g.?gpus)) && (self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit))
+            && (self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g, g.?data)) && (self.spec.clientGroups.map(g,
+            g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) && (oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g,
+            g.?template)) && (self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients))
+            && (self.spec.clientGroups.map(g, g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef))
+            && (self.spec.clientGroups.map(g, g.?external.?federation) == oldSelf.spec.clientGroups.map(g, g.?external.?federation))
+            && (self.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','') : '''')
+            == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','') : ''''))
+            && (self.spec.clientGroups.map(g, g.?replicas) == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout)
+            || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas
+            <= e.count))))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          messageExpression: '!(self.spec.clientGroups.map(g, g.?name) == oldSelf.spec.clientGroups.map(g, g.?name)) ? ''the
+            names and the order of the groups cannot be changed once the job is accepted or has ended; create a new job''
+            : !(self.spec.clientGroups.map(g, g.?maxReplicas) == oldSelf.spec.clientGroups.map(g, g.?maxReplicas)) ? ''maxReplicas
+            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)) ? ''clientsPerPod of a group cannot be
+            changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g, g.?image)) ? ''image
+            of a group cannot be changed unless the job is suspended'' : !(self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
+            g.?trainer)) ? ''trainer of a group cannot be changed once the job is accepted or has ended; create a new job''
+            : !(self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) ? ''device of a group
+            cannot be changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus)) ? ''gpus
+            of a group cannot be changed unless the job is suspended'' : !(self.spec.clientGroups.map(g, g.?backoffLimit)
+            == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) ? ''backoffLimit of a group cannot be changed once the job
+            is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
+            g.?data)) ? ''data of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) ? ''volumeClaimTemplates
+            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g,
+            g.?template)) ? ''template of a group cannot be changed unless the job is suspended'' : !(self.spec.clientGroups.map(g,
+            g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients)) ? ''external.minClients
+            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef)) ? ''external.tokenSecretRef
+            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?external.?federation) == oldSelf.spec.clientGroups.map(g, g.?external.?federation)) ? ''external.federation
+            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?external.?federation.hasValue() ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
+            g.?external.?federation.hasValue() ? g.external.members.join('','') : '''')) ? ''external.members cannot be changed
+            in a federation, whose sites approve the list; start a new job'' : !(self.spec.clientGroups.map(g, g.?replicas)
+            == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout) || self.spec.clientGroups.all(g,
+            !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas <= e.count))) ? ''replicas of a
+            group are more than its maxReplicas, or more than its initial replicas'' : ''cannot be changed once the job is
+            accepted or has ended; create a new job'''
+          reason: FieldValueForbidden
+          fieldPath: .spec.clientGroups
+        - rule: '[self.?spec.?code] == [oldSelf.?spec.?code] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.code
+        - rule: '[self.?spec.?objectStore] == [oldSelf.?spec.?objectStore] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.objectStore
+        - rule: '[self.?spec.?privacy] == [oldSelf.?spec.?privacy] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.privacy
+        - rule: '[self.?spec.?aggregator.?replicas] == [oldSelf.?spec.?aggregator.?replicas] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.aggregator.replicas
+        - rule: '[self.?spec.?aggregator.?replication] == [oldSelf.?spec.?aggregator.?replication] || !has(self.status) ||
+            (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.aggregator.replication
+        - rule: '[self.?spec.?aggregator.?storage] == [oldSelf.?spec.?aggregator.?storage] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.aggregator.storage
+        - rule: '[self.?spec.?aggregator.?template] == [oldSelf.?spec.?aggregator.?template] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'''
+          message: cannot be changed unless the job is suspended
+          reason: FieldValueForbidden
+          fieldPath: .spec.aggregator.template
+        - rule: '[self.?spec.?evaluation.?periodRounds] == [oldSelf.?spec.?evaluation.?periodRounds] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.evaluation.periodRounds
+        - rule: '[self.?spec.?evaluation.?modes] == [oldSelf.?spec.?evaluation.?modes] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.evaluation.modes
+        - rule: '[self.?spec.?evaluation.?data] == [oldSelf.?spec.?evaluation.?data] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.evaluation.data
+        - rule: '[self.?spec.?evaluation.?gpus] == [oldSelf.?spec.?evaluation.?gpus] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'''
+          message: cannot be changed unless the job is suspended
+          reason: FieldValueForbidden
+          fieldPath: .spec.evaluation.gpus
+        - rule: '[self.?spec.?evaluation.?template] == [oldSelf.?spec.?evaluation.?template] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'''
+          message: cannot be changed unless the job is suspended
+          reason: FieldValueForbidden
+          fieldPath: .spec.evaluation.template
+        - rule: '[self.?spec.?objective] == [oldSelf.?spec.?objective] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.objective
+        - rule: '[self.?spec.?managedBy] == [oldSelf.?spec.?managedBy]'
+          message: cannot be changed
+          reason: FieldValueForbidden
+          fieldPath: .spec.managedBy
+        - rule: self.spec.rounds == oldSelf.spec.rounds || self.spec.rounds >= self.?status.?rounds.?committed.orValue(0)
           message: is less than the number of committed rounds
           reason: FieldValueInvalid
           fieldPath: .spec.rounds
@@ -3656,14 +3268,6 @@ spec:
           message: 'cannot be raised: the job is complete'
           reason: FieldValueForbidden
           fieldPath: .spec.rounds
-        - rule: 'self.spec.clientGroups.all(g, !has(g.replicas) || oldSelf.spec.clientGroups.exists(old, old.name == g.name
-            && has(old.replicas) && old.replicas == g.replicas) || ((has(self.status) && has(self.status.layout) ? self.status.layout.filter(e,
-            e.group == g.name) : []).size() > 0 ? (has(self.status) && has(self.status.layout) ? self.status.layout.filter(e,
-            e.group == g.name) : []).all(e, g.replicas <= e.count) : oldSelf.spec.clientGroups.all(old, old.name != g.name
-            || (has(old.replicas) && g.replicas <= old.replicas) || (has(old.maxReplicas) && g.replicas <= old.maxReplicas))))'
-          message: a group's replicas are more than its maxReplicas, or more than its initial replicas
-          reason: FieldValueInvalid
-          fieldPath: .spec.clientGroups
     subresources:
       status: {}
     additionalPrinterColumns:
@@ -3701,4 +3305,3 @@ spec:
       type: string
       jsonPath: .status.reason
       description: Why the job is in its state.
-      priority: 1

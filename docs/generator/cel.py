@@ -19,6 +19,8 @@ class Validation:
     """CEL expression that is true for valid objects."""
     message: str
     """Error message, shown after the field's path."""
+    message_expression: str = ""
+    """CEL expression for a more exact message, evaluated only if the rule fails."""
     field: str = ""
     """The field that the error names, relative to the object of the rule: ``.roundPolicy.minReports``."""
     reason: str = INVALID
@@ -27,7 +29,8 @@ class Validation:
     def entry(self) -> dict[str, Any]:
         """Return the entry in CRD format."""
         place = {"fieldPath": self.field} if self.field else {}
-        return {"rule": self.rule, "message": self.message, "reason": self.reason, **place}
+        wording = {"messageExpression": self.message_expression} if self.message_expression else {}
+        return {"rule": self.rule, "message": self.message, **wording, "reason": self.reason, **place}
 
 
 def let(name: str, value: str, body: str) -> str:
@@ -38,16 +41,3 @@ def let(name: str, value: str, body: str) -> str:
 def exactly_one(names: tuple[str, ...]) -> str:
     """Return an expression that is true if exactly one of the optional fields is set."""
     return f"[{', '.join(f'has(self.{name})' for name in names)}].exists_one(given, given)"
-
-
-def same(new: str, old: str, *, is_optional: bool) -> str:
-    """Return an expression that is true if a field is unchanged.
-
-    Args:
-        new: The field now, such as ``self.data``.
-        old: The field before.
-        is_optional: Whether it may be absent. Then a comparison alone would let its removal slip through.
-    """
-    if not is_optional:
-        return f"{new} == {old}"
-    return f"has({new}) == has({old}) && (!has({new}) || {new} == {old})"

@@ -1,128 +1,142 @@
 """The rules of `immutable_changes` in CEL, generated from the schema.
 
-A rule compares one field, so that the error names it. It is attached to the parent object: a rule on the field itself
-is not evaluated when the field appears or disappears.
+They apply once a job is accepted. So they are attached to the whole object, where they can read the status.
+
+CEL takes two free-form objects for equal if one key was replaced by another. The rules only tell users at once of most
+mistakes; ``status.acceptedSpec`` is what keeps a job unchanged.
+
+The API server evaluates every rule at each status write, too. ``python -m bench status-writes`` measures that.
 """
 
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
-from fedjob_operator.api.rules import ALWAYS, WHILE_SUSPENDED
-from generator.cel import FORBIDDEN, Validation, same
+from fedjob_operator.api._accepted_spec import ALWAYS, WHILE_SUSPENDED
+from generator.cel import FORBIDDEN, Validation
 
 Schema: TypeAlias = Mapping[str, Any]
 
 _GROUPS: Final = "spec.clientGroups"
-_EXTERNAL: Final = "spec.clientGroups[0].external"
-_COMPLETE: Final = (
+_GROUP: Final = "spec.clientGroups[0]"
+
+_IS_PENDING: Final = (
+    "!has(self.status) || "
+    "(self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))"
+)
+"""True until the job is accepted, has taken a volume, or has ended."""
+_IS_SUSPENDED: Final = "oldSelf.spec.suspend || self.?status.?phase.orValue('') == 'Suspended'"
+"""A resumed job stays in that phase for as long as the cluster refuses its pods."""
+_IS_STATUS_WRITE: Final = "!has(oldSelf.status) || self.status != oldSelf.status"
+"""No request changes both status and spec."""
+_IS_COMPLETE: Final = (
     "has(self.status) && has(self.status.conditions) && "
     "self.status.conditions.exists(c, c.type == 'Complete' && c.status == 'True')"
 )
-_COMMITTED: Final = "has(self.status) && has(self.status.rounds) && has(self.status.rounds.committed)"
-_ENTRIES: Final = "has(self.status) && has(self.status.layout) ? self.status.layout.filter(e, e.group == g.name) : []"
 
+_FIXED: Final = "cannot be changed once the job is accepted or has ended; create a new job"
+_FIXED_WITH_PODS: Final = "cannot be changed unless the job is suspended"
 
-def fixed_fields(schema: Schema, path: str, *, key: str | None = None) -> Iterator[Validation]:
-    """Yield the rules on the fields of one object that may never be changed.
-
-    Args:
-        schema: Structural schema of the object; the objects in it get rules of their own.
-        path: Its path in a manifest, such as ``spec.clientGroups[0].data``.
-        key: The object's list key, which is equal in the old and the new object.
-    """
-    if _may_change(path):
-        return
-    if path == _EXTERNAL:
-        yield Validation(
-            rule="oldSelf.members.size() == 0 || "
-            "(self.members.join(',') + ',').startsWith(oldSelf.members.join(',') + ',')",
-            message="names can only be added at the end: the position is the client's index",
-            field=".members",
-        )
-    for name, field in schema["properties"].items():
-        if name == key or _may_change(f"{path}.{name}"):
-            continue
-        rule = _fixed(field, name, is_optional=_is_optional(schema, name))
-        if rule:
-            yield Validation(rule=rule, message="cannot be changed", field=f".{name}", reason=FORBIDDEN)
-
-
-def _may_change(path: str) -> bool:
-    """Return whether a field or one of its parents is mutable, always or while the job is suspended."""
-    names = path.split(".")
-    above = (".".join(names[:length]) for length in range(1, len(names) + 1))
-    return any(ALWAYS.fullmatch(place) or WHILE_SUSPENDED.fullmatch(place) for place in above)
-
-
-def _fixed(field: Schema, name: str, *, is_optional: bool) -> str:
-    """Return a rule that a field is unchanged, or an empty one if nested rules cover it."""
-    new, old = f"self.{name}", f"oldSelf.{name}"
-    if field.get("x-kubernetes-list-type") == "map":
-        (key,) = field["x-kubernetes-list-map-keys"]
-        return f"{new}.map(item, item.{key}) == {old}.map(item, item.{key})"
-    if "properties" in field and "x-kubernetes-preserve-unknown-fields" not in field:
-        return f"has({new}) == has({old})" if is_optional else ""
-    return same(new, old, is_optional=is_optional)
-
-
-def _is_optional(schema: Schema, name: str) -> bool:
-    return name not in schema.get("required", ()) and "default" not in schema["properties"][name]
-
-
-def fixed_unless_suspended(spec: Schema) -> Iterator[Validation]:
-    """Yield the spec-level rules for pod settings, which may change only while the job is suspended."""
-    for section, name, is_optional in _pod_fields(spec, "spec"):
-        below = section.removeprefix("spec.")
-        if section.startswith(_GROUPS):
-            unchanged = same(f"g.{name}", f"old.{name}", is_optional=is_optional)
-            rule = f"self.clientGroups.all(g, oldSelf.clientGroups.all(old, old.name != g.name || ({unchanged})))"
-            place, words = ".clientGroups", f"{name} of a group cannot be changed"
-        else:
-            rule = same(f"self.{below}.{name}", f"oldSelf.{below}.{name}", is_optional=is_optional)
-            place, words = f".{below}.{name}", "cannot be changed"
-        yield Validation(
-            rule=f"oldSelf.suspend || ({rule})",
-            message=f"{words} unless the job is suspended",
-            field=place,
-            reason=FORBIDDEN,
-        )
-
-
-def _pod_fields(schema: Schema, path: str) -> Iterator[tuple[str, str, bool]]:
-    for name, field in schema["properties"].items():
-        if WHILE_SUSPENDED.fullmatch(f"{path}.{name}"):
-            yield path, name, _is_optional(schema, name)
-        elif "properties" in field:
-            yield from _pod_fields(field, f"{path}.{name}")
-        elif "properties" in field.get("items", {}):
-            yield from _pod_fields(field["items"], f"{path}.{name}[0]")
-
-
-_LIMIT: Final = (
-    "oldSelf.spec.clientGroups.all(old, old.name != g.name || (has(old.replicas) && g.replicas <= old.replicas) || "
-    "(has(old.maxReplicas) && g.replicas <= old.maxReplicas))"
-)
-
-LIMITS: Final = (
-    # A status update must never be rejected because of the spec, so unchanged values always pass.
+# A status write must never be refused because of the spec, so unchanged values always pass.
+_ROUNDS: Final = (
     Validation(
-        rule=f"self.spec.rounds == oldSelf.spec.rounds || !({_COMMITTED}) || "
-        "self.spec.rounds >= self.status.rounds.committed",
+        rule="self.spec.rounds == oldSelf.spec.rounds || "
+        "self.spec.rounds >= self.?status.?rounds.?committed.orValue(0)",
         message="is less than the number of committed rounds",
         field=".spec.rounds",
     ),
     Validation(
-        rule=f"self.spec.rounds <= oldSelf.spec.rounds || !({_COMPLETE})",
+        rule=f"self.spec.rounds <= oldSelf.spec.rounds || !({_IS_COMPLETE})",
         message="cannot be raised: the job is complete",
         field=".spec.rounds",
         reason=FORBIDDEN,
     ),
-    Validation(
-        rule="self.spec.clientGroups.all(g, !has(g.replicas) || "
-        "oldSelf.spec.clientGroups.exists(old, old.name == g.name && has(old.replicas) && old.replicas == g.replicas) "
-        f"|| (({_ENTRIES}).size() > 0 ? ({_ENTRIES}).all(e, g.replicas <= e.count) : {_LIMIT}))",
-        message="a group's replicas are more than its maxReplicas, or more than its initial replicas",
-        field=".spec.clientGroups",
-    ),
 )
-"""Object-level rules for fields that may change within limits."""
+
+
+def change_rules(spec: Schema) -> Iterator[Validation]:
+    """Yield the rules on edits of a job, given the structural schema of its spec."""
+    for path in _guarded_fields(spec, "spec"):
+        yield _groups_rule(spec) if path == _GROUPS else _field_rule(path)
+    yield from _ROUNDS
+
+
+def _guarded_fields(schema: Schema, path: str) -> Iterator[str]:
+    """Yield the paths of the largest parts of an object that can be compared as a whole."""
+    for name, field in schema["properties"].items():
+        field_path = f"{path}.{name}"
+        if _has_mutable_part(field, field_path):
+            yield from _guarded_fields(field, field_path)
+        elif not ALWAYS.fullmatch(field_path):
+            yield field_path
+
+
+def _has_mutable_part(schema: Schema, path: str) -> bool:
+    for name, field in schema.get("properties", {}).items():
+        field_path = f"{path}.{name}"
+        if ALWAYS.fullmatch(field_path) or WHILE_SUSPENDED.fullmatch(field_path):
+            return True
+        if _has_mutable_part(field, field_path):
+            return True
+    return False
+
+
+def _field_rule(path: str) -> Validation:
+    selection = _optional(f".{path}")
+    # The API server estimates the cost of comparing two lists, but not that of two optional values.
+    rule = f"[self{selection}] == [oldSelf{selection}]"
+    if path == "spec.managedBy":  # it decides which controller may accept the job
+        message = "cannot be changed"
+    elif WHILE_SUSPENDED.fullmatch(path):
+        rule = f"{rule} || {_IS_PENDING} || {_IS_SUSPENDED}"
+        message = _FIXED_WITH_PODS
+    else:
+        rule = f"{rule} || {_IS_PENDING}"
+        message = _FIXED
+    return Validation(rule=rule, message=message, field=f".{path}", reason=FORBIDDEN)
+
+
+def _groups_rule(spec: Schema) -> Validation:
+    """Return one rule for all edits of groups, so that a status write skips them with one comparison."""
+    checks = list(_group_checks(spec["properties"]["clientGroups"]["items"]))
+    all_pass = " && ".join(f"({check})" for check, _ in checks)
+    first_failure = "".join(f"!({check}) ? '{message}' : " for check, message in checks)
+    return Validation(
+        rule=f"{_IS_PENDING} || {_IS_STATUS_WRITE} || ({all_pass})",
+        message=_FIXED,
+        message_expression=f"{first_failure}'{_FIXED}'",
+        field=f".{_GROUPS}",
+        reason=FORBIDDEN,
+    )
+
+
+def _group_checks(group: Schema) -> Iterator[tuple[str, str]]:
+    """Yield each expression that an edit of the groups must satisfy, with its message."""
+    for path in _guarded_fields(group, _GROUP):
+        name = path.removeprefix(f"{_GROUP}.")
+        is_unchanged = _same_in_groups(_optional(f"g.{name}"))
+        if name == "name":
+            yield is_unchanged, f"the names and the order of the groups {_FIXED}"
+        elif WHILE_SUSPENDED.fullmatch(path):
+            yield f"{_IS_SUSPENDED} || {is_unchanged}", f"{name} of a group {_FIXED_WITH_PODS}"
+        else:
+            yield is_unchanged, f"{name} of a group {_FIXED}"
+    yield (
+        _same_in_groups("g.?external.?federation.hasValue() ? g.external.members.join(',') : ''"),
+        "external.members cannot be changed in a federation, whose sites approve the list; start a new job",
+    )
+    fits_layout = "self.status.layout.all(e, e.group != g.name || g.replicas <= e.count)"
+    all_fit = f"self.{_GROUPS}.all(g, !has(g.replicas) || {fits_layout})"
+    yield (
+        f"{_same_in_groups('g.?replicas')} || !has(self.status.layout) || {all_fit}",
+        "replicas of a group are more than its maxReplicas, or more than its initial replicas",
+    )
+
+
+def _same_in_groups(value: str) -> str:
+    """Return an expression that is true if a value of each group ``g`` is unchanged."""
+    return f"self.{_GROUPS}.map(g, {value}) == oldSelf.{_GROUPS}.map(g, {value})"
+
+
+def _optional(selection: str) -> str:
+    """Return a selection such as ``g.data.path`` in a form that can be compared even if a field is absent."""
+    return selection.replace(".", ".?")

@@ -2,6 +2,8 @@
 
 The tests run one corpus and randomly generated jobs against both sets of rules. Rules that apply only in a cluster
 exist only here: those on the job's name and on local files, which only `fedjob run` can read.
+
+The API server evaluates them at each status write, too. So a rule tests the usual case before it loops over the groups.
 """
 
 from collections.abc import Iterator, Mapping
@@ -152,12 +154,12 @@ _EXTERNAL: Final = (
         field=".minClients",
         reason=FORBIDDEN,
     ),
-    # The rule for all members keeps the names that are listed already.
+    # On the whole object, where it could spare pending jobs, this rule would exceed the API server's cost limit.
     Validation(
-        rule="!has(self.federation) || self.members.size() == oldSelf.members.size()",
-        message="cannot be changed in a federation, whose sites approve the list; start a new job",
+        rule="has(self.federation) || has(oldSelf.federation) || oldSelf.members.size() == 0 || "
+        "(self.members.join(',') + ',').startsWith(oldSelf.members.join(',') + ',')",
+        message="names can only be added at the end: the position is the client's index",
         field=".members",
-        reason=FORBIDDEN,
     ),
 )
 
@@ -294,12 +296,12 @@ _SPEC: Final = (
         reason=REQUIRED,
     ),
     Validation(
-        rule=_on_round("w <= n"),
+        rule=f"!has({_WANTED}) || {_on_round('w <= n')}",
         message="is more than the number of clients",
         field=".roundPolicy.clientsPerRound",
     ),
     Validation(
-        rule=f"!{_is_count(_EXTRA)} || {_on_round(_FITS)}",
+        rule=f"{_EXTRA} == 0 || !{_is_count(_EXTRA)} || {_on_round(_FITS)}",
         message="clientsPerRound and overSelect together are more than the number of clients",
         field=".roundPolicy.overSelect",
     ),
@@ -314,12 +316,12 @@ _SPEC: Final = (
         field=".minClients",
     ),
     Validation(
-        rule=f"!({_COUNTED}) || {_CLIENTS} > 0",
+        rule="self.clientGroups.exists(g, has(g.external) || !has(g.replicas) || g.replicas > 0)",
         message="have no clients: all groups have 0 replicas",
         field=".clientGroups",
     ),
     Validation(
-        rule=f"!({_COUNTED}) || {_CAPACITY} <= {MAX_CLIENTS}",
+        rule=f"{_CAPACITY} <= {MAX_CLIENTS} || !({_COUNTED})",
         message=f"have too many clients in total; the limit is {MAX_CLIENTS}",
         field=".clientGroups",
     ),

@@ -8,8 +8,8 @@ from typing_extensions import override
 
 from fedjob_operator.api.v1alpha1 import GROUP, KIND, PLURAL, SHORT_NAME, VERSION, FederatedJob
 from generator.cel import Validation
-from generator.cel_changes import LIMITS
-from generator.cel_rules import NAME
+from generator.cel_changes import change_rules
+from generator.cel_rules import NAME, RULES
 from generator.structural import Schema, Structural
 
 NOTICE: Final = "# Made from the code by `make generate`: change the code, not this file.\n"
@@ -23,7 +23,7 @@ _COLUMNS: Final = (
     ("AGE", "date", ".metadata.creationTimestamp", "Time since the job was created.", 0),
     ("GPUS", "string", ".status.summary.gpus", "Held and requested GPUs.", 1),
     ("ATTEMPT", "integer", ".status.currentRound.attempt", "The attempt at the current round.", 1),
-    ("REASON", "string", ".status.reason", "Why the job is in its state.", 1),
+    ("REASON", "string", ".status.reason", "Why the job is in its state.", 0),
 )
 """Name, type, path, description and priority of each column of `kubectl get`; 1 is for `-o wide` only."""
 
@@ -41,8 +41,9 @@ def manifest(crd: dict[str, Any]) -> str:
 def document() -> dict[str, Any]:
     """Return the CRD as a dictionary."""
     whole = FederatedJob.model_json_schema(by_alias=True)
-    structural = Structural(whole["$defs"])
-    schema = root_schema(whole, structural.spec("FederatedJobSpec"), structural.status("FederatedJobStatus"), *LIMITS)
+    structural = Structural(whole["$defs"], rules=RULES)
+    spec = structural.spec("FederatedJobSpec")
+    schema = root_schema(whole, spec, structural.status("FederatedJobStatus"), *change_rules(spec))
     return definition(KIND, PLURAL, schema, _COLUMNS, shortNames=[SHORT_NAME], categories=["all"])
 
 

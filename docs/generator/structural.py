@@ -4,15 +4,13 @@ The result has no references, unions with null or null defaults, and lists decla
 are an error, so that no constraint is silently dropped.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
 from fedjob_operator.api.privacy_rules import PROTECTIONS
 from generator.cel import Validation
-from generator.cel_changes import fixed_fields, fixed_unless_suspended
-from generator.cel_rules import RULES
 
 Schema: TypeAlias = Mapping[str, Any]
 
@@ -52,18 +50,15 @@ class Structural:
 
     Args:
         definitions: ``$defs`` of the models' JSON schema.
-        rules: All rules of a resource by model; ``None`` for those of a job.
+        rules: The validation rules of each model.
     """
 
     definitions: Mapping[str, Schema]
-    rules: Mapping[str, tuple[Validation, ...]] | None = None
+    rules: Mapping[str, tuple[Validation, ...]]
 
     def spec(self, model: str) -> dict[str, Any]:
-        """Return the spec's schema, with defaults, validation rules and transition rules."""
-        schema = self._object(self.definitions[model], "spec", is_written_by_people=True)
-        changes = [rule.entry() for rule in fixed_unless_suspended(schema)] if self.rules is None else []
-        schema["x-kubernetes-validations"] = [*schema["x-kubernetes-validations"], *changes]
-        return schema
+        """Return the spec's schema, with defaults and validation rules."""
+        return self._object(self.definitions[model], "spec", is_written_by_people=True)
 
     def status(self, model: str) -> dict[str, Any]:
         """Return the status's schema. The status is stored as written, so it has no defaults or rules."""
@@ -100,20 +95,9 @@ class Structural:
         if raw.get(_OPEN):
             shape[_OPEN] = True
         if is_written_by_people:
-            rules = [rule.entry() for rule in self._rules(raw, shape, path)]
+            rules = [rule.entry() for rule in self.rules.get(raw["title"], ())]
             shape |= {"x-kubernetes-validations": rules} if rules else {}
         return shape
-
-    def _rules(self, raw: Schema, shape: Schema, path: str) -> Iterator[Validation]:
-        if self.rules is not None:
-            yield from self.rules.get(raw["title"], ())
-            return
-        yield from RULES.get(raw["title"], ())
-        if _OPEN in shape:
-            return  # compared as a whole, including unknown fields
-        if path.endswith("[0]") and _key_of_item(path) is None:
-            return  # its list is compared as a whole: an item without a key has no old self
-        yield from fixed_fields(shape, path, key=_key_of_item(path))
 
     def _plain(self, raw: Schema) -> Schema:
         """Resolve the reference and drop null from a union. The field's own keywords take precedence."""
@@ -141,10 +125,6 @@ def _scalar(plain: Schema) -> dict[str, Any]:
         shape.pop("type", None)
         shape["anyOf"] = [{"type": "integer"}, {"type": "string"}]
     return shape
-
-
-def _key_of_item(path: str) -> str | None:
-    return _key(path.removesuffix("[0]")) if path.endswith("[0]") else None
 
 
 def _key(path: str) -> str | None:

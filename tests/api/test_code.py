@@ -66,6 +66,7 @@ def test_each_job_owns_its_code(cluster, home, where, idle):
     assert run.files == list(FILES)
     wait_until(lambda: maps(cluster, home).keys() == {twin.config_map, again.config_map}, "the collector")
     assert maps(cluster, home)[again.config_map]["immutable"]
+    wait_until(lambda: cluster.status(home, "walk").get("acceptedSpec"), "the acceptance")
     for change in (None, {"configMap": twin.config_map}):
         with pytest.raises(ApiError, match="cannot be changed"):
             cluster.change(home, "walk", code=change)

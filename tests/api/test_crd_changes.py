@@ -4,24 +4,36 @@ from itertools import count
 
 import pytest
 
+from fedjob_operator.api.resolve import layout
+from fedjob_operator.api.types import dump
+from fedjob_operator.api.v1alpha1 import FederatedJob
 from tests.support.cluster.access import MERGE
 from tests.support.spec_changes import ALLOWED, GROUP, REFUSED, SUSPENDED
 from tests.unit.controller.api_samples import document
 
 JOBS = "/apis/fedjob.dev/v1alpha1/namespaces/default/federatedjobs"
 NUMBERS = count(1)
-REPORTED_ON_LIST = ("name", "gpus", "image", "template", "replicas")
-"""Fields of a group whose rules need the other groups, or the whole job: their errors name the list."""
+PARTLY_MUTABLE = ("roundPolicy", "aggregator", "evaluation")
+ONLY_APPENDED = "names can only be added at the end"
+
+
+def accept(server, path):
+    """Write the layout, as the operator does when it accepts a job; return the job."""
+    spec = FederatedJob.from_document(server.request("GET", path).ok()).spec
+    status = {"layout": [dump(entry) for entry in layout(spec)]}
+    return server.request("PATCH", f"{path}/status", {"status": status}, content_type=MERGE).ok()
 
 
 class Job:
     """A job on the API server."""
 
-    def __init__(self, server, **spec):
+    def __init__(self, server, *, is_accepted=True, **spec):
         self.name = f"job-{next(NUMBERS)}"
         self.server = server
         self.path = f"{JOBS}/{self.name}"
         server.request("POST", JOBS, self.document(spec)).ok()
+        if is_accepted:
+            accept(server, self.path)
 
     def document(self, spec):
         return {**document(**spec), "metadata": {"name": self.name}}
@@ -45,12 +57,12 @@ def fields(answer):
 
 
 def field_of(line):
-    """Return the field that the API server reports. Free-form maps and the group list count as one field."""
+    """Return the field that the API server reports: the largest part that it compares as a whole."""
     path = line.partition(": ")[0]
-    for free_form in ("parameters", "template"):
-        path = path.partition(f".{free_form}.")[0] + (f".{free_form}" if f".{free_form}." in path else "")
-    group, _, name = path.rpartition(".")
-    return "spec.clientGroups" if group == "spec.clientGroups[0]" and name in REPORTED_ON_LIST else path
+    if ONLY_APPENDED in line:
+        return path
+    names = path.replace("[0]", "").split(".")
+    return ".".join(names[: 3 if names[1] in PARTLY_MUTABLE else 2])
 
 
 @pytest.mark.parametrize("change", ALLOWED, ids=str)
@@ -125,4 +137,42 @@ def test_a_patch_by_name_cannot_move_or_drop_immutable_fields(api_server):
     job = Job(api_server, clientGroups=[GROUP], minClients=3)
     assert fields(job.patch({"minClients": None})) == {"spec.minClients"}
     assert fields(job.patch({"data": None})) >= {"spec.data"}
-    assert fields(job.patch({"clientGroups": [{"name": "a", "replicas": 5}]})) == {"spec.clientGroups[0].maxReplicas"}
+    answer = job.patch({"clientGroups": [{"name": "a", "replicas": 5}]})
+    assert "spec.clientGroups: Forbidden: maxReplicas of a group cannot be changed" in answer.message
+
+
+@pytest.mark.parametrize("change", [change for change in REFUSED if ONLY_APPENDED not in change.refused], ids=str)
+def test_a_job_can_be_corrected_until_it_is_accepted(api_server, change):
+    job = Job(api_server, is_accepted=False, **change.old)
+    job.replace(**change.new).ok()
+    job.write_status(phase="Pending", reason="InvalidSpec", layout=[]).ok()
+    job.replace(**change.new).ok()
+
+
+def test_a_job_that_has_failed_before_its_acceptance_cannot_be_corrected(api_server):
+    job = Job(api_server, is_accepted=False)
+    job.write_status(phase="Failed", completionTime="2026-01-01T00:00:00Z").ok()
+    assert "create a new job" in job.patch({"seed": 5}).message
+
+
+def test_a_pending_job_keeps_its_controller(api_server):
+    assert fields(Job(api_server, is_accepted=False).patch({"managedBy": "example.com/other"})) == {"spec.managedBy"}
+
+
+def test_the_pods_of_a_job_that_cannot_resume_can_be_corrected(api_server):
+    job = Job(api_server, clientGroups=[GROUP])
+    job.write_status(phase="Suspended", reason="InvalidPodTemplate").ok()
+    job.patch({"clientGroups": [{**GROUP, "template": {}}], "aggregator": {"template": {}}}).ok()
+    assert fields(job.patch({"seed": 5})) == {"spec.seed"}
+
+
+def test_one_optional_field_cannot_be_swapped_for_another(api_server):
+    job = Job(api_server, data={"name": "digits", "maxTrainSamples": 5})
+    assert fields(job.replace(data={"name": "digits", "maxTestSamples": 5})) == {"spec.data"}
+
+
+def test_the_last_of_the_most_groups_is_checked_within_the_cost_limit(api_server):
+    others = [{**GROUP, "name": f"site-{index}"} for index in range(63)]
+    job = Job(api_server, clientGroups=[*others, {"name": "z", "replicas": 2}])
+    job.replace(clientGroups=[*others, {"name": "z", "replicas": 1}]).ok()
+    assert "initial replicas" in job.replace(clientGroups=[*others, {"name": "z", "replicas": 3}]).message

@@ -9,6 +9,7 @@ import yaml
 from fedjob._manifest.reading import load_manifest
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from tests.api.test_crd_changes import accept
 from tests.support.repository import ROOT
 from tests.support.spec_changes import a_document, refusal
 
@@ -106,7 +107,8 @@ def is_valid(spec):
 def disagreements(server, old, candidates):
     """Return the changes to a job on which the API server and pydantic disagree."""
     name = f"every-field-{next(NUMBERS)}"
-    made = server.request("POST", JOBS, a_document(old, name)).ok()
+    server.request("POST", JOBS, a_document(old, name)).ok()
+    made = accept(server, f"{JOBS}/{name}")
     for path, new in candidates:
         wanted = a_document(new, name)
         wanted["metadata"]["resourceVersion"] = made["metadata"]["resourceVersion"]

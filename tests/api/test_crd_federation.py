@@ -52,6 +52,15 @@ def test_the_volume_cannot_be_exchanged(api_server, namespace):
     assert "spec.storage: Forbidden: cannot be changed" in answer.message
 
 
+def test_a_storage_class_cannot_be_swapped_for_a_claim(api_server, namespace):
+    api_server.request("POST", path("federations", namespace), a_federation(storage={"storageClassName": "a"})).ok()
+    heart = path("federations", namespace, "heart")
+    change = {"spec": {"storage": {"storageClassName": None, "claimName": "empty"}}}
+    answer = api_server.request("PATCH", heart, change, content_type=MERGE)
+    api_server.request("DELETE", heart).ok()
+    assert "spec.storage: Forbidden: cannot be changed" in answer.message
+
+
 @pytest.mark.parametrize("name", ["federation", "job", "site"])
 def test_the_example_is_valid(api_server, name):
     done = api_server.kubectl("apply", "--dry-run=server", "--validate=strict", "-f", EXAMPLE / f"{name}.yaml")

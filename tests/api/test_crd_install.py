@@ -7,6 +7,7 @@ import yaml
 
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import dump
+from tests.api.test_crd_changes import accept
 from tests.released.releases import RELEASES, kept
 from tests.support.cluster.access import MERGE
 from tests.support.cluster.apiserver import ApiServer, find_assets
@@ -79,6 +80,7 @@ def test_an_upgrade_keeps_the_jobs_and_gives_them_the_new_defaults(empty_server,
     wait_until(lambda: "joinWaitSeconds" in spec_at(empty_server, path), "the new default")
     assert "gone" not in spec_at(empty_server, path)
     empty_server.request("PATCH", path, {"spec": {"suspend": True}}, content_type=MERGE).ok()
+    accept(empty_server, path)
     refusal = empty_server.request("PATCH", path, {"spec": {"joinWaitSeconds": 5}}, content_type=MERGE)
     assert "spec.joinWaitSeconds: Forbidden: cannot be changed" in refusal.message
 
@@ -105,8 +107,8 @@ def test_columns(api_server, namespace, job):
     }
     api_server.request("PATCH", f"{job}/status", {"status": status}, content_type=MERGE).ok()
     assert table(api_server, "federatedjobs", namespace) == [
-        ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE"],
-        ["job", "Running", "4/10", "20/20", "accuracy", "0.9120"],
+        ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "REASON"],
+        ["job", "Running", "4/10", "20/20", "accuracy", "0.9120", "RoundInProgress"],
     ]
     assert table(api_server, "fj", namespace, "--output=wide") == [
         ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "GPUS", "ATTEMPT", "REASON"],
@@ -135,6 +137,7 @@ def test_fields_are_explained(api_server):
 
 def test_every_field_of_a_status_is_kept_as_it_was_written(api_server, job):
     written = sample(schema_of(definition())["properties"]["status"])
+    written["acceptedSpec"] = json.dumps(document()["spec"])
     assert dump(FederatedJobStatus.model_validate(written)) == written
     answer = api_server.request("PATCH", f"{job}/status", {"status": written}, content_type=MERGE)
     assert answer.ok()["status"] == written

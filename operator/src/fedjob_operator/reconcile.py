@@ -305,6 +305,10 @@ class Reconciler:
             await self._pause(STALE)
         self._versions.append(version)
         if known and fresh.status.term <= known.status.term:
+            if not fresh.status.layout and fresh.metadata.generation != known.metadata.generation:
+                # The answers so far may be about another federation than the corrected spec names.
+                await self._performer.close()
+                self._begin()
             return fresh
         if known:
             await self._stand_down(fresh.status.term)

@@ -124,7 +124,7 @@ class Reason(StrEnum):
     UNKNOWN_SITE = (
         "UnknownSite",
         "A name in `external.members` is not a site of the federation.",
-        "Correct the name in a new job, or invite the site with `fedjob federation invite`.",
+        "Correct the name, or invite the site with `fedjob federation invite`.",
         Trait.BEFORE_PODS,
     )
     AGGREGATOR_STARTING = (
@@ -289,8 +289,8 @@ class Reason(StrEnum):
         "InvalidPodTemplate",
         "The API server would refuse the pods of a template.",
         (
-            "Suspend the job, correct the field in the message, and resume. An administrator can allow what the Pod "
-            "Security Standard `restricted` forbids (`jobs.podSecurity`)."
+            "Correct the field in the message; if the job has pods, suspend it first. An administrator can allow what "
+            "the Pod Security Standard `restricted` forbids (`jobs.podSecurity`)."
         ),
         _FIX,
     )
@@ -448,7 +448,7 @@ class Reason(StrEnum):
     INVALID_SPEC = (
         "InvalidSpec",
         "The manifest contradicts itself.",
-        "Correct the field in the message, and start a new job.",
+        "Correct the field in the message, and start a new job. A pending job on a cluster can also be edited.",
         _FIX | _PERMANENT | Trait.REPORTED,
     )
     REJECTED_BY_SITE = (

@@ -78,4 +78,4 @@ def test_rule_messages_are_sentence_fragments(nodes):
 def test_an_unknown_keyword_is_not_silently_dropped(crd):
     definitions = {"X": {"type": "object", "description": "X.", "properties": {"a": {"multipleOf": 3}}}}
     with pytest.raises(ValueError, match="multipleOf"):
-        crd.Structural(definitions).status("X")
+        crd.Structural(definitions, rules={}).status("X")

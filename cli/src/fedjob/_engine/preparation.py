@@ -16,6 +16,7 @@ from fedjob_operator.api.rules import immutable_changes
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.acceptance import layout_problems
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.process import utc_now
@@ -77,6 +78,8 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         complete=status.phase is Phase.COMPLETE,
         layout=status.layout,
     )
+    if not problems and status.layout:
+        problems = layout_problems(job.model_copy(update={"spec": wanted.spec}))
     if status.phase is Phase.FAILED and wanted.spec != job.spec:
         problems.append(Problem("spec", "cannot change after the run has failed; start a new run"))
     if is_repacked and is_sealed(job) and not is_finished(status):

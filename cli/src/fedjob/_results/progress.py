@@ -65,6 +65,7 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
         changed = False
     if changed and status.phase not in TERMINAL and status.reason and status.reason not in ROUTINE:
         lines.append(f"{status.phase}: {status.message}")
+        lines += _way_on(status)
     lines += _lost(job, sorted(set(status.clients.lost_indices) - set(before.clients.lost_indices)))
     lines += [
         f"round {row.number} has no complete evaluation: {row.evaluation_problem}"
@@ -79,6 +80,17 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     if now and then and now.number == then.number and now.attempt > then.attempt:
         lines.append(f"retrying round {now.number}: attempt {now.attempt}")
     return lines
+
+
+def _way_on(status: FederatedJobStatus) -> list[str]:
+    """Return a note if a local run waits for something that will not come by itself."""
+    if status.images is not None:
+        return []
+    if status.phase is Phase.WAITING_FOR_CLIENTS and "(given up)" in (status.message or ""):
+        return ["note: to start the clients that are given up again, interrupt the run and resume it"]
+    if status.reason == Reason.EVALUATION_FAILED:
+        return ["note: to repeat the evaluation, or to go on without spec.stop, interrupt the run and resume it"]
+    return []
 
 
 def _lost(job: FederatedJob, clients: list[int]) -> list[str]:

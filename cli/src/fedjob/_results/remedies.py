@@ -8,7 +8,7 @@ from typing import Final
 
 from fedjob._results._scheduling import scheduling_remedy
 from fedjob_operator.api.resolve import has_formula
-from fedjob_operator.api.types import as_object, entries
+from fedjob_operator.api.types import Phase, as_object, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._transfers import REMEDIES
 from fedjob_operator.core.clients import has_external
@@ -183,7 +183,7 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
         remedy += " Check that `command` and `args` in `template` start fedjob's program."
     if is_finished(status):
         return remedy if status.model else f"{remedy} Then submit the job again, with `--replace`."
-    if "`template" in remedy:
+    if "`template" in remedy and status.phase not in (Phase.PENDING, Phase.SUSPENDED):
         return f"{remedy} To change the pods: `fedjob stop {target}`, apply the manifest, `fedjob resume {target}`."
     if "(given up)" in message:
         return f"{remedy} To try lost clients again: `fedjob stop {target}`, then `fedjob resume {target}`."

@@ -74,6 +74,7 @@ class HttpHub:
         """Make the calls of an action."""
         match action:
             case ListSites():
+                self._access = None  # a pending job may have been edited to name another federation
                 return parse_view(FederationView, await self._call(job, "GET", FEDERATION_PATH))
             case Announce():
                 return await self._announce(job, action)

@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 
 from pydantic import BaseModel, ValidationError
 
+from fedjob_operator.api._accepted_spec import ALWAYS, WHILE_SUSPENDED
 from fedjob_operator.api._baseline_rules import baseline_problems
 from fedjob_operator.api._federation_rules import federation_contradictions, unapprovable
 from fedjob_operator.api._pretrained_rules import built_in_optimizers, pretrained_problems
@@ -445,16 +446,6 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
 
 # Changes of a spec
 
-ALWAYS: Final = re.compile(
-    r"spec\.(?:suspend|rounds|stop|serve|activeDeadlineSeconds|startupDeadlineSeconds|ttlSecondsAfterFinished"
-    r"|roundPolicy\.deadlineSeconds|evaluation\.deadlineSeconds|clientGroups\[\d+\]\.replicas"
-    r"|clientGroups\[\d+\]\.external\.members|clientState)"
-)
-"""Fields that may be changed at any time, within limits."""
-WHILE_SUSPENDED: Final = re.compile(
-    r"spec\.(?:clientGroups\[\d+\]\.(?:gpus|image|template)|evaluation\.(?:gpus|template)|aggregator\.template)"
-)
-"""Fields that describe pods, and may be changed while the job is suspended and has none."""
 _ABSENT: Final = object()
 
 

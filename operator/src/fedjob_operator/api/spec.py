@@ -400,7 +400,8 @@ class FederatedJobSpec(Message):
     startup_deadline_seconds: Seconds = 900
     """Time limit for starting the job, in seconds. After that, all pods are deleted, and the next attempt follows after
     1, 2, 4 … at most 30 minutes. If a running job waits this long for missing clients, it deletes the pods of the other
-    clients, and creates them again after the same time. May be changed. Default 900."""
+    clients, and creates them again after the same time. A job whose spec or templates are refused fails after this
+    time, unless it is corrected. May be changed. Default 900."""
     client_pods: ClientPods = ClientPods.PER_JOB
     """Lifetime of client pods. With PerJob, they run for the whole job. With PerRound, a pod exists only while its
     client trains, evaluates or answers the survey, so that other clients can use its GPUs. Immutable. Default
@@ -432,8 +433,8 @@ class FederatedJobSpec(Message):
     checkpoints stay on the aggregator's volume. May be changed. Default false."""
     active_deadline_seconds: Seconds | None = None
     """Time limit of the job, in seconds after the first round was opened and without the time that it is suspended;
-    then it fails. May be changed. Default: `jobs.activeDeadlineSeconds` of the Helm chart, which sets no limit unless
-    an administrator changes it."""
+    then it fails. A limit that is set here also ends a job that is not accepted for this long. May be changed. Default:
+    `jobs.activeDeadlineSeconds` of the Helm chart, which sets no limit unless an administrator changes it."""
     ttl_seconds_after_finished: SecondsOrZero | None = None
     """Delete the job this many seconds after it has finished. May be changed. Default: `jobs.ttlSecondsAfterFinished`
     of the Helm chart, which keeps jobs unless an administrator changes it."""

@@ -6,8 +6,9 @@ instead of lists, and times in UTC.
 
 from typing import Annotated, Literal
 
-from pydantic import Field
+from pydantic import AfterValidator, Field
 
+from fedjob_operator.api._accepted_spec import checked_record
 from fedjob_operator.api.types import (
     MAX_CLIENTS,
     MAX_GROUPS,
@@ -43,6 +44,7 @@ MAX_LOG = 16_384
 """Longest log in `status.endedPods`, in characters."""
 MAX_JUDGEMENTS = 10
 """Maximum number of judgements in a row of `status.recentRounds`."""
+_SpecRecord = Annotated[str, Field(max_length=1 << 20), AfterValidator(checked_record)]
 
 
 class Metric(Answer):
@@ -161,7 +163,7 @@ class JobWarning(Answer):
     DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer,
-    UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing or Study."""
+    UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing, EditIgnored or Study."""
     round: RoundNumber
     """The first round in which the warning applied."""
     message: Text
@@ -437,7 +439,7 @@ class SecureSum(Answer):
     """The current sum of secure aggregation. Its roster lists the parties; its seal fixes them and their inputs."""
 
     purpose: Purpose
-    """Survey, Comparison, Update or Evaluation."""
+    """The content of the sum."""
     round: RoundNumber
     """Number of its round."""
     attempt: Amount = 1
@@ -618,6 +620,9 @@ class FederatedJobStatus(Answer):
     """The last 5 pods that Kubernetes has stopped or refused, oldest first."""
     pod_tallies: tuple[PodTally, ...] | None = Field(default=None, max_length=MAX_CLIENTS + 8, exclude_if=is_absent)
     """Counts of failures for programs that have lost pods to the cluster, or have recovered from failures."""
+    accepted_spec: _SpecRecord | None = Field(default=None, exclude_if=is_absent)
+    """On a cluster: the spec that the operator has accepted, with the allowed changes since then, as JSON text. Pods,
+    reports and model cards follow it; other edits of `spec` have no effect."""
     layout: tuple[LayoutEntry, ...] = Field(default=(), max_length=MAX_GROUPS)
     """Client indices of the groups, fixed when the job is accepted."""
     federation: JobFederation | None = Field(default=None, exclude_if=is_absent)

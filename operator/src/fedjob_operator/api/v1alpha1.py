@@ -6,9 +6,10 @@ from typing import Any, Final, Literal, Self
 from pydantic import Field
 from typing_extensions import override
 
+from fedjob_operator.api._accepted_spec import spec_in_effect
 from fedjob_operator.api.spec import FederatedJobSpec, _ListedSites
 from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import Counter, Label, ObjectName, Text, Time
+from fedjob_operator.api.types import Counter, Label, ObjectName, Phase, Text, Time
 from fedjob_protocol.wire import Answer, Message
 
 GROUP: Final = "fedjob.dev"
@@ -64,6 +65,7 @@ class FederatedJob(Message):
     """Desired state of the job."""
     status: FederatedJobStatus = FederatedJobStatus()
     """Observed state of the job, written by the operator."""
+    _ignored_edits: tuple[str, ...] = ()
 
     @override
     def model_post_init(self, _context: Any, /) -> None:
@@ -89,11 +91,25 @@ class FederatedJob(Message):
         """Unique id by which programs and stored rounds know the job: that of the first job on its volume."""
         return self.status.volume.job_uid if self.status.volume else self.metadata.uid
 
+    @property
+    def ignored_edits(self) -> tuple[str, ...]:
+        """Paths of the fields that were edited in the parsed document, but keep their accepted values in `spec`."""
+        return self._ignored_edits
+
     @classmethod
     def from_document(cls, document: Mapping[str, Any]) -> Self:
         """Parse an object of a manifest or the API server, with camelCase names only.
 
+        If the status records an accepted spec, the job gets that one, with only the allowed edits. So no reader sees a
+        spec that did not run.
+
         Raises:
             pydantic.ValidationError: A field is unknown, missing, of a wrong type or out of bounds.
         """
-        return cls.model_validate(document, by_alias=True, by_name=False)
+        job = cls.model_validate(document, by_alias=True, by_name=False)
+        if job.status.accepted_spec is None:
+            return job
+        is_suspended = job.status.phase is Phase.SUSPENDED
+        spec, ignored_edits = spec_in_effect(job.status.accepted_spec, job.spec, is_suspended=is_suspended)
+        job._ignored_edits = ignored_edits  # noqa: SLF001 - of this class
+        return job.model_copy(update={"spec": spec})

@@ -1,7 +1,7 @@
 """Accept a job, and check that its spec and status stay consistent.
 
-Acceptance fixes the layout and the images for the life of the job. Problems of the spec block the job until they are
-fixed.
+Acceptance fixes the spec, the layout and the images for the life of the job. Until then the spec can be corrected,
+within the job's deadlines.
 """
 
 from dataclasses import replace
@@ -12,7 +12,8 @@ from fedjob_operator.api.privacy_rules import dropped_privacy, privacy_problems
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import algorithm_title, built_in_model, layout, num_clients, traits
 from fedjob_operator.api.rules import spec_problems, training_problems, unsupported_on_cluster
-from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_operator.api.status import FederatedJobStatus, Startup
 from fedjob_operator.api.table_rules import table_problems
 from fedjob_operator.api.types import ConditionType
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -23,13 +24,14 @@ from fedjob_operator.core.actions import CheckPods, ListSites
 from fedjob_operator.core.clients import client_indices
 from fedjob_operator.core.conditions import (
     failed,
+    is_finished,
     set_condition,
     without_pods,
 )
 from fedjob_operator.core.context import Context, Platform, Step
 from fedjob_operator.core.continuation import with_record
 from fedjob_operator.core.inventory import creation_reason
-from fedjob_operator.core.observed import Cause
+from fedjob_operator.core.observed import Cause, after
 from fedjob_operator.core.startup import (
     begin_startup,
     suspending,
@@ -44,6 +46,7 @@ MAX_ORDINAL: Final = 900_000
 """Largest plausible number of a client's pods; the label with it has few digits."""
 _MAX_PROBLEMS: Final = 5
 """Maximum number of problems in a message."""
+_MANIFEST_FAULTS: Final = frozenset({Reason.INVALID_SPEC, Reason.INVALID_POD_TEMPLATE})
 
 
 def accept(context: Context) -> Step:
@@ -51,10 +54,50 @@ def accept(context: Context) -> Step:
 
     The pods of a job that is created suspended are checked when it is resumed.
     """
+    status = context.status
+    is_edited = status.observed_generation not in (None, context.job.metadata.generation)
+    if is_edited and status.volume is None:
+        # A corrected job lists its sites again, and has its full time.
+        status = status.model_copy(update={"federation": None, "startup": None})
+        context = replace(context, job=context.job.model_copy(update={"status": status}))
+    step = _try_to_accept(context)
+    if step.status.layout or is_finished(step.status):
+        return step
+    return _watch_deadline(context, step)
+
+
+def _watch_deadline(context: Context, step: Step) -> Step:
+    """Return the step of a pending job, or one that fails it after it was refused too long for one reason."""
+    refusal = step.status.condition(ConditionType.ACCEPTED)
+    if refusal is None or step.status.holds(ConditionType.ACCEPTED) or context.spec.suspend:
+        return step
+    is_at_fault = refusal.reason in _MANIFEST_FAULTS
+    seconds = _pending_seconds(context.spec, is_at_fault=is_at_fault)
+    if seconds is None:
+        return step
+    startup = step.status.startup
+    if startup is None or refusal.reason != context.status.reason:
+        startup = Startup(attempt=1, began_at=context.now)
+    deadline = after(startup.began_at, seconds)
+    if context.now < deadline:
+        return replace(step, status=step.status.model_copy(update={"startup": startup})).waking(deadline)
+    reason = Reason(refusal.reason) if is_at_fault else Reason.ACTIVE_DEADLINE_EXCEEDED
+    return failed(context, step.status, reason, f"not accepted within {seconds} s: {refusal.message}")
+
+
+def _pending_seconds(spec: FederatedJobSpec, *, is_at_fault: bool) -> int | None:
+    """Return how long a job may stay pending. By default, it waits for a federation or a volume without a limit."""
+    if not is_at_fault:
+        return spec.active_deadline_seconds
+    return min(filter(None, (spec.startup_deadline_seconds, spec.active_deadline_seconds)))
+
+
+def _try_to_accept(context: Context) -> Step:
     if problems := _spec_problems(context):
         message = shortened(problems, _MAX_PROBLEMS, "; ")
         if known := context.status.federation:
-            message += f"; the job's sites are {shortened(known.names, _MAX_PROBLEMS)}, and only a new job gets others"
+            sites = shortened(known.names, _MAX_PROBLEMS)
+            message += f"; the job's sites are {sites}, and only a new or edited job gets others"
         if not context.platform.has_containers:  # a local run cannot be edited
             return failed(context, context.status, Reason.INVALID_SPEC, message)
         return Step(status=judged(context, Reason.INVALID_SPEC, message))
@@ -109,7 +152,8 @@ def check_pods(context: Context) -> Step | None:
         if failure := context.seen.failures.get(action.key):
             status = judged(context, creation_reason(failure), f"the pods cannot be checked: {failure.message}")
     elif check.record and status.volume is None:
-        return Step(status=with_record(accepted(context), check.record))
+        status = accepted(context).model_copy(update={"startup": None})  # the time in Pending does not count
+        return Step(status=with_record(status, check.record))
     elif check.problem is None:
         return None
     else:
@@ -137,7 +181,7 @@ def spec_drift(context: Context) -> str | None:
     """
     job, condition = context.job, context.status.condition(ConditionType.ACCEPTED)
     generation = condition.observed_generation if condition and job.status.holds(ConditionType.ACCEPTED) else None
-    problems = [*_dropped(context), *_layout_problems(job)]  # an annotation changes no generation
+    problems = [*_dropped(context), *layout_problems(job)]  # an annotation changes no generation
     problems += changed_sites(job)
     if generation != job.metadata.generation:
         problems = _spec_problems(context) or problems
@@ -184,7 +228,7 @@ def _dropped(context: Context) -> list[Problem]:
     return dropped_privacy(context.job) if context.platform.has_containers else []
 
 
-def _layout_problems(job: FederatedJob) -> list[Problem]:
+def layout_problems(job: FederatedJob) -> list[Problem]:
     """Return the changes of groups that the layout rules out, since the data are partitioned by it."""
     counts = {entry.group: entry.count for entry in job.status.layout}
     names = {group.name for group in job.spec.client_groups}

@@ -18,6 +18,7 @@ from fedjob_operator.core._federation.announcements import announcements, publis
 from fedjob_operator.core._federation.presence import await_sites, without_sites
 from fedjob_operator.core._federation.sites import num_gone
 from fedjob_operator.core._meanings import compare_announced
+from fedjob_operator.core._spec_record import with_spec_record
 from fedjob_operator.core._turns import take_turns
 from fedjob_operator.core.acceptance import (
     accept,
@@ -64,7 +65,7 @@ from fedjob_operator.core.startup import (
 )
 from fedjob_operator.core.stopping import completion
 from fedjob_protocol.client_api import EvaluationState
-from fedjob_protocol.reasons import ACTIONABLE, NO_MODEL, PERMANENT, RAISED, Reason
+from fedjob_protocol.reasons import ACTIONABLE, NO_MODEL, NO_QUORUM, PERMANENT, RAISED, Reason
 from fedjob_protocol.registration import RETURN_SECONDS
 from fedjob_protocol.round import RoundState
 
@@ -97,7 +98,9 @@ def decide(job: FederatedJob, seen: Observed, now: datetime, *, platform: Platfo
         running_keys = {pod.key_id for pod in seen.pods if pod.phase in (PodPhase.STARTING, PodPhase.READY)}
         due = after(seen.began_at, patience) if seen.began_at and platform.key_id not in running_keys else now
         return Step(status=job.status, actions=uncallable) if now >= due else Step(status=job.status, wake_at=due)
-    return record_ended(context, seen.pods, _own_job(context)).waking(verdicts_due)
+    step = _own_job(context)
+    step = replace(step, status=with_spec_record(context, step.status))
+    return record_ended(context, seen.pods, step).waking(verdicts_due)
 
 
 def _own_job(context: Context) -> Step:
@@ -116,7 +119,7 @@ def _own_job(context: Context) -> Step:
 
 def _with_spec(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status with the values copied from the spec; the total is at least the current round."""
-    if not status.layout and status.condition(ConditionType.ACCEPTED) is None:
+    if not status.layout and not status.federation and status.condition(ConditionType.ACCEPTED) is None:
         return status
     current = status.current_round
     total, generation = max(job.spec.rounds, current.number if current else 0), job.metadata.generation
@@ -137,7 +140,7 @@ def _unfinished(context: Context) -> Step:
     if job.spec.suspend and finishing is None:
         return suspend(without_sites(context))
     if problem := spec_drift(context):
-        return Step(status=judged(context, Reason.INVALID_SPEC, problem))
+        return _await_correction(context, problem)
     if is_suspended(status):
         return check_pods(context) or resume(context, accepted(context))
     if (judgement := accepted(context)) is not status:
@@ -145,11 +148,25 @@ def _unfinished(context: Context) -> Step:
     if (job := as_accepted(job, context.platform)) is not context.job:
         context = replace(context, job=job)
     if status.start_time is None:
+        if context.seen.is_stopped:
+            return failed(context, status, Reason.STOPPED, "stopped by a request")
         if status.startup and status.startup.retry_at:
             return wait_to_retry(context, status.startup)
         if waiting := await_origin(context):
             return waiting
     return (await_admission(context) or _train(with_admitted_members(context))).waking(finishing)
+
+
+def _await_correction(context: Context, problem: str) -> Step:
+    """Hold an accepted job whose spec is invalid, until it is corrected or reaches its active deadline."""
+    status = judged(context, Reason.INVALID_SPEC, problem)
+    if context.platform.fails_at_once:  # the spec of a local run cannot be edited while it runs
+        return failed(context, status, Reason.INVALID_SPEC, problem)
+    deadline = None if is_suspended(status) else _active_until(context, status)
+    if deadline is not None and context.now >= deadline:
+        message = f"the job ran longer than {_active_limit(context)} s; {problem}"
+        return failed(context, status, Reason.ACTIVE_DEADLINE_EXCEEDED, message)
+    return Step(status=status, wake_at=deadline)
 
 
 def _train(context: Context) -> Step:
@@ -217,6 +234,8 @@ def _advance(context: Context) -> Step:
     step = waiting or Step(status=status)
     if status.current_round is not None and not waiting:
         step = drive(context, status.current_round, state)
+        if _waits_in_vain(context, step.status):
+            return failed(context, step.status, *_cause_of_loss(context))
     if context.has_standbys:
         step = step.acting(*appointments(context))
     return _next(context, step) if step.status.current_round is None and not waiting else step
@@ -317,6 +336,28 @@ def _all_given_up(context: Context) -> tuple[Reason, str] | None:
     is_starting = context.platform.has_containers and context.status.start_time is None
     if not is_starting or not pods.lost or not pods.lost.issuperset(pods.wanted):
         return None
+    return _cause_of_loss(context)
+
+
+def _has_no_client_left(context: Context) -> bool:
+    """Return whether a local run has given up all its clients."""
+    pods = context.pods
+    if not context.platform.fails_at_once or has_external(context.job):
+        return False
+    return bool(pods.lost) and pods.lost.issuperset(pods.wanted)
+
+
+def _waits_in_vain(context: Context, status: FederatedJobStatus) -> bool:
+    """Return whether a local run without clients waits for one. A round that has its updates may still end."""
+    progress = status.condition(ConditionType.PROGRESSING)
+    if progress is None or status.current_round is None or not _has_no_client_left(context):
+        return False
+    return progress.reason in NO_QUORUM or progress.reason == Reason.EVALUATION_FAILED
+
+
+def _cause_of_loss(context: Context) -> tuple[Reason, str]:
+    """Return reason and message for a job that has given up all its clients."""
+    pods = context.pods
     end = pods.clients[min(pods.lost)].exit
     reason = end.reason if end and end.reason in ACTIONABLE else Reason.QUORUM_LOST
     return reason, f"all clients are given up; {missing_clients(context)}"
@@ -367,8 +408,7 @@ def _raised_in_evaluation(context: Context) -> tuple[Reason, str] | None:
 def _too_few_left(context: Context) -> tuple[Reason, str] | None:
     """Return reason and message if too many clients are lost for any further round, and the job does not wait."""
     wanted, lost = len(context.pods.wanted), len(context.pods.lost)
-    has_none_left = context.platform.fails_at_once and lost == wanted and not has_external(context.job)
-    if context.spec.round_policy.on_quorum_loss is not OnQuorumLoss.FAIL and not has_none_left:
+    if context.spec.round_policy.on_quorum_loss is not OnQuorumLoss.FAIL and not _has_no_client_left(context):
         return None
     if wanted - lost >= min_clients(context.spec):
         return None

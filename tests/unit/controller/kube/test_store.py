@@ -224,3 +224,13 @@ async def test_a_job_that_cannot_be_deleted_is_retried(api, store, error):
     api.fail("delete", error)
     with pytest.raises(CallError, match="job lab/mnist cannot be deleted"):
         await store.delete(job)
+
+
+async def test_an_unreadable_job_fails_at_its_startup_deadline(api, store):
+    change(api, spec={**document()["spec"], "rounds": "many", "startupDeadlineSeconds": 30})
+    for seconds, phase in [(0, "Pending"), (29, "Pending"), (30, "Failed"), (90, "Failed")]:
+        store.clock = lambda seconds=seconds: at(seconds)
+        with pytest.raises(UnreadableJobError):
+            await store.read()
+        assert api.find(JOBS, "mnist")["status"]["phase"] == phase
+    assert api.find(JOBS, "mnist")["status"]["completionTime"] == "2026-01-01T00:00:30Z"

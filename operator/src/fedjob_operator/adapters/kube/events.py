@@ -18,6 +18,7 @@ from fedjob_operator.api.types import ConditionType, Document, Phase
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator.build.names import MANAGER
 from fedjob_operator.core._disruptions import stop_message
+from fedjob_operator.core._spec_record import EDIT_IGNORED, edit_warning
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import HEALTHY, UNREADY, Reason
 
@@ -65,6 +66,9 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
     use, earlier = (status.condition(ConditionType.GPUS_USED) for status in (after, before))
     if use and use.reason == Reason.GPU_UNUSED and (earlier is None or earlier.reason != use.reason):
         found.append(Change(reason=use.reason, message=use.message, is_warning=True))
+    ignored_edit = edit_warning(after)
+    if ignored_edit and ignored_edit != edit_warning(before):
+        found.append(Change(reason=EDIT_IGNORED, message=ignored_edit, is_warning=True))
     return tuple(found)
 
 

@@ -15,6 +15,8 @@ from fedjob_operator.adapters.kube.client import KubeClient
 from fedjob_operator.adapters.kube.documents import JOBS, JobKey, integer, meta, time, uid_of, version_of
 from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator.adapters.kube.nesting import is_nested
+from fedjob_operator.adapters.kube.volumes import Volumes
+from fedjob_operator.api._accepted_spec import spec_record
 from fedjob_operator.api.problems import problems_of
 from fedjob_operator.api.resolve import has_tls
 from fedjob_operator.api.status import Condition, FederatedJobStatus
@@ -22,8 +24,9 @@ from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, 
 from fedjob_operator.api.v1alpha1 import FederatedJob, ObjectMeta
 from fedjob_operator.build._key_ids import has_ed25519
 from fedjob_operator.core.actions import FindOrigin
+from fedjob_operator.core.conditions import finish
 from fedjob_operator.core.inventory import newest_aggregator
-from fedjob_operator.core.observed import MAX_MESSAGE, OriginSeen, PodPhase, PodView
+from fedjob_operator.core.observed import MAX_MESSAGE, OriginSeen, PodPhase, PodView, after
 from fedjob_operator.core.startup import choose_checkpoint
 from fedjob_operator.ports import CallError, StatusConflictError, StoreUnavailableError, UnreadableJobError
 from fedjob_protocol.credentials import aggregator_key, credential, model_holder
@@ -35,6 +38,7 @@ MAX_PROBLEMS: Final = 5
 MAX_SPEC_BYTES: Final = 256 << 10
 """Largest spec, as JSON: parsing takes up to fifty times as much memory."""
 MAX_SPEC_DEPTH: Final = 50
+_DEADLINES: Final = ("startupDeadlineSeconds", "activeDeadlineSeconds")
 
 
 @dataclass(eq=False)
@@ -68,16 +72,31 @@ class KubeJobStore:
         if self.job is not None and self.job.metadata.resource_version == version_of(document):
             return self.job
         try:
-            self.job = parse(document)
+            self.job = await self._parse(document)
         except UnreadableJobError as error:
             problem = str(error)
         else:
             return self.job
-        # Outside the handler, and without the spec: the error is kept until the job changes, with all it refers to.
+        # Outside the handler, with little of the spec: the error is kept until the job changes, with all it refers to.
         metadata = {name: meta(document).get(name) for name in ("resourceVersion", "generation")}
-        document = {"metadata": metadata, "status": document.get("status")}
+        spec = {name: as_object(document.get("spec")).get(name) for name in ("suspend", *_DEADLINES)}
+        document = {"metadata": metadata, "spec": spec, "status": document.get("status")}
         await self._report(document, problem)
         raise UnreadableJobError(problem)
+
+    async def _parse(self, document: Document) -> FederatedJob:
+        """Parse the resource. If it ran and was edited under an operator before 0.4, its claim has the true spec."""
+        job = parse(document)
+        if job.status.accepted_spec or job.status.start_time is None or job.metadata.generation == 1:
+            return job
+        try:
+            spec = await Volumes(self.api, self.key).spec_of_last_round(job)
+        except ApiError as error:
+            raise StoreUnavailableError(f"the claim of job {self.key} cannot be read: {error}") from error
+        if spec is None:
+            return job
+        restored = parse({**document, "status": {**document["status"], "acceptedSpec": spec_record(spec)}})
+        return restored if restored.ignored_edits else job
 
     async def write_status(self, job: FederatedJob, status: FederatedJobStatus) -> FederatedJob:
         """Replace the status, if the resource is still the version that was read."""
@@ -172,13 +191,13 @@ def _check_size(document: Document) -> None:
 
 
 def refused_status(document: Document, problem: str, now: datetime) -> Document | None:
-    """Return the status that reports an invalid resource; ``None`` if the current one reports it already."""
+    """Return the status that reports an invalid resource; ``None`` if the current one is up to date."""
     status = as_object(document.get("status"))
     conditions = entries(status.get("conditions"))
     before = next((item for item in conditions if item.get("type") == ConditionType.ACCEPTED), {})
     was_refused = before.get("status") == ConditionStatus.FALSE
     if was_refused and (before.get("reason"), before.get("message")) == (Reason.INVALID_SPEC, problem):
-        return None
+        return _expired_status(document, before, now)
     condition = Condition(
         type=ConditionType.ACCEPTED,
         status=ConditionStatus.FALSE,
@@ -190,3 +209,24 @@ def refused_status(document: Document, problem: str, now: datetime) -> Document 
     others = [item for item in conditions if item.get("type") != ConditionType.ACCEPTED]
     told = {"conditions": [dump(condition), *others], "reason": Reason.INVALID_SPEC.value, "message": problem}
     return {"phase": Phase.PENDING.value, **status, **told}
+
+
+def _expired_status(document: Document, refusal: Document, now: datetime) -> Document | None:
+    """Return the status that fails an invalid resource which is still pending at its deadline; else ``None``."""
+    spec = as_object(document.get("spec"))
+    status = as_object(document.get("status"))
+    if status.get("phase") != Phase.PENDING or spec.get("suspend"):
+        return None
+    seconds = min(filter(None, (integer(spec.get(name)) for name in _DEADLINES)), default=None)
+    refused_at = time(refusal.get("lastTransitionTime"))
+    if seconds is None or refused_at is None or now < after(refused_at, seconds):
+        return None
+    message = f"not accepted within {seconds} s: {refusal['message']}"
+    ended = dump(finish(FederatedJobStatus(), failed=True, reason=Reason.INVALID_SPEC, message=message, now=now))
+    return {
+        **status,
+        "phase": Phase.FAILED.value,
+        "message": message,
+        "conditions": [refusal, *ended["conditions"]],
+        "completionTime": ended["completionTime"],
+    }

@@ -22,6 +22,7 @@ from fedjob_operator.adapters.kube.documents import (
     uid_of,
 )
 from fedjob_operator.adapters.kube.errors import ApiRefusedError
+from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import KeptVolume, Recovery
 from fedjob_operator.api.types import Document, WhenDeleted, as_object, entries
 from fedjob_operator.api.v1alpha1 import JOB_LABEL, JOB_UID_LABEL, KIND, ROLE_LABEL, FederatedJob
@@ -101,6 +102,15 @@ class Volumes:
             if error.is_conflict:
                 raise
             log.warning("cannot annotate the job, so a restore may need storage.continueFrom: %s", error)
+
+    async def spec_of_last_round(self, job: FederatedJob) -> FederatedJobSpec | None:
+        """Return the spec that `keep` has recorded for this very job; it lacks the templates of clients."""
+        claim = await self._api.get(CLAIMS, self._key.namespace, claim_name(job, 0))
+        try:
+            record = record_of(claim) if claim else None
+        except ValueError:
+            return None
+        return record.spec if record and record.volume.job_uid == self._key.uid else None
 
     async def take(self, job: FederatedJob) -> VolumeRecord | None:
         """Become the holder of the volume that a new job continues; ``None`` if it starts with an empty one.
