@@ -6,8 +6,11 @@ import json
 import pytest
 from pydantic import ValidationError
 
+from fedjob._engine.preparation import resumed
+from fedjob._local.folder import RunFolder
 from fedjob._manifest.reading import load_manifest
 from fedjob_operator.adapters.kube.events import changes
+from fedjob_operator.adapters.local import JobFile
 from fedjob_operator.api._accepted_spec import spec_in_effect, spec_record
 from fedjob_operator.api.types import Phase, dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -56,7 +59,7 @@ def test_a_swapped_key_has_no_effect_in_any_free_form_field():
     accepted = api_samples.job(**EVERY_FREE_FORM).spec
     text = json.dumps(EVERY_FREE_FORM).replace("first", "second").replace("metadata", "spec")
     edited = api_samples.job(**json.loads(text)).spec
-    spec, ignored = spec_in_effect(spec_record(accepted), edited, is_suspended=False)
+    spec, ignored = spec_in_effect(spec_record(accepted), edited, Phase.RUNNING)
     assert spec == accepted
     assert len(ignored) == 2 * text.count('"second"') + text.count('"spec"')
 
@@ -65,14 +68,14 @@ def test_a_swapped_key_has_no_effect_in_any_free_form_field():
 def test_an_allowed_edit_takes_effect(change):
     record = spec_record(api_samples.job(**change.old).spec)
     edited = api_samples.job(**change.new).spec
-    assert spec_in_effect(record, edited, is_suspended=False) == (edited, ())
+    assert spec_in_effect(record, edited, Phase.RUNNING) == (edited, ())
 
 
 @pytest.mark.parametrize("file", sorted((ROOT / "tests/data/manifests/valid").glob("*.yaml")), ids=lambda f: f.stem)
 def test_a_record_loses_nothing(file):
     accepted = load_manifest(file).spec
     edited = accepted.model_copy(update={"rounds": 77})
-    assert spec_in_effect(spec_record(accepted), edited, is_suspended=False) == (edited, ())
+    assert spec_in_effect(spec_record(accepted), edited, Phase.RUNNING) == (edited, ())
 
 
 def test_an_ignored_edit_is_reported_until_it_is_undone():
@@ -83,6 +86,20 @@ def test_an_ignored_edit_is_reported_until_it_is_undone():
     assert "spec.data.parameters.numSamples, spec.data.parameters.features has no effect" in warning.message
     assert [event.reason for event in changes(job.status, accepted.status)] == ["EditIgnored"]
     assert reconciled(applied(job, data=DATA)).status.warnings is None
+
+
+def test_a_finished_job_keeps_the_settings_that_its_report_describes():
+    complete, _ = settled(JOB.committed(2), seen().aggregator(committed=2), platform=CLUSTER)
+    job = applied(complete, stop={}, clientGroups=[{"name": "clients", "replicas": 1}], ttlSecondsAfterFinished=5)
+    assert job.ignored_edits == ("spec.clientGroups[0].replicas", "spec.stop")
+    assert job.spec == complete.spec.model_copy(update={"ttl_seconds_after_finished": 5})
+
+
+def test_resuming_a_complete_run_leaves_its_spec(tmp_path):
+    complete, _ = settled(JOB.committed(2), seen().aggregator(committed=2))
+    folder = RunFolder(tmp_path)
+    JobFile(folder.job_file).create(complete)
+    assert resumed(JOB.clients(1).build(), folder).spec == folder.load().spec == complete.spec
 
 
 def test_a_template_that_was_swapped_during_a_suspension_stays():

@@ -105,6 +105,10 @@ def resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
         observer().notify("note: a failed run is not resumed; this was its result")
     if wanted.spec == job.spec:
         return job
+    if is_finished(job.status):  # its report describes the spec that ran
+        if packed_like(wanted, job).spec != job.spec:
+            observer().notify("note: the run has ended, so the changes of the manifest have no effect")
+        return job
     if wanted.spec.rounds != job.spec.rounds:
         observer().notify(f"note: spec.rounds: changed from {job.spec.rounds} to {wanted.spec.rounds}")
     if packing_of(wanted.spec) != packing_of(job.spec):  # these entries are about the former processes

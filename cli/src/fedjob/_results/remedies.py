@@ -183,7 +183,9 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
         remedy += " Check that `command` and `args` in `template` start fedjob's program."
     if is_finished(status):
         return remedy if status.model else f"{remedy} Then submit the job again, with `--replace`."
-    if "`template" in remedy and status.phase not in (Phase.PENDING, Phase.SUSPENDED):
+    if "`template" in remedy and status.phase in (Phase.PENDING, Phase.SUSPENDED):
+        return f"{remedy} To change the pods, apply the manifest again."
+    if "`template" in remedy:
         return f"{remedy} To change the pods: `fedjob stop {target}`, apply the manifest, `fedjob resume {target}`."
     if "(given up)" in message:
         return f"{remedy} To try lost clients again: `fedjob stop {target}`, then `fedjob resume {target}`."

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from fedjob_operator.api.spec import FederatedJobSpec
-from fedjob_operator.api.types import Document, dump
+from fedjob_operator.api.types import Document, Phase, dump
 
 ALWAYS: Final = re.compile(
     r"spec\.(?:suspend|rounds|stop|serve|activeDeadlineSeconds|startupDeadlineSeconds|ttlSecondsAfterFinished"
@@ -20,6 +20,8 @@ WHILE_SUSPENDED: Final = re.compile(
     r"spec\.(?:clientGroups\[\d+\]\.(?:gpus|image|template)|evaluation\.(?:gpus|template)|aggregator\.template)"
 )
 """Fields that describe pods, and may be changed while the job is suspended and has none."""
+_UNTIL_THE_END: Final = re.compile(r"spec\.(?:rounds|stop|clientGroups\[\d+\]\.(?:replicas|external\.members))")
+"""The fields of `ALWAYS` that reports describe. A finished job keeps their last values."""
 _ABSENT: Final = object()
 
 
@@ -40,20 +42,22 @@ def checked_record(record: str) -> str:
     return record
 
 
-def spec_in_effect(
-    record: str, edited: FederatedJobSpec, *, is_suspended: bool
-) -> tuple[FederatedJobSpec, tuple[str, ...]]:
+def spec_in_effect(record: str, edited: FederatedJobSpec, phase: Phase) -> tuple[FederatedJobSpec, tuple[str, ...]]:
     """Return the accepted spec with the allowed edits, and the paths of the fields whose edits are ignored.
 
     Args:
         record: The text of ``status.acceptedSpec``.
         edited: The spec that the resource has now.
-        is_suspended: Whether the status says that the job is suspended.
+        phase: The phase in the status.
     """
     if record == spec_record(edited):
         return edited, ()
     accepted = FederatedJobSpec.model_validate_json(record)
-    merge = _Merge(may_change_pods=is_suspended or accepted.suspend or edited.suspend, ignored=[])
+    merge = _Merge(
+        may_change_pods=phase is Phase.SUSPENDED or accepted.suspend or edited.suspend,
+        is_finished=phase in (Phase.COMPLETE, Phase.FAILED),
+        ignored=[],
+    )
     document = merge.value("spec", dump(accepted), dump(edited))
     return FederatedJobSpec.model_validate(document), tuple(merge.ignored)
 
@@ -63,24 +67,29 @@ class _Merge:
     """Chooses between the accepted and the edited value of each field."""
 
     may_change_pods: bool
+    is_finished: bool
     ignored: list[str]
     """Collects the paths of the edits that are left out."""
 
     def value(self, path: str, accepted: Any, edited: Any) -> Any:
         if accepted == edited:
             return accepted
-        if ALWAYS.fullmatch(path):
+        if self._is_allowed(path, accepted, edited):
             return edited
-        if WHILE_SUSPENDED.fullmatch(path):
-            # An edit that the API server can see has passed during a suspension, even if no operator saw that.
-            if self.may_change_pods or not _only_swaps_keys(accepted, edited):
-                return edited
-        elif isinstance(accepted, dict) and isinstance(edited, dict):
+        if isinstance(accepted, dict) and isinstance(edited, dict) and not WHILE_SUSPENDED.fullmatch(path):
             return self._fields(path, accepted, edited)
-        elif path == "spec.clientGroups" and _names(accepted) == _names(edited):
+        if path == "spec.clientGroups" and _names(accepted) == _names(edited):
             return [self.value(f"{path}[{index}]", group, edited[index]) for index, group in enumerate(accepted)]
         self.ignored.append(path)
         return accepted
+
+    def _is_allowed(self, path: str, accepted: object, edited: object) -> bool:
+        if _UNTIL_THE_END.fullmatch(path):
+            return not self.is_finished
+        if WHILE_SUSPENDED.fullmatch(path):
+            # An edit that the API server can see has passed during a suspension, even if no operator saw that.
+            return self.may_change_pods or not _only_swaps_keys(accepted, edited)
+        return ALWAYS.fullmatch(path) is not None
 
     def _fields(self, path: str, accepted: Document, edited: Document) -> Document:
         fields = {}

@@ -9,7 +9,7 @@ from typing_extensions import override
 from fedjob_operator.api._accepted_spec import spec_in_effect
 from fedjob_operator.api.spec import FederatedJobSpec, _ListedSites
 from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import Counter, Label, ObjectName, Phase, Text, Time
+from fedjob_operator.api.types import Counter, Label, ObjectName, Text, Time
 from fedjob_protocol.wire import Answer, Message
 
 GROUP: Final = "fedjob.dev"
@@ -109,7 +109,6 @@ class FederatedJob(Message):
         job = cls.model_validate(document, by_alias=True, by_name=False)
         if job.status.accepted_spec is None:
             return job
-        is_suspended = job.status.phase is Phase.SUSPENDED
-        spec, ignored_edits = spec_in_effect(job.status.accepted_spec, job.spec, is_suspended=is_suspended)
+        spec, ignored_edits = spec_in_effect(job.status.accepted_spec, job.spec, job.status.phase)
         job._ignored_edits = ignored_edits  # noqa: SLF001 - of this class
         return job.model_copy(update={"spec": spec})

@@ -11,6 +11,7 @@ from fedjob._results.description import description, facts, with_unreported
 from fedjob._results.remedies import remedy_for
 from fedjob_operator.adapters.kube.admission import cluster_demands
 from fedjob_operator.adapters.kube.pod_view import view
+from fedjob_operator.api.types import Phase
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.reasons import HEALTHY, Reason
 from fedjob_protocol.round import RoundState
@@ -122,7 +123,9 @@ def test_a_lost_client_is_not_shown_as_a_count():
 def test_a_refused_pod_leads_to_its_repair(refusal, remedy):
     job, _ = settled(ONE, seen().checked(refusal), platform=CLUSTER)
     assert remedy in description(job, "j", EPOCH).remedy
-    assert "`fedjob stop j`, apply" in description(job, "j", EPOCH).remedy
+    assert "apply the manifest again" in description(job, "j", EPOCH).remedy
+    with_pods = job.model_copy(update={"status": job.status.model_copy(update={"phase": Phase.STARTING})})
+    assert "`fedjob stop j`, apply" in description(with_pods, "j", EPOCH).remedy
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from fedjob_operator.adapters.kube.documents import JOBS, JobKey, integer, meta,
 from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator.adapters.kube.nesting import is_nested
 from fedjob_operator.adapters.kube.volumes import Volumes
-from fedjob_operator.api._accepted_spec import spec_record
+from fedjob_operator.api._accepted_spec import spec_in_effect, spec_record
 from fedjob_operator.api.problems import problems_of
 from fedjob_operator.api.resolve import has_tls
 from fedjob_operator.api.status import Condition, FederatedJobStatus
@@ -95,8 +95,11 @@ class KubeJobStore:
             raise StoreUnavailableError(f"the claim of job {self.key} cannot be read: {error}") from error
         if spec is None:
             return job
-        restored = parse({**document, "status": {**document["status"], "acceptedSpec": spec_record(spec)}})
-        return restored if restored.ignored_edits else job
+        # Allowed edits may have followed while the last round was running.
+        spec, ignored_edits = spec_in_effect(spec_record(spec), job.spec, Phase.RUNNING)
+        if not ignored_edits:
+            return job
+        return parse({**document, "status": {**document["status"], "acceptedSpec": spec_record(spec)}})
 
     async def write_status(self, job: FederatedJob, status: FederatedJobStatus) -> FederatedJob:
         """Replace the status, if the resource is still the version that was read."""
