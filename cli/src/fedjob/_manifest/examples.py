@@ -81,7 +81,7 @@ def draft_examples(request: ExamplesRequest) -> Draft:
     if problems := list(builtin_problems(job.spec)):
         raise ManifestError(problems)
     found, privacy = rehearse(without_privacy(job), request.folder), client_privacy(job.spec)
-    if splits := _declare_splits(document["spec"], found.survey):
+    if splits := _declare_splits(as_object(document["spec"]), found.survey):
         choices += splits
         found = rehearse(without_privacy(check_document(document)), request.folder)
     if privacy and not found.survey.errors:

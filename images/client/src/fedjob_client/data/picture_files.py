@@ -205,7 +205,7 @@ def _in_8_bits(picture: "Image", window: Sequence[float] | None) -> "Image":
         if not 0 <= values.min() <= values.max() <= white:
             problem = f"has values outside of 0 to {white}, so white is not known"
             raise UnreadablePictureError(f"{problem}; set data.parameters.window")
-        scaled = values * np.float32(255 / white)
+        scaled: Array = values * np.float32(255 / white)
     elif np.isnan(values).any():
         raise UnreadablePictureError("has values that are not numbers; replace them")
     else:
