@@ -57,6 +57,7 @@ def test_a_further_study_needs_no_new_invitation_or_confirmation(release, folder
 
     with Federation(folder, UPGRADED | {party: release.programs() for party in old.split()}) as federation:
         federation.serve()
+        federation.output("hub", "federation", "remove", NAME, "hill")  # a job would wait for it to join
         for site in SITES:
             federation.join(site)
         federation.draft("second", "weight ~ age + sex")
