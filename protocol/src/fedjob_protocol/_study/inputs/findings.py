@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from fedjob_protocol._study.inputs.flags import OTHER_SHARE, InputFlag, flag_name, sites_by_flag
 from fedjob_protocol._study.inputs.listing import InputKind, StudyInput
 from fedjob_protocol._study.inputs.outline import SiteOutline
-from fedjob_protocol._study.survival.doubts import competing_events
+from fedjob_protocol._study.survival.advice import competing_events
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables import _warnings
 from fedjob_protocol.tables._rules import CODINGS

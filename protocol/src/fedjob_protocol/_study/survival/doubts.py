@@ -12,12 +12,9 @@ from fedjob_protocol._formula.terms import Formula, distinct
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._formula.values import Values
 from fedjob_protocol._study.plan import Plan
+from fedjob_protocol._study.survival.advice import SEPARATE_PERIODS, competing_events
 from fedjob_protocol.errors import shortened
 
-SEPARATE_PERIODS: Final = (
-    "fit two periods as two studies: up to a time T with Surv(pmin(time, T), event & time <= T), "
-    "and after it with the subset time > T"
-)
 _CENSORING: Final = re.compile(
     r"0|no|none|ltfu|unknown|no[\W_]event|event[\W_]free"
     r"|(\d+[\W_]+)?(alive|living|censor|lost|withdr[ae]w|drop|emigrat|moved|end[\W_]of|completed|ongoing).*"
@@ -33,15 +30,6 @@ def survival_doubts(plan: Plan) -> Iterator[str]:
     if _may_compete(_censored_levels(plan)) or _selects_one_cause(formula.outcome, formula.time):
         yield competing_events(formula.outcome.text)
     yield from _outcome_among_terms(formula, formula.time)
-
-
-def competing_events(event: str) -> str:
-    """Return the caveat about an event beside which other outcomes are censored."""
-    return (
-        f"with the event {event}, other outcomes count as censored; if one of them is a competing event, such as "
-        "death before relapse, hazard ratios are cause-specific, and a Kaplan-Meier curve overstates the cumulative "
-        "incidence; do not report the curve as a risk, or count both as the event"
-    )
 
 
 def _censored_levels(plan: Plan) -> list[str]:

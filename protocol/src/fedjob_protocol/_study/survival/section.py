@@ -12,9 +12,9 @@ from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._study.plan import Section
 from fedjob_protocol._study.regression import MAIN
 from fedjob_protocol._study.result import HypothesisTest, Survival, SurvivalCurve
+from fedjob_protocol._study.survival.advice import SEPARATE_PERIODS
 from fedjob_protocol._study.survival.consent import ALLOW, USE_GRID
 from fedjob_protocol._study.survival.cox import MAX_OVERFLOWS, CoxModel
-from fedjob_protocol._study.survival.doubts import SEPARATE_PERIODS
 from fedjob_protocol._study.survival.event_times import EVENT_TIMES
 from fedjob_protocol._study.survival.follow_up import FOLLOW_UP
 from fedjob_protocol._study.survival.kaplan_meier import curve, log_rank, plain_time
