@@ -109,7 +109,7 @@ def _tensors(batch: Any) -> Iterator[Any]:
     elif isinstance(batch, tuple | list | Mapping):
         for item in _items(batch):
             yield from _tensors(item)
-    elif isinstance(batch, Sized) and not isinstance(batch, str | bytes) and getattr(batch, "ndim", 1):
+    elif isinstance(batch, Sized) and not isinstance(batch, str | bytes) and getattr(batch, "ndim", None) != 0:
         yield batch
 
 
