@@ -33,4 +33,4 @@ def check_disclosure(
     check_parameters(NEWTON, parameters)
     excess = f"{parameters} parameters are more than {limits.max_parameter_ratio:g} times this site's {rows} rows"
     rules = [f"statistics.maxParameterRatio: {excess}; {REMEDY}"] * (parameters > limits.max_parameter_ratio * rows)
-    check_limits(rules, columns, limits, small)
+    check_limits(rules, ((key, values, None) for key, values in columns), limits, small, "rows")
