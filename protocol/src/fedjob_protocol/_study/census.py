@@ -13,7 +13,6 @@ from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._patients import (
     count_patients,
-    patients_by_code,
 )
 from fedjob_protocol._study.frame import Frame
 from fedjob_protocol._study.outcome import OUTCOME_CODES, outcome_codes
@@ -105,14 +104,12 @@ class Census:
 
 
 def _level_counts(frame: Frame, node: Node, levels: Levels) -> Any:
-    """Return the rows of each level. A column that is only described may have rare ones, which count as none."""
+    """Return the rows of each level. A column that is only described counts as empty if it has a rare one."""
     least = frame.consent.min_cell
     is_analysed = node.key in {each.key for each in (*frame.selection.formula.variables, frame.selection.by) if each}
     if is_analysed or least == 1 or not frame.has_rare_level(node):
         return np.bincount(frame.codes(node, levels) + 1, minlength=len(levels) + 1)[1:]
-    codes = np.nan_to_num(frame.values[node.key].positions(node, levels) + 1).astype(int)
-    is_common = patients_by_code(codes, frame.patients, len(levels) + 1) >= least
-    return (np.bincount(codes, minlength=len(levels) + 1) * is_common)[1:]
+    return np.zeros(len(levels))
 
 
 def _occurring(node: Node, rows: dict[str, int]) -> dict[str, int]:

@@ -6,9 +6,10 @@ import numpy as np
 import pytest
 
 from fedjob_client._agent.offer.catalogue import site_offer
+from fedjob_protocol.tables.summary import Question
 from tests.support.visits import names, visits
 from tests.unit.client.offer.test_draft import OFFER, Drafted
-from tests.unit.client.site.strict_member import ACCEPTED, SMALL, Member, training
+from tests.unit.client.site.strict_member import ACCEPTED, SMALL, Member, study, training
 
 AT = np.arange(60)
 
@@ -90,3 +91,55 @@ def test_an_earlier_policy_stops_publishing_names(tmp_path, caplog, file):
     if file == "with ids":
         assert published.data["patients"].columns[0].categories == ("normal", "vegan")
         assert "data.patients.group names them; set it to 'patient_id'" in caplog.text
+
+
+def without_ids(columns):
+    return {name: cells for name, cells in columns.items() if name != "patient_id"}
+
+
+@pytest.mark.parametrize("title", ["surname", "who"])
+def test_names_that_the_catalogue_withholds_reach_no_survey(tmp_path, title):
+    columns = without_ids(visits(each=12, **{title: names(60)}))
+    entry = {"offer": {title: {"categories": names(60).tolist()}, "pulse": {}}}
+    assert Member(tmp_path, columns, entry=entry).answer("pulse ~ .").startswith("offer: ")
+    assert Member(tmp_path, columns, entry=entry | {"categorical": [title]}).answer("pulse ~ .") == ACCEPTED
+    summary = Member(tmp_path, columns).join(study("pulse ~ .")).trainer.summary(Question())
+    assert "Kim" not in summary.model_dump_json()
+
+
+@pytest.mark.parametrize("declared", [[], ["who"]])
+def test_a_long_list_needs_a_group_or_a_declaration(tmp_path, caplog, declared):
+    columns = {"who": np.repeat(names(60), 6), "pulse": visits()["pulse"]}
+    entry = {"offer": {"who": {"categories": names(60).tolist()}}, "categorical": declared}
+    published = site_offer(Member(tmp_path, columns, entry=entry).site, tmp_path / "state")
+    assert ("Kim" in published.model_dump_json()) == bool(declared)
+    assert ("may identify patients" in caplog.text) != bool(declared)
+
+
+def test_a_requested_list_is_published_without_a_group(tmp_path):
+    columns = without_ids(visits(300, 1, town=np.resize(names(30), 300)))
+    site = Drafted(tmp_path, columns, f"{OFFER}.town.kind=Category")
+    assert len(site.columns["town"][1]) == 30
+    assert site.answer("pulse ~ town") == ACCEPTED
+
+
+@pytest.mark.parametrize("title", ["study_id", "id"])
+def test_a_vague_identifier_changes_no_kind(tmp_path, caplog, title):
+    columns = without_ids(visits(240, 1, centre=np.resize(names(12), 240), **{title: np.arange(240) % 12}))
+    member = Member(tmp_path, columns, entry={"offer": {"centre": {"kind": "Category"}, "pulse": {}}})
+    assert member.answer("pulse ~ centre") == ACCEPTED
+    assert repr(title) in caplog.text
+    assert entry_of(Drafted(tmp_path, None)).get("group") != "study_id"
+
+
+@pytest.mark.parametrize("group", ["patient_id", "nhs_number"])
+def test_long_numbers_that_behave_as_ids_are_not_offered(tmp_path, group):
+    columns = visits(nhs_number=4_000_000_000 + 7919 * AT, who=names(60))
+    site = Drafted(tmp_path, columns if group == "patient_id" else without_ids(columns))
+    assert (entry_of(site)["group"], [*site.columns]) == (group, ["age", "height", "arm", "ill", "pulse"])
+
+
+def test_the_agent_warns_of_repeated_patients_in_csv(tmp_path, caplog):
+    published = site_offer(Member(tmp_path, visits(), entry={"name": "csv"}).site, tmp_path / "state")
+    assert published.data["patients"].rows is None
+    assert "set it to 'patient_id'" in caplog.text

@@ -257,3 +257,28 @@ def test_a_described_column_confirms_no_guess_at_its_rare_value(tmp_path):
 
     assert answers("rabies") == answers("plague")
     assert member.answer("ill ~ cause", describe=["cause"]).startswith(SMALL)
+
+
+@pytest.mark.parametrize("cells", [("1", "0"), ("rabies", "none"), ("7.5", "")])
+def test_a_described_column_does_not_tell_the_size_of_its_small_group(tmp_path, cells):
+    def summary(having):
+        member = Member(tmp_path, visits(finding=np.where(having > AT, *cells)), entry=GROUP)
+        return member.join(study("pulse ~ age", describe=["finding"])).trainer.summary(Question())
+
+    assert summary(1) == summary(3) != summary(5)
+
+
+@pytest.mark.parametrize(
+    ("job", "expected"),
+    [
+        (study("pulse ~ age"), 1),
+        (study("pulse ~ age", describe=["crp"]), 8),
+        (study("pulse ~ crp", subset="rank < 40"), 8),
+        (study("pulse ~ age", subset="rank > 0"), 8),
+        (training("linear", label="crp"), 8),
+    ],
+)
+def test_a_report_learns_to_hide_the_gaps_and_exclusions_of_few_patients(tmp_path, job, expected):
+    columns = visits(rank=AT, crp=np.where(AT == 7, np.nan, AT * 7 % 23 + 0.5))
+    member = Member(tmp_path, columns, entry=GROUP, trainers=TRAINERS)
+    assert member.join(job).trainer.summary(Question()).patient_rows == expected

@@ -8,8 +8,11 @@ import numpy as np
 
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.tables._small_groups import withheld_columns
 from fedjob_client.tables._strict.sample import cells_of, is_binary
+from fedjob_client.tables.cells import gaps
 from fedjob_client.tables.site_table import Rows, SiteTable
+from fedjob_protocol._formula.evaluation import evaluate
 from fedjob_protocol._patients import (
     has_repeats,
     patients_by_code,
@@ -29,29 +32,34 @@ def patient_rows(site: SiteTable, train: Rows, test: Rows, limits: Disclosure) -
     """Return `SiteSummary.patient_rows`: the most rows per patient in any cell that has few patients, rounded up."""
     if not (has_repeats(train.patients) or has_repeats(test.patients)):
         return None
-    if not limits.allow_small_groups:  # the site refuses or withholds such cells itself
-        return 1
     most = 1.0
-    for cells, patients in _partitions(site, train, test):
+    for cells, patients in _partitions(site, train, test, limits):
         sizes = patients_by_code(cells, patients)
         is_small = (sizes > 0) & (sizes < max(limits.min_cell, MIN_CELL))
         most = (np.bincount(cells)[is_small] / sizes[is_small]).max(initial=most)
     return min(1 << math.ceil(math.log2(most)), MAX_PATIENT_ROWS)
 
 
-def _partitions(site: SiteTable, train: Rows, test: Rows) -> Iterator[tuple[Array, Array | None]]:
+def _partitions(site: SiteTable, train: Rows, test: Rows, limits: Disclosure) -> Iterator[tuple[Array, Array | None]]:
     """Yield the ways in which a report divides rows, each as the cell and the patient of each row."""
     patients = train.patients
     frame: Frame | None = getattr(site, "frame", None)
     if frame is not None:
-        variables = [(values.data, values.kind == "Category") for values in frame.values.values()]
+        withheld = withheld_columns(site, limits.min_cell)
+        shown = (frame.values[node.key] for node in frame.selection.variables if withheld.isdisjoint(node.columns))
+        variables = [(values.data, values.kind == "Category") for values in shown]
         by = frame.selection.by
         arms = None if by is None else cells_of([frame.values[by.key].data])
-        yield np.isin(np.arange(frame.offered), frame.rows).astype(int), frame.offered_patients
+        yield from ((cells, frame.offered_patients) for cells in _flow(frame))
     else:
         columns = [column for column in (train.outcome, *site.features) if column.kind not in UNUSABLE]
         variables = [(column.values[train.numbers], column.kind is Kind.CATEGORY) for column in columns]
         arms = None
+        stage = gaps(train.label).astype(int)  # otherwise 0, for a row that is dropped for its gaps
+        stage[train.numbers] = 2
+        if test.label is train.label:
+            stage[test.numbers] = 3
+        yield stage, train.table.patients
         if test.outcome.kind is Kind.CATEGORY:
             yield test.outcome.values[test.numbers], test.patients
     for values, is_category in variables:
@@ -59,6 +67,17 @@ def _partitions(site: SiteTable, train: Rows, test: Rows) -> Iterator[tuple[Arra
             yield cells, patients
             if arms is not None:
                 yield cells_of([arms, cells]), patients
+
+
+def _flow(frame: "Frame") -> Iterator[Array]:
+    """Yield the offered rows by their fate, and by the gaps in each column."""
+    subset = frame.selection.parameters.subset
+    is_eligible = (
+        np.ones(frame.offered, bool) if subset is None else evaluate(subset, frame.columns).numbers(subset) == 1
+    )
+    yield cells_of([is_eligible, np.isin(np.arange(frame.offered), frame.rows)])
+    for key in {key for node in frame.selection.required for key in node.columns} & frame.columns.keys():
+        yield (is_eligible & np.isnan(frame.columns[key].data)).astype(int)
 
 
 def _cells(values: Array, patients: Array | None, *, is_category: bool) -> Iterator[Array]:

@@ -29,6 +29,12 @@ def small_groups(site: SiteTable, train: Rows, inputs: Iterable[Column], offer: 
     return found
 
 
+def withheld_columns(site: SiteTable, cell: int) -> set[str]:
+    """Return the keys of the columns that a study only describes, and of which no figure leaves for a small group."""
+    described = (column for column in site.features if column.key in site.only_described)
+    return {column.key for column in described if _has_small_group(column, site.train, cell)}
+
+
 def _has_small_group(column: Column, rows: Rows, cell: int) -> bool:
     filled = rows.where(~gaps(column))
     is_rarely_filled = len(filled.numbers) < len(rows.numbers) and 0 < filled.patient_count < cell

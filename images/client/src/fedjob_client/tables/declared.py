@@ -77,7 +77,7 @@ def summary_figures(site: SiteTable, blank: SiteSummary, summary: SiteSummary) -
         own |= {told.leak.value: 1} if told.leak else {}
         column = sources.get(place) or train.table.columns[declared.key]
         rows = _rows_by_level(column, train.numbers)
-        if rows and declared.key in site.only_described:  # a flag for a declared value would confirm a guess at it
+        if declared.key in site.only_described:  # a flag for a declared value would confirm a guess at it
             own["unlisted_rare"] = int(told.has_rare)
             rows.clear()
         own |= _level_figures(declared, told, rows, fills=place == "outcome/")

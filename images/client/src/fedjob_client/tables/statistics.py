@@ -12,6 +12,7 @@ from fedjob_client.errors import ColumnError, RefusedError
 from fedjob_client.tables._gap_leaks import gaps_tell_label
 from fedjob_client.tables._patient_rows import patient_rows
 from fedjob_client.tables._signs import Inspection
+from fedjob_client.tables._small_groups import withheld_columns
 from fedjob_client.tables._strict.sample import cells_of
 from fedjob_client.tables.cells import as_category, gaps
 from fedjob_client.tables.site_table import Rows, SiteTable
@@ -75,13 +76,14 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
     check_rows(len(train.numbers), limits, patients)
     design, cell = site.design, limits.min_cell
     outcome = None if design.outcome in (Outcome.SURVIVAL, Outcome.NONE) else train.outcome.values[train.numbers]
+    withheld = withheld_columns(site, cell)
     inspection = Inspection(site, train, limits, logs=question == Question())
 
     def told(column: Column, label: Array | None = None) -> ColumnSummary:
+        if column.key in withheld:
+            return _without_figures(column)
         own = replace(column, values=column.values[train.numbers])
-        # Such a column may have rare values at a strict site, whose answer must not confirm a guess at them.
-        known = () if column.key in site.only_described else question.known.get(column.key, ())
-        part = _column(own, label, known, cell, patients)
+        part = _column(own, label, question.known.get(column.key, ()), cell, patients)
         may_leak = design.outcome is not Outcome.NONE and part.missing and part.leak is not Leak.REPEATS
         if may_leak and gaps_tell_label(gaps(own), train.outcome.values[train.numbers], cell, patients):
             part = part.model_copy(update={"leak": Leak.SEPARATES})
@@ -119,6 +121,15 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         found = f"a survey takes {MAX_COLUMNS} columns, and {MAX_SUMMARY_BYTES} bytes of names and values"
         raise ColumnError(f"{found}; the table has {len(site.features)} columns; list some in data.parameters.ignore")
     return summary
+
+
+def _without_figures(column: Column) -> ColumnSummary:
+    """Tell only that a column has a small group: even its common values would give the size of that."""
+    is_number = column.kind is Kind.NUMBER
+    name = column.name[:MAX_KEY]
+    return ColumnSummary(
+        key=column.key, name=name, kind=column.kind, is_masked=is_number, has_rare=True, has_unknown=True
+    )
 
 
 def _unheeded_split(site: SiteTable) -> str | None:

@@ -18,6 +18,7 @@ from fedjob_client.data.reading.keys import name_key
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.site import BUILT_IN, Site
 from fedjob_client.site._column_offer import by_name
+from fedjob_client.site._columns import offered_columns
 from fedjob_client.site._examples import set_parameters
 from fedjob_client.site.offers import EXAMPLES, OUTCOME, _has_parquet, declared_format, is_built_in
 from fedjob_client.site.policy_file import _parsed, _site_of, check_record_rules
@@ -139,6 +140,7 @@ def with_data(
         check_named_texts(policy, name)
     profiles = read_profiles(policy, policy.data)
     proposals = [change for name in added if name in profiles for change in _roles(policy, name, profiles[name])]
+    proposals += [change for name in added if name in profiles for change in _requested(policy, name, profiles[name])]
     if proposals := [change for change in proposals if Change(change.path, None) not in declined]:
         document = changed(document, proposals)
         policy = _site_of(document, file)
@@ -232,6 +234,15 @@ def _roles(policy: Site, name: str, profile: FileProfile) -> Iterable[Change]:
         yield Change(("data", name, "group"), profile.likely_group)
     if profile.likely_split is not None and not profile.split_parts_patients and not given & {"heldOut", "testPath"}:
         yield Change(("data", name, "split"), profile.likely_split)
+
+
+def _requested(policy: Site, name: str, profile: FileProfile) -> Iterable[Change]:
+    """Declare those categories ordinary that a draft would leave out, but that the owner has put into the offer."""
+    offered = {*map(name_key, offered_columns(policy.data[name]))}
+    doubtful = (column for key, column in profile.columns.items() if key in offered and column.caution)
+    if requested := [column.name for column in doubtful if column.kind is Kind.CATEGORY]:
+        listed = set_parameters(policy.data[name].model_extra).get("categorical", ())
+        yield Change(("data", name, "categorical"), [*listed, *requested])
 
 
 def _named_columns(document: Document, names: Iterable[str]) -> Iterable[Change]:

@@ -11,13 +11,11 @@ from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading._terms import ColumnTerms
 from fedjob_client.site import Site
 from fedjob_client.site._columns import column_terms, listed_kinds
-from fedjob_client.site.offers import EXAMPLES, declared_format, is_built_in
+from fedjob_client.site.offers import CSV, EXAMPLES, declared_format, is_built_in
 from fedjob_protocol.tables.summary import TABLE, Kind
 from fedjob_protocol.wire import Line, Message
 
 NPZ: Final = "npz"
-MAX_LISTED: Final = 20
-"""Most values of a column, or classes, that a draft publishes without being asked."""
 READING_SECONDS: Final = 1800.0
 
 
@@ -54,6 +52,10 @@ class ColumnProfile(Message):
     """Why a draft leaves it out, although it has numbers or categories."""
     identifies: bool = False
     """True if its values seem to stand for patients, so that none may be published."""
+    has_unchecked_list: bool = False
+    """True if it has many categories, and the policy neither names the patient nor declares the column ordinary."""
+    is_numeric_id: bool = False
+    """True if it has long numbers that behave like the ids of patients."""
     personal_values: tuple[Line, ...] = ()
     """The policy's categories that ``minCell`` rows have, but fewer patients."""
 
@@ -113,7 +115,7 @@ def read_profiles(policy: Site, names: Iterable[str], *, only_counts: bool = Fal
 def _is_readable(policy: Site, name: str) -> bool:
     reader = declared_format(policy, name)
     is_surveyed = reader == TABLE or (reader in EXAMPLES and is_built_in(policy, name))
-    return reader == NPZ or (is_surveyed and policy.statistics is not None)
+    return reader in (NPZ, CSV) or (is_surveyed and policy.statistics is not None)
 
 
 def _in_child(queries: dict[str, FileQuery]) -> bytes:

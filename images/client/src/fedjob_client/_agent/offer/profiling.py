@@ -10,9 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_client._agent.offer.personal_columns import has_names, personal_content, stand_ins
 from fedjob_client._agent.offer.profiles import (
-    MAX_LISTED,
     NPZ,
     PROFILES,
     QUERIES,
@@ -29,21 +27,29 @@ from fedjob_client.data.npz import read_array
 from fedjob_client.data.reading import _roles
 from fedjob_client.data.reading._margins import _UNIT
 from fedjob_client.data.reading._offered import as_stated, contradiction, value_counts, with_terms
+from fedjob_client.data.reading._personal import (
+    MAX_CODES,
+    has_id_form,
+    identifies_patients,
+    personal_content,
+    second_ids,
+    stand_ins,
+)
 from fedjob_client.data.reading._recoding import recoded
-from fedjob_client.data.reading._terms import ColumnTerms
+from fedjob_client.data.reading._terms import MAX_LISTED, ColumnTerms
 from fedjob_client.data.reading.columns import Columns
 from fedjob_client.data.reading.formats import read_grid
 from fedjob_client.data.reading.grid import Grid, distinct
 from fedjob_client.data.reading.header import SAMPLE_ROWS
 from fedjob_client.data.reading.keys import folded, key_among, name_key, value_key
 from fedjob_client.data.reading.limits import check_limit
-from fedjob_client.data.reading.options import Wanted
+from fedjob_client.data.reading.options import FileFormat, Wanted
 from fedjob_client.data.reading.reader import naming
 from fedjob_client.data.reading.table import Column
 from fedjob_client.data.table import TableParameters
 from fedjob_client.errors import ClientError, DataError
 from fedjob_client.site._examples import class_names
-from fedjob_client.site.offers import EXAMPLES
+from fedjob_client.site.offers import CSV, EXAMPLES
 from fedjob_client.tables._example_table import ExampleTable
 from fedjob_client.tables._signs import missing_codes
 from fedjob_client.tables.cells import gaps
@@ -59,8 +65,6 @@ from fedjob_protocol.tables._rules import ENOUGH_ROWS
 from fedjob_protocol.tables.summary import IMAGES, MAX_COLUMNS, NO, UNUSABLE, YES, Kind
 from fedjob_protocol.wire import integral
 
-MAX_CODES: Final = 12
-"""Whole numbers with more values are measurements."""
 _ANSWERS: Final = {NO: "no", YES: "yes"}
 
 
@@ -70,6 +74,8 @@ def profiles_json(queries: bytes) -> bytes:
 
 
 def _file(query: FileQuery) -> FileProfile:
+    if query.format == CSV:
+        return _csv(query)
     try:
         path = Path(local_copy(query.path))
         if query.format == NPZ:
@@ -80,6 +86,23 @@ def _file(query: FileQuery) -> FileProfile:
             return _table(path, query)
     except ClientError as error:
         return FileProfile(problem=str(error))
+
+
+def _csv(query: FileQuery) -> FileProfile:
+    """Look only for repeated patients. The site's own trainer may read a file that this reader cannot."""
+    given = query.parameters
+    form = FileFormat(**{name: value for name, value in given.items() if name in FileFormat.model_fields})
+    wanted = Wanted(only=frozenset(), allows_short_rows=True).with_roles(given.get("group"))
+    released = {name_key(name) for name in (given.get("label"), *(given.get("features") or ())) if name is not None}
+    try:
+        grid = read_grid(Path(local_copy(query.path)), form, wanted, [])
+        grid, likely = _with_patients(grid, form, wanted, released, [])
+    except ClientError:
+        return FileProfile()
+    if grid.patients is None:
+        return FileProfile()
+    likely_group = None if likely is None else grid.name(likely)
+    return FileProfile(patients=patient_total(grid.rows, grid.patients), likely_group=likely_group)
 
 
 def _examples(path: Path, query: FileQuery) -> FileProfile:
@@ -157,23 +180,36 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
     published = frozenset(key for key, each in query.offered.items() if each.categories) if query.only_counts else None
     wanted = replace(wanted, ignored=ignored, numeric=numeric, only=published, allows_idle_rules=query.only_counts)
     grid = recoded(raw, settings, wanted, [])
-    grid, likely_group = _with_patients(grid, settings, wanted, released, notes)
+    grid, likely = _with_patients(grid, settings, wanted, released, notes)
     keys = [name_key(grid.name(place)) for place in range(len(grid.columns))]
     identifiers = {key for key, each in terms.items() if each.kind is Kind.IDENTIFIER}
     grid = with_terms(grid, {place: terms[key] for place, key in enumerate(keys) if key in identifiers})
-    cells = Columns(grid, settings, notes)
+    # As in a job, a mere guess at the patient changes no column's kind.
+    judged = grid if likely is None or _roles.means_person(grid, likely) else replace(grid, patients=None)
+    cells = Columns(judged, settings, notes)
     split = _split_place(grid, cells, wanted.split, query.path)
     likely_split = split if wanted.split is None and split is not None and keys[split] not in released else None
-    columns = _columns(grid, cells, terms, released, query.min_cell)
+    columns, usable = _columns(grid, cells, terms, released, query.min_cell)
+    suspects = stand_ins(usable) if judged.patients is None else second_ids(usable, judged.patients)
+    for key in usable.keys() - released:
+        columns[key] = _with_caution(columns[key], usable[key], is_stand_in=key in suspects)
+        listed = max(len(usable[key].levels), len(terms.get(key, ColumnTerms()).categories or ()))
+        columns[key] = columns[key].model_copy(
+            update={"has_unchecked_list": wanted.group is None and listed > MAX_LISTED}
+        )
+    patients = grid.patients
+    if patients is None and (numeric_ids := [key for key, column in columns.items() if column.is_numeric_id]):
+        likely = keys.index(numeric_ids[0])
+        patients = _roles.patient_keys(grid, likely, settings, [])
     if split is not None and keys[split] not in released:
         columns[keys[split]] = columns[keys[split]].model_copy(update={"caution": "marks training and test rows"})
     return FileProfile(
         rows=grid.rows,
         columns=columns,
-        patients=None if grid.patients is None else patient_total(grid.rows, grid.patients),
-        likely_group=likely_group,
+        patients=None if patients is None else patient_total(grid.rows, patients),
+        likely_group=None if likely is None else grid.name(likely),
         likely_split=None if likely_split is None else grid.name(likely_split),
-        split_parts_patients=split is not None and _roles.parts_patients(cells.texts(split), grid.patients),
+        split_parts_patients=split is not None and _roles.parts_patients(cells.texts(split), patients),
         has_header=grid.header is not None,
         begins_with_row=grid.header is None and grid.line_of(0) == 1,
         has_doubtful_header=bool(raw.header) and settings.header is None and _has_row_as_names(raw),
@@ -182,9 +218,9 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
 
 
 def _with_patients(
-    grid: Grid, settings: TableParameters, wanted: Wanted, released: Collection[str], notes: list[str]
-) -> tuple[Grid, str | None]:
-    """Return the grid with the policy's patients, or else the likely ones, and `FileProfile.likely_group`."""
+    grid: Grid, settings: FileFormat, wanted: Wanted, released: Collection[str], notes: list[str]
+) -> tuple[Grid, int | None]:
+    """Return the grid with the policy's patients, or else the likely ones, and the position of a guessed column."""
     if wanted.group is not None:
         place = _roles.place_of(grid, wanted.group, "group")
         patients = _roles.patient_keys(grid, place, settings, notes)
@@ -196,7 +232,9 @@ def _with_patients(
     if wanted.group is not None and not _roles.is_repeated(identifiers[likely]):
         return grid, None
     patients = _roles.patient_keys(grid, likely, settings, [])
-    return _roles.by_patient(grid.changed(likely, kind=Kind.IDENTIFIER), patients), grid.name(likely)
+    if _roles.means_person(grid, likely):
+        grid = grid.changed(likely, kind=Kind.IDENTIFIER)
+    return _roles.by_patient(grid, patients), likely
 
 
 def _split_place(grid: Grid, cells: Columns, key: str | None, source: str) -> int | None:
@@ -221,7 +259,8 @@ def _has_row_as_names(grid: Grid) -> bool:
 
 def _columns(
     grid: Grid, cells: Columns, terms: Mapping[str, ColumnTerms], released: Collection[str], cell: int
-) -> dict[str, ColumnProfile]:
+) -> tuple[dict[str, ColumnProfile], dict[str, Column]]:
+    """Return the profile of each column, and the cells of those with numbers or categories."""
     keys = [name_key(grid.name(place)) for place in range(len(grid.columns))]
     counts = Counter(keys)
     profiles = {}
@@ -240,10 +279,7 @@ def _columns(
         profiles[key] = _column(grid, place, column, terms.get(key), cell)
         if column.kind in (Kind.NUMBER, Kind.CATEGORY):
             usable[key] = column
-    suspects = stand_ins(usable, MAX_CODES) if grid.patients is None else set()
-    for key in usable.keys() - {*released}:
-        profiles[key] = _with_caution(profiles[key], usable[key], is_stand_in=key in suspects)
-    return profiles
+    return profiles, usable
 
 
 def _with_caution(profile: ColumnProfile, column: Column, *, is_stand_in: bool) -> ColumnProfile:
@@ -252,13 +288,17 @@ def _with_caution(profile: ColumnProfile, column: Column, *, is_stand_in: bool) 
     caution = None
     if content := personal_content(column):
         caution = f"seems to have {content}"
+    elif is_stand_in and has_id_form(column):
+        return profile.model_copy(update={"caution": "seems to have the ids of patients", "is_numeric_id": True})
     elif is_stand_in and column.kind is Kind.NUMBER:
         return profile.model_copy(update={"common": ()})
     elif is_stand_in:
         caution = "may stand for patients, since each of its values comes with the same values in other columns"
     elif is_long:
         caution = f"has more than {MAX_LISTED} values, which may identify patients"
-    return profile.model_copy(update={"caution": caution, "identifies": has_names(column) or (is_stand_in and is_long)})
+    return profile.model_copy(
+        update={"caution": caution, "identifies": identifies_patients(column, is_stand_in=is_stand_in)}
+    )
 
 
 def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, cell: int) -> ColumnProfile:

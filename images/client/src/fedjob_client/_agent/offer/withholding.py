@@ -8,6 +8,7 @@ from fedjob_client.data.reading.keys import name_key
 from fedjob_client.site import Site
 from fedjob_client.site._columns import offered_columns
 from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
+from fedjob_protocol.tables.summary import Kind
 
 
 def without_personal_values(offer: SiteOffer, profiles: Mapping[str, FileProfile]) -> SiteOffer:
@@ -26,11 +27,15 @@ def patient_warnings(policy: Site, name: str, profile: FileProfile) -> Iterator[
         yield "require.recordPrivacy protects single rows, but patients have several; keep one row of each"
     for column_name, offered in offered_columns(policy.data[name]).items():
         column = profile.columns.get(name_key(column_name))
-        if column is None or not offered.categories:
+        if column is None or not (offered.categories or column.kind is Kind.CATEGORY):
             continue
         if column.identifies:
             remedy = f"remove it from {entry}.offer, or if that is a mistake, list it in {entry}.categorical"
             yield f"{column_name!r} seems to identify patients, so the catalogue leaves it out; {remedy}"
+        elif column.has_unchecked_list and offered.categories:
+            problem = f"the many values of {column_name!r} may identify patients"
+            remedy = f"set {entry}.group, remove the column, or if they are harmless, list it in {entry}.categorical"
+            yield f"{problem}, so the catalogue lacks them, although a job can learn them; {remedy}"
         elif column.personal_values:
             yield f"the catalogue leaves out values of {column_name!r} that few patients have; remove them from {entry}"
     if profile.label and profile.label.personal_values:
@@ -54,4 +59,6 @@ def _data_set(data: OfferedDataSet, profile: FileProfile) -> OfferedDataSet:
 
 
 def _common(listed: tuple[str, ...] | None, column: ColumnProfile) -> tuple[str, ...] | None:
+    if column.has_unchecked_list:
+        return None
     return tuple(value for value in listed or () if value not in column.personal_values) or None

@@ -11,6 +11,7 @@ import numpy as np
 from fedjob_client.data._listing import keys_of
 from fedjob_client.data._split_column import Side, is_split_column, side_of
 from fedjob_client.data.dataset import Array
+from fedjob_client.data.reading._terms import MAX_LISTED
 from fedjob_client.data.reading.columns import Columns
 from fedjob_client.data.reading.grid import Grid, distinct, is_text
 from fedjob_client.data.reading.keys import name_key
@@ -24,6 +25,7 @@ MAX_WITHOUT_ID: Final = 0.1
 _FIRST_ROWS: Final = 20
 _PERSON_ID: Final = re.compile(rf"mrn|ssn|pseudonym|{_PERSON}|(.* )?{_PERSON}{_NUMBERED}|id {_PERSON}")
 _PERSON_NAME: Final = re.compile(r"patient|(pat|pt|patient|patienten|participant|person|full) ?name")
+_OTHER_ID: Final = re.compile(rf"(seq|study|case|fall){_NUMBERED}")
 _WHOLE_NUMBER: Final = re.compile(r"^0*(\d+)(\.0)?$")
 
 
@@ -82,7 +84,14 @@ def likely_group(grid: Grid, identifiers: Mapping[int, Array], released: Collect
     filled = [place for place in candidates if (identifiers[place] < 0).mean() <= MAX_WITHOUT_ID]
     ids = [place for place in filled if _is_named(grid, place, _PERSON_ID)]
     repeating = [place for place in filled if is_repeated(identifiers[place])]
+    # A few values of study_id or case_no are more likely studies or kinds of cases.
+    repeating = [at for at in repeating if identifiers[at].max() >= MAX_LISTED or not _is_named(grid, at, _OTHER_ID)]
     return min(ids or repeating, key=lambda place: identifiers[place].max(), default=None)
+
+
+def means_person(grid: Grid, place: int) -> bool:
+    """Return whether the name of a column clearly says that it identifies people, unlike ``id``."""
+    return _is_named(grid, place, _PERSON_ID) or _is_named(grid, place, _PERSON_NAME)
 
 
 def is_repeated(codes: Array) -> bool:

@@ -7,6 +7,8 @@ from typing import Final
 from fedjob_client.data.reading.keys import key_among, value_key
 from fedjob_protocol.tables.summary import Kind
 
+MAX_LISTED: Final = 20
+"""Most values of a column, or classes, that a site publishes without being asked."""
 CONTENTS: Final = {
     Kind.NUMBER: "numbers",
     Kind.CATEGORY: "categories",

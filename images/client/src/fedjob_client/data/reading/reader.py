@@ -1,6 +1,7 @@
 """Read a table. pyarrow starts a thread when it is imported, so this module leaves that until after a fork."""
 
 import importlib
+import logging
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -20,6 +21,8 @@ from fedjob_protocol.tables.summary import MAX_COLUMNS, MAX_NOTES, UNUSABLE, Kin
 
 if TYPE_CHECKING:
     from fedjob_client.data.reading.grid import Grid
+
+_log = logging.getLogger(__name__)
 
 
 def load_libraries() -> None:
@@ -57,7 +60,7 @@ def naming(source: str) -> Iterator[None]:
 def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, notes: list[str]) -> Table:
     """Return the columns of some cells; raise `DataError` without the name of their source."""
     from fedjob_client.data.reading import _roles  # noqa: PLC0415
-    from fedjob_client.data.reading._identifying import refuse_identifying  # noqa: PLC0415
+    from fedjob_client.data.reading._identifying import refuse_identifying, with_names_as_identifiers  # noqa: PLC0415
     from fedjob_client.data.reading._recoding import recoded  # noqa: PLC0415
     from fedjob_client.data.reading._user_ids import user_keys  # noqa: PLC0415
     from fedjob_client.data.reading.columns import Columns  # noqa: PLC0415
@@ -68,6 +71,7 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
     places = {key: place for key, place in used.items() if wanted.includes(key)}
     identifiers = _roles.identifier_codes(grid, settings)
     grid, patients, likely_group = _with_patients(grid, identifiers, settings, wanted, notes)
+    grid = with_names_as_identifiers(grid, places.values(), settings, wanted)
     grid = _as_offered(grid, places, settings, wanted)
     kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
     check = partial(refuse_identifying, grid, form=settings, wanted=wanted, lists=("categorical", "numeric"))
@@ -134,7 +138,9 @@ def _with_patients(
     likely = _roles.likely_group(grid, identifiers, wanted.released or ())
     if grid.patients is not None or likely is None or not _roles.is_repeated(identifiers[likely]):
         return grid, patients, None
-    if is_member:  # even if its policy names no column, a survey must not list the names of its patients
+    if is_member:
+        _log.warning("by column %r, patients seem to have several rows; if so, name it as group", grid.name(likely))
+    if is_member and _roles.means_person(grid, likely):  # even without group, a survey must not list their names
         grid = _roles.by_patient(grid, _roles.patient_keys(grid, likely, settings, []))
     return grid, patients, name_key(grid.name(likely))
 

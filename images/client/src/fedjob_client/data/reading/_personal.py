@@ -7,10 +7,14 @@ from typing import Final
 import numpy as np
 
 from fedjob_client.data.dataset import Array
+from fedjob_client.data.reading._terms import MAX_LISTED
 from fedjob_client.data.reading.kinds import _PERSON, _words
 from fedjob_client.data.reading.table import Column
 from fedjob_protocol.tables.summary import Kind
 
+MAX_CODES: Final = 12
+"""Whole numbers with more values are measurements."""
+_ID_DIGITS: Final = 6
 _NAME: Final = re.compile(rf"({_PERSON} ?)?((full|first|last|given|family|fore|sur|vor|nach) ?)?name|initials")
 _CONTACT: Final = re.compile(
     r"(.* )?(zip ?(code)?|post(al)? ?code|plz|postleitzahl|add?resse?|street|(tele)?phone|telefon|e ?mail)"
@@ -40,7 +44,28 @@ def personal_content(column: Column) -> str | None:
     return None
 
 
-def stand_ins(columns: Mapping[str, Column], most_codes: int) -> set[str]:
+def identifies_patients(column: Column, *, is_stand_in: bool) -> bool:
+    """Return whether no value of a category may leave the site, given whether it is one of the `stand_ins`."""
+    return has_names(column) or (is_stand_in and len(column.levels) > MAX_LISTED)
+
+
+def has_id_form(column: Column) -> bool:
+    """Return whether a column has long whole numbers of one length in every row."""
+    if column.kind is not Kind.NUMBER or not (column.values % 1 == 0).all():
+        return False
+    digits = len(f"{column.values.min():.0f}")
+    return digits >= _ID_DIGITS and digits == len(f"{column.values.max():.0f}")
+
+
+def second_ids(columns: Mapping[str, Column], patients: Array) -> set[str]:
+    """Return the keys of the columns that give each of the known patients another long number."""
+    count = len(np.unique(patients))
+    numbers = {key: column.values for key, column in columns.items() if has_id_form(column)}
+    constant = (key for key, values in numbers.items() if _follow(patients, values[:, None]).all())
+    return {key for key in constant if len(np.unique(numbers[key])) == count}
+
+
+def stand_ins(columns: Mapping[str, Column]) -> set[str]:
     """Return the keys of the columns whose values behave like patients with several rows, whatever their names.
 
     Each value of such a column always comes with the same values in two or more other columns, of which one has nearly
@@ -55,15 +80,17 @@ def stand_ins(columns: Mapping[str, Column], most_codes: int) -> set[str]:
     sample = matrix[_sample_rows(len(matrix))]
     suspects = set()
     for place, key in enumerate(keys):
-        has_list = columns[key].kind is Kind.CATEGORY or sizes[place] <= most_codes
-        if not has_list or not 3 <= sizes[place] <= len(matrix) / 3:
+        has_list = columns[key].kind is Kind.CATEGORY or sizes[place] <= MAX_CODES
+        may_be_id = has_id_form(columns[key])
+        if not (has_list or may_be_id) or not 3 <= sizes[place] <= len(matrix) / 3:
             continue
         followers = np.flatnonzero(_follow(sample[:, place], sample) & (sizes <= sizes[place]))
         followers = followers[followers != place]
         followers = followers[_follow(matrix[:, place], matrix[:, followers])]
-        varied = followers[sizes[followers] > max(2, min(sizes[place] / 2, most_codes))]
-        if len(followers) >= 2 and len(varied):
-            suspects |= {key, *(keys[follower] for follower in varied if sizes[follower] <= most_codes)}
+        varied = followers[sizes[followers] > max(2, min(sizes[place] / 2, MAX_CODES))]
+        has_twin = may_be_id and (sizes[followers] == sizes[place]).any()
+        if has_twin or (len(followers) >= 2 and len(varied)):
+            suspects |= {key, *(keys[follower] for follower in varied if sizes[follower] <= MAX_CODES)}
     return suspects
 
 
