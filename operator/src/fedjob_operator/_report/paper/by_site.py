@@ -29,6 +29,8 @@ def site_table(
             variable = variable.model_copy(update={"levels": tuple(levels)})
         if variable.name not in known and any(row.overall.count is None for row in variable.levels):
             continue  # the events, or a variable that is computed from it, could give its hidden levels
+        if variable.name not in known and any(part.is_masked and part.has_unknown for part in column.values()):
+            continue  # a site has withheld all its figures, so even its count of gaps is unknown
         few = {
             site
             for site, part in column.items()
