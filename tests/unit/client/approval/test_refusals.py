@@ -6,8 +6,10 @@ import pytest
 
 from fedjob_client._agent.approval.desk import Desk
 from fedjob_client._agent.jobs import SiteJobs
-from fedjob_client.errors import GpuUnavailableError
+from fedjob_client.command import SiteOptions
+from fedjob_client.errors import GpuUnavailableError, SettingsError
 from fedjob_client.program._refusal_reporter import RefusalReporter
+from fedjob_client.site._mandate import MANDATE_VARIABLE
 from fedjob_client.site._outgoing import Outgoing
 from fedjob_protocol.process import utc_now
 from tests.unit.client.approval.hospital import a_study, an_analysis
@@ -137,3 +139,15 @@ async def test_of_two_accepted_jobs_on_similar_rows_only_one_answers(site):
             assert await second.refusal(second.survey() | {"jobUid": "second"}) is None
         assert "allowSimilarRows" in await first.refusal(first.survey())
         assert "allowSimilarRows" in await first.refusal(first.survey(hasValues=True))
+
+
+async def test_a_member_works_beside_the_absent_file_of_other_data(site, monkeypatch):
+    file = site.folder.policy_file
+    file.write_text(file.read_text().replace('"data": {', '"data": {"lab": {"path": "gone.csv"}, '))
+    with pytest.raises(SettingsError, match="no file or folder"):
+        SiteOptions(file=file).read()
+    monkeypatch.setenv(MANDATE_VARIABLE, "mandate.json")
+    site.policy = SiteOptions(file=file).read()
+    async with member_for(site, a_study("ill ~ age")) as member:
+        assert await member.take() is None
+        assert await member.refusal(member.survey()) is None
