@@ -13,10 +13,10 @@ PYTEST := KUBECONFIG=/dev/null $(BIN)/python -m pytest --numprocesses $(WORKERS)
 unexport PYTHONDONTWRITEBYTECODE
 QUICK := -m "not slow"
 SUITES := test test-slow test-contract test-install test-stores test-adapters test-lowest test-compile test-references test-r test-api test-platforms test-chart e2e test-faults e2e-faults
-TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,torch torch_steps torch_tensors vectorized_refusals record_gradients \
-  pretrained chat_tokens unusual_bases) tests/adapters/test_released.py::test_trainers_continue_with_their_stored_optimizers
+TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,torch_defaults torch_steps torch_tensors vectorized_comparison \
+  vectorized_refusals pretrained chat_tokens unusual_bases) tests/adapters/test_released.py::test_trainers_continue_with_their_stored_optimizers
 REFUSAL_TESTS := $(addprefix tests/unit/client/,approval offer site) tests/integration/agent/test_running.py \
-  $(patsubst %,tests/integration/federation/test_%.py,budget code mandates)
+  $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals)
 LOWEST_TESTS := $(addprefix tests/unit/,protocol client/data client/tables controller/kube repo/test_library_internals.py) \
   tests/contract tests/released/test_algorithms.py tests/released/test_federation.py
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
