@@ -130,6 +130,24 @@ async def test_rows_are_used_up_by_the_first_task(site, has_task):
         assert ("allowSimilarRows" in (await member.take() or "")) == has_task
 
 
+async def test_a_study_learns_the_number_of_rows_only_once_they_are_in_the_history(site):
+    async with member_for(site, a_study("ill ~ age")) as member:
+        assert await member.take() is None
+        assert member.last.get("examples") is None
+        assert await member.refusal(member.survey()) is None
+        assert await member.take() is None
+        assert member.last["examples"] > 0
+
+
+async def test_a_training_that_has_learnt_the_number_of_rows_is_in_the_history(site):
+    async with member_for(site, an_analysis()) as member:
+        assert await member.take() is None
+        assert member.last["examples"] > 0
+    drop_last_row(site)
+    async with member_for(site, an_analysis(), uid="second") as member:
+        assert "allowSimilarRows" in await member.take()
+
+
 async def test_of_two_accepted_jobs_on_similar_rows_only_one_answers(site):
     async with member_for(site, a_study("ill ~ age")) as first:
         assert await first.take() is None

@@ -92,6 +92,9 @@ async def info(request: Request) -> Response:
         return answer(service.last_info)
     config = None if loaded is None else loaded.config
     backend, problem = _placement(service)
+    data = {} if loaded is None else data_info(loaded)
+    if service.guard and service.guard.pending_rows.writes:
+        data["examples"] = None  # two studies that never enter the history could differ by one patient
     service.last_info = ClientInfo(
         job_uid=config.job_uid if config else None,
         role=config.role if config else Role.TRAINER,
@@ -103,7 +106,7 @@ async def info(request: Request) -> Response:
         # A member keeps it to itself: it describes the site's machine, and may quote an exception.
         device_problem=problem[:MAX_MESSAGE] if problem and not service.is_outside else None,
         **({} if loaded is None or service.is_outside else gpu_use(loaded.config, loaded.trainer)),
-        **({} if loaded is None else data_info(loaded)),
+        **data,
     )
     return answer(service.last_info)
 

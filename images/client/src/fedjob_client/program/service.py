@@ -229,7 +229,8 @@ class Service:
         )
 
     def _load(self, config: ClientConfig) -> Loaded:
-        if self.guard is None:
+        # Any other job tells its number of rows at once, for the weights, and so enters the history at once.
+        if self.guard is None or study_in(config) is None:
             return load_job(config, self.settings)
         self.guard.pending_rows.writes.clear()  # of an earlier try, which has failed
         return JobLoader(config, self.settings, _make_history=self.guard.pending_rows.history).load(config)
