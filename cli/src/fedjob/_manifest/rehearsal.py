@@ -33,6 +33,8 @@ class Rehearsal(Answer):
     """Of a formula: its model and rows, without estimates."""
     proposals: dict[str, dict[str, str]] = Field(default={})
     """By client group: the columns that seem to be its ``group`` and its ``split``."""
+    personal: dict[str, str] = Field(default={})
+    """By key: the content of each column that seems to be personal at some site, and that the job does not name."""
 
 
 def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path: str = "") -> Rehearsal:

@@ -103,9 +103,10 @@ def draft(request: Request) -> Draft:
     drafted = _for_formula if request.study else _for_label
     found = drafted(request)
     request, proposals = _with_proposals(request, found.rehearsal.proposals)
-    if proposals:
+    request, omissions = _without_personal(request, found.rehearsal.personal)
+    if proposals or omissions:
         found = drafted(request)
-        found = replace(found, choices=(*proposals, *found.choices))
+        found = replace(found, choices=(*proposals, *omissions, *found.choices))
     _check_single_records(found)
     # Only now are model and strategy known, with which an overridden setting of the training has to agree.
     problems = local_problems(check_document(found.document))
@@ -127,11 +128,42 @@ def _with_proposals(request: Request, proposals: Mapping[str, Mapping[str, str]]
         names = sorted({*columns.values()})
         if len(columns) == len(proposals) and len(names) == 1:
             parameters[role] = names[0]
+            setting = repr(names[0])
         else:
             for site, column in columns.items():
                 sites.setdefault(site, {})[role] = column
-        notes.append(f"data.parameters.{role} is {shortened([*map(repr, names)], 5)}, as {reason}")
+            setting = _by_site(columns, [*proposals])
+        notes.append(f"data.parameters.{role} is {setting}, as {reason}")
     return replace(request, parameters=parameters, sites=sites), notes
+
+
+def _by_site(columns: Mapping[str, str], sites: Sequence[str]) -> str:
+    """Say which site gets which column, and which gets none."""
+    parts = []
+    for name in dict.fromkeys(columns.values()):
+        having = [site for site, column in columns.items() if column == name]
+        parts.append(f"{name!r} at {shortened(having, 5)}")
+    text = shortened(parts, 5, " and ")
+    if others := [site for site in sites if site not in columns]:
+        text += f" (none was chosen for {shortened(others, 5)})"
+    return text
+
+
+def _without_personal(request: Request, personal: Mapping[str, str]) -> tuple[Request, list[str]]:
+    """Return a request that ignores personal columns, given the content of each, and a note on them."""
+    if not personal or any("parameters.ignore=" in override for override in request.overrides):
+        return request, []
+
+    def ignoring(parameters: Mapping[str, Any]) -> dict[str, Any]:
+        ignored = parameters.get("ignore") or ()
+        return {**parameters, "ignore": [*dict.fromkeys([*ignored, *personal])]}
+
+    # A site's list replaces the job's.
+    sites = {site: ignoring(given) if "ignore" in given else given for site, given in request.sites.items()}
+    columns = shortened([f"{key!r} ({content})" for key, content in personal.items()], 20)
+    remedy = "to use one, move it to data.parameters.categorical or numeric"
+    note = f"data.parameters.ignore lists columns that seem to be personal: {columns}; {remedy}"
+    return replace(request, parameters=ignoring(request.parameters), sites=sites), [note]
 
 
 def _check_single_records(drafted: Draft) -> None:

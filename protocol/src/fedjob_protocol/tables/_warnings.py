@@ -106,6 +106,12 @@ def repeated(sites: str, names: Sequence[str], design: Design) -> str:
     return f"{sites}: {found}, and make held-out metrics too good; {remedy}"
 
 
+def without_group(sites: str, others: str) -> str:
+    """Describe sites that count rows, beside others that count patients with several rows."""
+    problem = f"each row counts as another patient, although patients have several rows at {others}"
+    return f"{sites}: {problem}; name the patient's column in data.parameters.group (a member does that in its policy)"
+
+
 def unmatched(name: str, near: Sequence[str]) -> str:
     """Describe an entry of ``ignore``, with the similar columns that are in use."""
     remedy = f"did you mean {shortened(near, 3)}?" if near else "correct or remove it"

@@ -170,6 +170,10 @@ def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite]
     if repeating := {site.name: site.summary.repeated for site in sites if site.summary.repeated}:
         names = sorted({repr(key) for keys in repeating.values() for key in keys})
         yield _warnings.repeated(shortened([*repeating], 5), names, sites[0].summary.design)
+    grouped = [site.name for site in sites if site.summary.patient_rows]
+    ungrouped = [site.name for site in sites if site.summary.patient_rows is None and site.name not in repeating]
+    if grouped and ungrouped and not sites[0].summary.design.data_set:
+        yield _warnings.without_group(shortened(ungrouped, 5), shortened(grouped, 5))
     if model_traits(model).is_regression and any(site.summary.patient_rows for site in sites):
         yield _warnings.DEPENDENT_ROWS
     for key in sorted(set.intersection(*({*(site.summary.unmatched or ())} for site in sites))):

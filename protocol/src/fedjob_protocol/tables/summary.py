@@ -157,7 +157,7 @@ class SiteSummary(Answer):
     """Pictures that cannot be read, or examples without a text or an answer. They are left out."""
     min_cell: Count = MIN_CELL
     patient_rows: Count | None = Field(default=None, exclude_if=is_absent)
-    """Set if by ``group`` some patient has several rows: the rows that a report takes for one patient when it hides
+    """Set with ``group``; 0 if no patient has several rows. Else the rows that a report takes for one when it hides
     small counts. It is a power of two, and 1 unless the site tells figures of groups with few patients."""
     is_partition: bool = False
     """True if the site is a part of a file that all clients share."""

@@ -57,7 +57,7 @@ def survey_layout(blank: SiteSummary) -> list[str]:
 
 def with_patient_rows(figures: dict[str, int], patient_rows: int | None) -> dict[str, int]:
     """Return a site's vector with `SiteSummary.patient_rows`, in a form whose sum shows the largest one."""
-    if patient_rows is None:
+    if not patient_rows:
         return figures
     return figures | {_PATIENT_ROWS: 1 << _SITE_BITS * patient_rows.bit_length()}
 

@@ -1,10 +1,11 @@
-"""Propose the parameters ``group`` and ``split`` for a table, for `fedjob init`."""
+"""Propose the parameters ``group``, ``split`` and ``ignore`` for a table, for `fedjob init`."""
 
 from fedjob_client.data.dataset import path_of
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.options import Wanted
 from fedjob_client.data.reading.reader import read_table
 from fedjob_client.errors import DataError
+from fedjob_client.tables._personal_columns import personal_columns
 from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.site_table import SiteTable
 from fedjob_protocol._patients import count_patients, patient_total
@@ -28,6 +29,12 @@ def proposed_roles(site: SiteTable) -> dict[str, str]:
     if len(roles) == 2 and _parts_patients(site, roles["group"], roles["split"]):
         del roles["group"]  # a split by time may mean that; the survey goes on warning of it
     return roles
+
+
+def proposed_ignore(site: SiteTable) -> dict[str, str]:
+    """Return the content of each personal column by its key, unless the job names the column."""
+    named = site.frame.selection.parameters.selection().read if isinstance(site, StudyTable) else frozenset()
+    return {key: content for key, content in personal_columns(site).items() if key not in named}
 
 
 def _parts_patients(site: SiteTable, group: str, split: str) -> bool:

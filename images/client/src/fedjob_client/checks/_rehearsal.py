@@ -11,7 +11,7 @@ from typing import Final
 
 from pydantic import Field
 
-from fedjob_client.checks._proposals import proposed_roles
+from fedjob_client.checks._proposals import proposed_ignore, proposed_roles
 from fedjob_client.data.shared import SharedData
 from fedjob_client.errors import ClientError, DataError
 from fedjob_client.local._simulation import run_rounds
@@ -64,6 +64,8 @@ class Result(Message):
     census: StudyResult | None = None
     proposals: dict[str, dict[str, str]] = Field(default={})
     """By client group: the columns that seem to be its ``group`` and its ``split``."""
+    personal: dict[str, str] = Field(default={})
+    """By key: the content of each column that seems to be personal at some site, and that the job does not name."""
 
 
 class _Sites:
@@ -150,6 +152,7 @@ def run(request: Request) -> Result:
     trainers, groups = {}, [config.group for config in request.clients]
     load = _Sites().load
     proposals = {}
+    personal: dict[str, str] = {}
     for config in request.clients:
         name = config.group if groups.count(config.group) == 1 else config.name
         try:
@@ -163,7 +166,8 @@ def run(request: Request) -> Result:
         trainers[name] = trainer
         if config.group not in proposals:
             proposals[config.group] = proposed_roles(trainer.site)
-    return _surveyed(request, trainers).model_copy(update={"proposals": proposals})
+            personal |= proposed_ignore(trainer.site)
+    return _surveyed(request, trainers).model_copy(update={"proposals": proposals, "personal": personal})
 
 
 def _surveyed(request: Request, trainers: Mapping[str, TableTrainer]) -> Result:

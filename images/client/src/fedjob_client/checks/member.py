@@ -189,6 +189,8 @@ def _figures(summary: SiteSummary) -> Iterator[str]:
     for column in filter(None, (summary.time, *summary.columns)):
         yield f"  {column.name}: {_column(column, summary.min_cell)}"
     yield from (f"  {key}: that patients have several rows" for key in summary.repeated or ())
+    if summary.patient_rows == 0:
+        yield "  that each patient has one row"
     if summary.patient_rows:
         yield "  that patients have several rows; every limit counts patients"
     if (summary.patient_rows or 0) > 1:

@@ -18,7 +18,7 @@ from fedjob_client.data.reading.encoding import as_utf8
 from fedjob_client.data.reading.formats import unpacked
 from fedjob_client.data.reading.grid import Grid
 from fedjob_client.data.reading.keys import name_key
-from fedjob_client.data.reading.kinds import _fewest_patients
+from fedjob_client.data.reading.kinds import _fewest_patients, _is_patient_index
 from fedjob_client.data.reading.limits import check_limit
 from fedjob_client.data.reading.objects import text_of
 from fedjob_client.errors import ColumnError, DataError
@@ -126,7 +126,7 @@ class JsonLines:
             for name in (name for name in values if _key(name) not in names):
                 names[_key(name)] = text_of(name)
                 check_limit(len(names), MAX_COLUMNS, "different names or more", "expected the same in every line")
-                if _fewest_patients(name):
+                if _fewest_patients(name) or _is_patient_index(name):
                     cells[_key(name)] = [""] * row
             for key, column in cells.items():
                 column.append(text_of(by_key.get(key)))

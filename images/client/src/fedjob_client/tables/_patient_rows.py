@@ -31,7 +31,7 @@ MAX_PATIENT_ROWS: Final = 1 << 15
 def patient_rows(site: SiteTable, train: Rows, test: Rows, limits: Disclosure) -> int | None:
     """Return `SiteSummary.patient_rows`: the most rows per patient in any cell that has few patients, rounded up."""
     if not (has_repeats(train.patients) or has_repeats(test.patients)):
-        return None
+        return None if site.design.data_set or site.settings.group is None else 0
     most = 1.0
     for cells, patients in _partitions(site, train, test, limits):
         sizes = patients_by_code(cells, patients)

@@ -11,6 +11,7 @@ from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import ColumnError, RefusedError
 from fedjob_client.tables._gap_leaks import gaps_tell_label
 from fedjob_client.tables._patient_rows import patient_rows
+from fedjob_client.tables._personal_columns import personal_warnings
 from fedjob_client.tables._signs import Inspection
 from fedjob_client.tables._small_groups import withheld_columns
 from fedjob_client.tables._strict.sample import cells_of
@@ -94,6 +95,7 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
 
     trained = told(train.label)
     label = _with_held_out(trained, test, question, names_all=names_all)
+    warnings = [*train.table.warnings, *test.table.warnings, *personal_warnings(site)]
     summary = SiteSummary(
         design=design,
         rows=len(train.numbers),
@@ -110,7 +112,7 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         time=None if design.time is None else told(train.table.columns[design.time]),
         columns=tuple(told(column, outcome) for column in site.features[:MAX_COLUMNS]),
         notes=tuple(dict.fromkeys([*train.table.notes, *test.table.notes]))[:MAX_NOTES],
-        warnings=tuple(dict.fromkeys([*train.table.warnings, *test.table.warnings]))[:MAX_NOTES] or None,
+        warnings=tuple(dict.fromkeys(warnings))[:MAX_NOTES] or None,
         split_column=_unheeded_split(site),
         repeated=tuple(inspection.repeated())[:MAX_NOTES] or None,
         unmatched=tuple(site.unmatched[:MAX_NOTES]) or None,

@@ -2,6 +2,7 @@
 
 import errno
 import os
+import shlex
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -133,8 +134,21 @@ def _check_fit(policy: Site, name: str, profile: FileProfile | None) -> None:
         return
     named = [*offered_columns(policy.data[name]), *(policy.data[name].model_extra or {}).get("ignore", ())]
     if lacking := sorted({*map(name_key, named)} - profile.columns.keys()):
+        _check_not_renamed(policy, name, profile, lacking[0])
         remedy = "correct the name, or in the same command set its `from` or --unset it"
         raise DataError(f"nothing was changed: the file of {name} has no column {lacking[0]!r}; {remedy}")
+
+
+def _check_not_renamed(policy: Site, name: str, profile: FileProfile, key: str) -> None:
+    """Refuse an entry of ``offer`` or ``ignore`` that has the old name of a renamed column."""
+    renamed = [column for column in profile.columns.values() if name_key(column.former_name) == key]
+    if not renamed:
+        return
+    remedy = f"remove the old name from {Change(('data', name, 'ignore'), None).key}"
+    for offered in offered_columns(policy.data[name]):
+        if name_key(offered) == key:
+            remedy = f"add --unset {shlex.quote(Change(('data', name, 'offer', offered), None).key)}"
+    raise DataError(f"nothing was changed: column {key!r} is renamed to {renamed[0].name!r} by `from`; {remedy}")
 
 
 def _columns_with(

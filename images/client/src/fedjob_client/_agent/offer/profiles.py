@@ -54,6 +54,10 @@ class ColumnProfile(Message):
     """True if its values seem to stand for patients, so that none may be published."""
     has_unchecked_list: bool = False
     """True if it has many categories, and the policy neither names the patient nor declares the column ordinary."""
+    personal_content: str | None = None
+    """What it seems to have, such as postcodes, unless the policy declares it to be ordinary."""
+    former_name: str = ""
+    """Its name in the file, if a rule renames it."""
     is_numeric_id: bool = False
     """True if it has long numbers that behave like the ids of patients."""
     personal_values: tuple[Line, ...] = ()

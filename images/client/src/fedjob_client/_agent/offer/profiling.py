@@ -191,8 +191,11 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
     likely_split = split if wanted.split is None and split is not None and keys[split] not in released else None
     columns, usable = _columns(grid, cells, terms, released, query.min_cell)
     suspects = stand_ins(usable) if judged.patients is None else second_ids(usable, judged.patients)
+    id_keys = {
+        keys[place] for place, codes in _roles.identifier_codes(grid, settings).items() if codes.max() >= MAX_LISTED
+    }
     for key in usable.keys() - released:
-        columns[key] = _with_caution(columns[key], usable[key], is_stand_in=key in suspects)
+        columns[key] = _with_caution(columns[key], usable[key], is_stand_in=key in suspects, is_id=key in id_keys)
         listed = max(len(usable[key].levels), len(terms.get(key, ColumnTerms()).categories or ()))
         columns[key] = columns[key].model_copy(
             update={"has_unchecked_list": wanted.group is None and listed > MAX_LISTED}
@@ -282,11 +285,14 @@ def _columns(
     return profiles, usable
 
 
-def _with_caution(profile: ColumnProfile, column: Column, *, is_stand_in: bool) -> ColumnProfile:
+def _with_caution(profile: ColumnProfile, column: Column, *, is_stand_in: bool, is_id: bool) -> ColumnProfile:
     """Add the reason not to offer a column, or not to list its values, if there is one."""
     is_long = len(column.levels) > MAX_LISTED
     caution = None
-    if content := personal_content(column):
+    content = personal_content(column)
+    if is_id and content is None:
+        content = "the ids of patients"
+    if content:
         caution = f"seems to have {content}"
     elif is_stand_in and has_id_form(column):
         return profile.model_copy(update={"caution": "seems to have the ids of patients", "is_numeric_id": True})
@@ -297,13 +303,23 @@ def _with_caution(profile: ColumnProfile, column: Column, *, is_stand_in: bool) 
     elif is_long:
         caution = f"has more than {MAX_LISTED} values, which may identify patients"
     return profile.model_copy(
-        update={"caution": caution, "identifies": identifies_patients(column, is_stand_in=is_stand_in)}
+        update={
+            "caution": caution,
+            "personal_content": content,
+            "identifies": identifies_patients(column, is_stand_in=is_stand_in),
+        }
     )
 
 
 def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, cell: int) -> ColumnProfile:
     problem = terms and contradiction(column, terms, grid.patients)
-    found = ColumnProfile(name=column.name, kind=column.kind, problem=problem, identifies=column.kind in UNUSABLE)
+    found = ColumnProfile(
+        name=column.name,
+        kind=column.kind,
+        problem=problem,
+        identifies=column.kind in UNUSABLE,
+        former_name=grid.facts_of(place).former_name,
+    )
     if column.kind not in (Kind.NUMBER, Kind.CATEGORY):
         return found
     values, is_number = column.values[~gaps(column)], column.kind is Kind.NUMBER

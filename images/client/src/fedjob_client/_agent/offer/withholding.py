@@ -27,6 +27,10 @@ def patient_warnings(policy: Site, name: str, profile: FileProfile) -> Iterator[
         yield "require.recordPrivacy protects single rows, but patients have several; keep one row of each"
     for column_name, offered in offered_columns(policy.data[name]).items():
         column = profile.columns.get(name_key(column_name))
+        if column and column.personal_content and not column.identifies:
+            declaration = "numeric" if column.kind is Kind.NUMBER else "categorical"
+            remedy = f"remove it from {entry}.offer, or to keep it, list it in {entry}.{declaration}"
+            yield f"{column_name!r} is offered, but seems to have {column.personal_content}; {remedy}"
         if column is None or not (offered.categories or column.kind is Kind.CATEGORY):
             continue
         if column.identifies:

@@ -17,8 +17,23 @@ MAX_CODES: Final = 12
 _ID_DIGITS: Final = 6
 _NAME: Final = re.compile(rf"({_PERSON} ?)?((full|first|last|given|family|fore|sur|vor|nach) ?)?name|initials")
 _CONTACT: Final = re.compile(
-    r"(.* )?(zip ?(code)?|post(al)? ?code|plz|postleitzahl|add?resse?|street|(tele)?phone|telefon|e ?mail)"
+    r"(.* )?(zip|post(al)? ?(code|cd)|postal|plz|postleitzahl|add?resse?|addr|street|(tele)?phone|telefon|e ?mail)"
+    r"( ?(code|cd|no|nr|num|line))?( ?[0-9])?"
 )
+_CONTACT_VALUE: Final = re.compile(r"[A-Z]{1,2}\d[A-Z\d]? \d[A-Z]{2}|[A-Z]\d[A-Z] \d[A-Z]\d|\S+@\S+\.\w+")
+"""British and Canadian postcodes, and addresses for email."""
+_OTHER_NAME: Final = re.compile(r"(.* )?((first|last|middle|maiden|given|sur) ?(name|nm)|[fl]name|name (first|last))")
+_STAFF: Final = re.compile(
+    r"(.* )?(attending|physician|doctor|surgeon|clinician|consultant|nurse|midwife|radiologist|\w*arzt)( name| nm| md)?"
+    r"|(.* )?(provider|prov|gp) (name|nm)"
+)
+_STAFF_NAME: Final = re.compile(
+    r"(?!(?i:.*\b(yes|no|none|never|other|unknown|(fe)?male|senior|junior|resident|fellow|trainee|registrar|consultant"
+    r"|attending|specialist|nurse|\w+(ologist|ology|ician))\b))[^\W\d_a-z]\D{2,}"
+)
+"""A capitalised word that is neither an answer nor a profession."""
+_TITLED_NAME: Final = re.compile(r"((Dr|Prof|Mrs?|Ms)[. ]|(DR|PROF)\.) ?[^\W\d]\D+|\D+, ?(MD|M\.D\.|RN)")
+_SHORT_DATED: Final = re.compile(r"(.* )?(dt|dttm|datetime)")
 _BIRTH: Final = re.compile(r"(.* )?(born|birth ?(day|date|dt)?|dob|geboren|geburtstag)")
 _LARGEST_MEASURE: Final = 10_000
 """Above a year of birth, and a weight at birth in grams."""
@@ -32,16 +47,52 @@ def has_names(column: Column) -> bool:
 
 
 def personal_content(column: Column) -> str | None:
-    """Return what a column of numbers or categories seems to have, if its name says that this is personal."""
+    """Return what a column of numbers or categories seems to have, if its name or its values are personal."""
     words = _words(column.name)
-    largest = np.nanmax(column.values)
-    if has_names(column):
+    largest = np.fmax.reduce(column.values, initial=0)
+    if has_names(column) or _has_other_names(column):
         return "names"
+    if _mostly_match(column, _CONTACT_VALUE):
+        return "postcodes or contact details"
     if _CONTACT.fullmatch(words) and largest > 1:  # not only whether a patient has one
         return "postcodes or contact details"
     if _BIRTH.fullmatch(words) and largest > _LARGEST_MEASURE:
         return "dates of birth"
+    if column.kind is Kind.NUMBER and largest > _LARGEST_MEASURE and _has_dates(column):
+        return "dates"
     return None
+
+
+def are_compact_dates(numbers: Array) -> bool:
+    """Return whether nearly all of some different numbers are dates such as 20240131, perhaps followed by a time."""
+    for time_digits in (0, 4, 6):
+        years, rest = np.divmod(numbers // 10**time_digits, 10_000)
+        months, days = np.divmod(rest, 100)
+        are_dates = np.isin(years, range(1900, 2100)) & np.isin(months, range(1, 13)) & np.isin(days, range(1, 32))
+        if are_dates.mean() >= 0.9:  # the others may be codes for a gap
+            return True
+    return False
+
+
+def _has_dates(column: Column) -> bool:
+    numbers = np.unique(column.values[column.values > 0][:_SAMPLE_ROWS])
+    are_serial = _SHORT_DATED.fullmatch(_words(column.name)) and numbers.min() > _LARGEST_MEASURE
+    return bool(are_serial) or are_compact_dates(numbers)
+
+
+def _has_other_names(column: Column) -> bool:
+    """Return whether a category seems to name people, such as the staff. Unlike `has_names`, this stops no job."""
+    if column.kind is not Kind.CATEGORY:
+        return False
+    words = _words(column.name)
+    if _STAFF.fullmatch(words) and _mostly_match(column, _STAFF_NAME):
+        return True
+    return bool(_OTHER_NAME.fullmatch(words)) or _mostly_match(column, _TITLED_NAME)
+
+
+def _mostly_match(column: Column, pattern: re.Pattern[str]) -> bool:
+    matches = sum(bool(pattern.fullmatch(text[:100])) for text in column.spellings)
+    return 2 * matches > len(column.spellings)
 
 
 def identifies_patients(column: Column, *, is_stand_in: bool) -> bool:

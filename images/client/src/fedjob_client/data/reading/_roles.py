@@ -12,10 +12,11 @@ from fedjob_client.data._listing import keys_of
 from fedjob_client.data._split_column import Side, is_split_column, side_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading._terms import MAX_LISTED
+from fedjob_client.data.reading._unnamed_ids import NEARLY_ALL, unnamed_id
 from fedjob_client.data.reading.columns import Columns
 from fedjob_client.data.reading.grid import Grid, distinct, is_text
 from fedjob_client.data.reading.keys import name_key
-from fedjob_client.data.reading.kinds import _NUMBERED, _PERSON, _words
+from fedjob_client.data.reading.kinds import _NUMBERED, _PATIENT_INDEX, _PERSON, _words
 from fedjob_client.data.reading.options import FileFormat
 from fedjob_client.errors import DataError
 from fedjob_protocol._patients import has_repeats
@@ -32,6 +33,10 @@ _WHOLE_NUMBER: Final = re.compile(r"^0*(\d+)(\.0)?$")
 def place_of(grid: Grid, key: str, parameter: str, *, is_secret: bool = False) -> int:
     """Return the position of the column that a parameter names; raise `DataError` unless there is exactly one."""
     places = [place for place in range(len(grid.columns)) if name_key(grid.name(place)) == key]
+    renamed = [place for place, facts in grid.facts.items() if facts.former_name and name_key(facts.former_name) == key]
+    if renamed and not places and not is_secret:
+        new_name = grid.name(renamed[0])
+        raise DataError(f"column {key!r} is renamed by `from`; set data.parameters.{parameter} to {new_name!r}")
     if len(places) != 1:
         problem = "two columns" if places else "no column"
         name = "" if is_secret else f" {key!r}"
@@ -66,12 +71,27 @@ def identifier_codes(grid: Grid, form: FileFormat) -> dict[int, Array]:
     identifiers = {}
     for place in range(len(grid.columns)):
         codes = cells.patients(place)
-        if codes is None and _is_named(grid, place, _PERSON_NAME) and not grid.facts_of(place).has_uncalculated:
+        is_named = _is_named(grid, place, _PERSON_NAME) or _is_named(grid, place, _PATIENT_INDEX)
+        if codes is None and is_named and not grid.facts_of(place).has_uncalculated:
             names = cells.groups(place)
             codes = names if names.max() >= 2 else None  # two values may be patients and controls
         if codes is not None:
             identifiers[place] = codes
-    return identifiers
+    return identifiers | _unnamed_codes(grid, form, identifiers)
+
+
+def _unnamed_codes(grid: Grid, form: FileFormat, named: Mapping[int, Array]) -> dict[int, Array]:
+    """Return the column that only behaves as the patient's, unless one of the named identifiers does as well."""
+    if any(_is_person_id(grid, place) for place in named):
+        return {}
+    place = unnamed_id(grid, form)
+    if place is None:
+        return {}
+    codes = Columns(grid, form, []).groups(place)
+    rivals = [ids for at, ids in named.items() if is_repeated(ids) and not _is_named(grid, at, _PERSON_NAME)]
+    if any(NEARLY_ALL * ids.max() <= codes.max() <= ids.max() for ids in rivals):
+        return {}
+    return {place: codes}
 
 
 def likely_group(grid: Grid, identifiers: Mapping[int, Array], released: Collection[str | int]) -> int | None:
@@ -82,7 +102,7 @@ def likely_group(grid: Grid, identifiers: Mapping[int, Array], released: Collect
     """
     candidates = [place for place in identifiers if name_key(grid.name(place)) not in released]
     filled = [place for place in candidates if (identifiers[place] < 0).mean() <= MAX_WITHOUT_ID]
-    ids = [place for place in filled if _is_named(grid, place, _PERSON_ID)]
+    ids = [place for place in filled if _is_person_id(grid, place)]
     repeating = [place for place in filled if is_repeated(identifiers[place])]
     # A few values of study_id or case_no are more likely studies or kinds of cases.
     repeating = [at for at in repeating if identifiers[at].max() >= MAX_LISTED or not _is_named(grid, at, _OTHER_ID)]
@@ -114,6 +134,10 @@ def parts_patients(cells: Sequence[str], patients: Array | None) -> bool:
         return False
     is_training = np.isin(cells, [cell for cell in set(cells) if side_of(cell) is Side.TRAINING])
     return bool(np.isin(patients[~is_training], patients[is_training]).any())
+
+
+def _is_person_id(grid: Grid, place: int) -> bool:
+    return _is_named(grid, place, _PERSON_ID) or _is_named(grid, place, _PATIENT_INDEX)
 
 
 def _is_named(grid: Grid, place: int, pattern: re.Pattern[str]) -> bool:

@@ -22,6 +22,8 @@ _PERSON: Final = "(pat|pt|patient|patienten|u?subj|subject|participant|person|pr
 _NUMBERED: Final = " ?(id|identifier|no|nr|num|number|nummer|code|key)"
 _PATIENT: Final = re.compile(rf"id|mrn|ssn|pseudonym|(.* )?({_PERSON}|record){_NUMBERED}|id {_PERSON}")
 _MAYBE_PATIENT: Final = re.compile(rf"{_PERSON}|pid|(seq|study|case|fall|id){_NUMBERED}")
+_PATIENT_INDEX: Final = re.compile(rf"{_PERSON} ?(index|idx|u?uid|guid|ref|hash)|(.* )?mrn({_NUMBERED})?")
+"""Further names of the patient's column. They decide no kind, since released jobs use such columns as inputs."""
 _OCCASION: Final = re.compile(
     r"((first|last) )?(visit|admission|admitted|discharged?|enroll?(ed|ment)|randomi[sz](ed|ation)|start|end|entry|exit"
     r"|onset|diagnos(is|ed)|surgery|death|died|contact|seen|follow ?up|aufnahme|entlassung)( ?(\d+|on|at|dt|day))?"
@@ -48,6 +50,10 @@ def _fewest_patients(name: str) -> int | None:
     """Return the different values with which a column of this name identifies patients, however often they repeat."""
     words = _words(name)
     return 2 if _PATIENT.fullmatch(words) else 10 if _MAYBE_PATIENT.fullmatch(words) else None
+
+
+def _is_patient_index(name: str) -> bool:
+    return bool(_PATIENT_INDEX.fullmatch(_words(name)))
 
 
 def kind_of_numbers(name: str, values: Array, *, is_first: bool, patients: Array | None = None) -> Kind:
