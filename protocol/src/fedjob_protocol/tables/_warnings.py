@@ -16,6 +16,7 @@ DEPENDENT_ROWS: Final = (
     "patients have several rows, which the intervals of the coefficients take as independent; for valid ones, use a "
     "formula with cluster()"
 )
+_OFFER_IDENTIFIER: Final = "cluster() needs `fedjob-client set data.NAME.offer.COLUMN.kind=Identifier` at each site"
 _AS_GAP: Final = f"list it under missing in {RECODE}"
 
 
@@ -101,7 +102,7 @@ def repeated(sites: str, names: Sequence[str], design: Design) -> str:
     found = f"{column} repeats, so patients seem to have several rows, which count as independent"
     if design.has_formula:
         remedy = "add cluster() of that column to the formula, or select one row of each with a subset"
-        return f"{sites}: {found}; for valid intervals, {remedy}"
+        return f"{sites}: {found}; for valid intervals, {remedy}; in a federation, {_OFFER_IDENTIFIER}"
     remedy = "name it in data.parameters.group, and for valid intervals use a formula with cluster()"
     return f"{sites}: {found}, and make held-out metrics too good; {remedy}"
 

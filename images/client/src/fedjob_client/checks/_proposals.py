@@ -16,7 +16,7 @@ def proposed_roles(site: SiteTable) -> dict[str, str]:
     settings = site.settings
     table = site.train.table
     if site.design.data_set:
-        return {}
+        return _roles_of_examples(site)
     taken = {site.design.label, site.design.time, *map(name_key, (*settings.categorical, *settings.numeric))}
     is_split_settled = isinstance(site, StudyTable) or settings.model_fields_set & {"held_out", "test_path"}
     if isinstance(site, StudyTable):
@@ -35,6 +35,15 @@ def proposed_ignore(site: SiteTable) -> dict[str, str]:
     """Return the content of each personal column by its key, unless the job names the column."""
     named = site.frame.selection.parameters.selection().read if isinstance(site, StudyTable) else frozenset()
     return {key: content for key, content in personal_columns(site).items() if key not in named}
+
+
+def _roles_of_examples(site: SiteTable) -> dict[str, str]:
+    """Propose ``group`` for pictures or texts, whose survey has the column of a split."""
+    table = site.train.table
+    key = table.likely_group
+    if key is None or key == site.design.label or site.config.parameters.keys() & {"group", "groupPattern", "user"}:
+        return {}
+    return {"group": key}
 
 
 def _parts_patients(site: SiteTable, group: str, split: str) -> bool:

@@ -1,10 +1,13 @@
 """Summarise a site's training rows for the survey, within its limits of disclosure."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
 import numpy as np
 
+from fedjob_client.data._offer import offer_of
+from fedjob_client.data._split_codes import CODED_AT_MEMBER, coded_split_warning, guessed_sides, has_split_title
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.table import Column
@@ -95,7 +98,6 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
 
     trained = told(train.label)
     label = _with_held_out(trained, test, question, names_all=names_all)
-    warnings = [*train.table.warnings, *test.table.warnings, *personal_warnings(site)]
     summary = SiteSummary(
         design=design,
         rows=len(train.numbers),
@@ -112,7 +114,7 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         time=None if design.time is None else told(train.table.columns[design.time]),
         columns=tuple(told(column, outcome) for column in site.features[:MAX_COLUMNS]),
         notes=tuple(dict.fromkeys([*train.table.notes, *test.table.notes]))[:MAX_NOTES],
-        warnings=tuple(dict.fromkeys(warnings))[:MAX_NOTES] or None,
+        warnings=tuple(dict.fromkeys(_warnings(site)))[:MAX_NOTES] or None,
         split_column=_unheeded_split(site),
         repeated=tuple(inspection.repeated())[:MAX_NOTES] or None,
         unmatched=tuple(site.unmatched[:MAX_NOTES]) or None,
@@ -132,6 +134,22 @@ def _without_figures(column: Column) -> ColumnSummary:
     return ColumnSummary(
         key=column.key, name=name, kind=column.kind, is_masked=is_number, has_rare=True, has_unknown=True
     )
+
+
+def _warnings(site: SiteTable) -> Iterator[str]:
+    """Yield the reader's warnings, and those on inputs that seem to be personal or to state a split in codes."""
+    yield from site.train.table.warnings
+    yield from site.test.table.warnings
+    yield from personal_warnings(site)
+    if site.design.outcome is Outcome.NONE or site.train.table.split is not None:
+        return
+    for column in site.features:
+        if column.kind not in (Kind.NUMBER, Kind.CATEGORY) or not has_split_title(column.key):
+            continue
+        category = as_category(column)
+        cells = (category.levels[code] for code in category.values if code >= 0)
+        if sides := guessed_sides(column.key, cells):
+            yield CODED_AT_MEMBER if offer_of(site.config) else coded_split_warning(column.key, sides)
 
 
 def _unheeded_split(site: SiteTable) -> str | None:
