@@ -35,7 +35,7 @@ def both(request):
     """Build the same model with the CPU code and with PyTorch."""
     model, data = MODELS[request.param], some_images(image=IMAGE, examples=23)
     reference = BuiltinTrainer(model, data)
-    return reference, GpuNetwork(model, reference._train, device=DEVICE)
+    return reference, GpuNetwork(model, reference._BuiltinTrainer__train, device=DEVICE)
 
 
 def assert_close(found, expected):
@@ -147,7 +147,7 @@ def test_examples_that_do_not_fit_stay_in_host_memory(monkeypatch):
         return right(tensor, *arguments, **options)
 
     monkeypatch.setattr(torch.Tensor, "to", to)
-    network = GpuNetwork(model, reference._train, device=DEVICE)
+    network = GpuNetwork(model, reference._BuiltinTrainer__train, device=DEVICE)
     network.try_out()
     config = TrainConfig(round=1, seed=9, batch_size=10, learning_rate=0.05)
     assert_close(network.train(reference.init(3), config)[0], reference.train(reference.init(3), config).params)

@@ -31,6 +31,6 @@ def test_a_group_takes_one_launch_for_each_step(name, monkeypatch):
 
 def test_values_beyond_float32_are_refused():
     trainers = dense_trainers("linear", SIZES, device=Device.GPU, features=2)
-    trainers[1]._train.x[0, 0] = 1e300
+    trainers[1]._BuiltinTrainer__train.x[0, 0] = 1e300
     with pytest.raises(DataError, match="beyond float32"):
         together(trainers, random_model(trainers[0]), **SETTINGS)

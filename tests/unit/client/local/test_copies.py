@@ -110,7 +110,7 @@ def test_an_overflow_is_told_from_them():
 
 def test_a_wrapper_of_a_trainer_that_only_reads_gets_copies():
     class Reader:
-        def _only_reads_params(self, method):
+        def _fedjob_only_reads_params(self, method):
             return True
 
     class Wrapper:
