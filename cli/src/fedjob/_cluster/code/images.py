@@ -23,9 +23,9 @@ _STOCK: Final = """
 """
 """Modules of requirements/image-client.txt; a test compares them."""
 _TORCH: Final = """
-    accelerate colorama cuda fsspec functorch hf_xet httpcore2 httpx2 huggingface_hub jinja2 kernels markupsafe mpmath
-    networkx numba_cuda nvidia opacus opt_einsum peft psutil regex scipy setuptools shellingham sympy timm tokenizers
-    tomlkit torch torchgen torchvision tqdm transformers triton truststore typer
+    accelerate colorama cuda fsspec functorch google hf_xet httpcore2 httpx2 huggingface_hub jinja2 kernels markupsafe
+    mpmath networkx numba_cuda nvidia opacus opt_einsum peft psutil regex scipy sentencepiece setuptools shellingham
+    sympy timm tokenizers tomlkit torch torchgen torchvision tqdm transformers triton truststore typer
 """
 _AGGREGATOR: Final = """
     aiohappyeyeballs aiohttp aiosignal annotated_doc annotated_types anyio attr attrs cffi click cryptography cyclopts
