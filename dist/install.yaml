@@ -119,7 +119,6 @@ spec:
     - description: Why the job is in its state.
       jsonPath: .status.reason
       name: REASON
-      priority: 1
       type: string
     name: v1alpha1
     schema:
@@ -144,8 +143,10 @@ spec:
               activeDeadlineSeconds:
                 description: 'Time limit of the job, in seconds after the first round
                   was opened and without the time that it is suspended; then it fails.
-                  May be changed. Default: `jobs.activeDeadlineSeconds` of the Helm
-                  chart, which sets no limit unless an administrator changes it.'
+                  A limit that is set here also ends a job that is not accepted for
+                  this long. May be changed. Default: `jobs.activeDeadlineSeconds`
+                  of the Helm chart, which sets no limit unless an administrator changes
+                  it.'
                 maximum: 31536000
                 minimum: 1
                 type: integer
@@ -183,11 +184,6 @@ spec:
                         - None
                         type: string
                     type: object
-                    x-kubernetes-validations:
-                    - fieldPath: .ack
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.ack == oldSelf.ack
                   storage:
                     default:
                       retentionPolicy:
@@ -231,11 +227,6 @@ spec:
                             - Delete
                             type: string
                         type: object
-                        x-kubernetes-validations:
-                        - fieldPath: .whenDeleted
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          rule: self.whenDeleted == oldSelf.whenDeleted
                       size:
                         default: 1Gi
                         description: Size of the volume of each aggregator. Default
@@ -270,31 +261,6 @@ spec:
                         one
                       reason: FieldValueForbidden
                       rule: '!has(self.claimName) || !has(self.storageClassName)'
-                    - fieldPath: .size
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.size == oldSelf.size
-                    - fieldPath: .storageClassName
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.storageClassName) == has(oldSelf.storageClassName)
-                        && (!has(self.storageClassName) || self.storageClassName ==
-                        oldSelf.storageClassName)
-                    - fieldPath: .claimName
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.claimName) == has(oldSelf.claimName) && (!has(self.claimName)
-                        || self.claimName == oldSelf.claimName)
-                    - fieldPath: .continueFrom
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.continueFrom) == has(oldSelf.continueFrom) &&
-                        (!has(self.continueFrom) || self.continueFrom == oldSelf.continueFrom)
-                    - fieldPath: .readOnly
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.readOnly) == has(oldSelf.readOnly) && (!has(self.readOnly)
-                        || self.readOnly == oldSelf.readOnly)
                   template:
                     description: 'PodTemplateSpec, merged strategically over the generated
                       one; the container is called `aggregator`. May be changed while
@@ -308,10 +274,6 @@ spec:
                     it
                   reason: FieldValueForbidden
                   rule: '!has(self.storage.claimName) || self.replicas == 1'
-                - fieldPath: .replicas
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.replicas == oldSelf.replicas
               clientGroups:
                 description: Groups of similar clients. Groups and their order are
                   immutable.
@@ -417,21 +379,6 @@ spec:
                             message: is only for Shards
                             reason: FieldValueForbidden
                             rule: '!has(self.shardsPerClient) || self.scheme == ''Shards'''
-                          - fieldPath: .scheme
-                            message: cannot be changed
-                            reason: FieldValueForbidden
-                            rule: self.scheme == oldSelf.scheme
-                          - fieldPath: .alpha
-                            message: cannot be changed
-                            reason: FieldValueForbidden
-                            rule: has(self.alpha) == has(oldSelf.alpha) && (!has(self.alpha)
-                              || self.alpha == oldSelf.alpha)
-                          - fieldPath: .shardsPerClient
-                            message: cannot be changed
-                            reason: FieldValueForbidden
-                            rule: has(self.shardsPerClient) == has(oldSelf.shardsPerClient)
-                              && (!has(self.shardsPerClient) || self.shardsPerClient
-                              == oldSelf.shardsPerClient)
                         path:
                           description: 'File or folder of the data in the client''s
                             file system, or its URL: `s3://`, `gs://` or `az://`.
@@ -440,38 +387,6 @@ spec:
                           minLength: 1
                           type: string
                       type: object
-                      x-kubernetes-validations:
-                      - fieldPath: .name
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        rule: has(self.name) == has(oldSelf.name) && (!has(self.name)
-                          || self.name == oldSelf.name)
-                      - fieldPath: .path
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        rule: has(self.path) == has(oldSelf.path) && (!has(self.path)
-                          || self.path == oldSelf.path)
-                      - fieldPath: .partition
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        rule: has(self.partition) == has(oldSelf.partition)
-                      - fieldPath: .parameters
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        rule: has(self.parameters) == has(oldSelf.parameters) && (!has(self.parameters)
-                          || self.parameters == oldSelf.parameters)
-                      - fieldPath: .maxTrainSamples
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        rule: has(self.maxTrainSamples) == has(oldSelf.maxTrainSamples)
-                          && (!has(self.maxTrainSamples) || self.maxTrainSamples ==
-                          oldSelf.maxTrainSamples)
-                      - fieldPath: .maxTestSamples
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        rule: has(self.maxTestSamples) == has(oldSelf.maxTestSamples)
-                          && (!has(self.maxTestSamples) || self.maxTestSamples ==
-                          oldSelf.maxTestSamples)
                     device:
                       default: Auto
                       description: 'Device that the clients compute on: Auto (a GPU
@@ -531,11 +446,6 @@ spec:
                           required:
                           - name
                           type: object
-                          x-kubernetes-validations:
-                          - fieldPath: .name
-                            message: cannot be changed
-                            reason: FieldValueForbidden
-                            rule: self.name == oldSelf.name
                       type: object
                       x-kubernetes-validations:
                       - fieldPath: .tokenSecretRef
@@ -549,29 +459,12 @@ spec:
                         reason: FieldValueForbidden
                         rule: '!has(self.federation) || self.minClients == 1'
                       - fieldPath: .members
-                        message: cannot be changed in a federation, whose sites approve
-                          the list; start a new job
-                        reason: FieldValueForbidden
-                        rule: '!has(self.federation) || self.members.size() == oldSelf.members.size()'
-                      - fieldPath: .members
                         message: 'names can only be added at the end: the position
                           is the client''s index'
                         reason: FieldValueInvalid
-                        rule: oldSelf.members.size() == 0 || (self.members.join(',')
-                          + ',').startsWith(oldSelf.members.join(',') + ',')
-                      - fieldPath: .minClients
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        rule: self.minClients == oldSelf.minClients
-                      - fieldPath: .tokenSecretRef
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        rule: has(self.tokenSecretRef) == has(oldSelf.tokenSecretRef)
-                      - fieldPath: .federation
-                        message: cannot be changed
-                        reason: FieldValueForbidden
-                        rule: has(self.federation) == has(oldSelf.federation) && (!has(self.federation)
-                          || self.federation == oldSelf.federation)
+                        rule: has(self.federation) || has(oldSelf.federation) || oldSelf.members.size()
+                          == 0 || (self.members.join(',') + ',').startsWith(oldSelf.members.join(',')
+                          + ',')
                     gpus:
                       default: 0
                       description: GPUs of each pod, as a limit of nvidia.com/gpu.
@@ -672,41 +565,6 @@ spec:
                     message: must be 0, as device is CPU
                     reason: FieldValueInvalid
                     rule: self.device != 'CPU' || self.gpus == 0
-                  - fieldPath: .maxReplicas
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    rule: has(self.maxReplicas) == has(oldSelf.maxReplicas) && (!has(self.maxReplicas)
-                      || self.maxReplicas == oldSelf.maxReplicas)
-                  - fieldPath: .clientsPerPod
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    rule: has(self.clientsPerPod) == has(oldSelf.clientsPerPod) &&
-                      (!has(self.clientsPerPod) || self.clientsPerPod == oldSelf.clientsPerPod)
-                  - fieldPath: .trainer
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    rule: has(self.trainer) == has(oldSelf.trainer) && (!has(self.trainer)
-                      || self.trainer == oldSelf.trainer)
-                  - fieldPath: .device
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    rule: self.device == oldSelf.device
-                  - fieldPath: .backoffLimit
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    rule: self.backoffLimit == oldSelf.backoffLimit
-                  - fieldPath: .data
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    rule: has(self.data) == has(oldSelf.data)
-                  - fieldPath: .volumeClaimTemplates
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    rule: self.volumeClaimTemplates == oldSelf.volumeClaimTemplates
-                  - fieldPath: .external
-                    message: cannot be changed
-                    reason: FieldValueForbidden
-                    rule: has(self.external) == has(oldSelf.external)
                 maxItems: 64
                 minItems: 1
                 type: array
@@ -799,27 +657,6 @@ spec:
                 - configMap
                 - digest
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .configMap
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.configMap == oldSelf.configMap
-                - fieldPath: .digest
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.digest == oldSelf.digest
-                - fieldPath: .groups
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.groups == oldSelf.groups
-                - fieldPath: .torch
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.torch == oldSelf.torch
-                - fieldPath: .fallback
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.fallback == oldSelf.fallback
               data:
                 description: The data that clients train on. Required unless each
                   group has its own data or a custom trainer. Immutable.
@@ -897,21 +734,6 @@ spec:
                       message: is only for Shards
                       reason: FieldValueForbidden
                       rule: '!has(self.shardsPerClient) || self.scheme == ''Shards'''
-                    - fieldPath: .scheme
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.scheme == oldSelf.scheme
-                    - fieldPath: .alpha
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.alpha) == has(oldSelf.alpha) && (!has(self.alpha)
-                        || self.alpha == oldSelf.alpha)
-                    - fieldPath: .shardsPerClient
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.shardsPerClient) == has(oldSelf.shardsPerClient)
-                        && (!has(self.shardsPerClient) || self.shardsPerClient ==
-                        oldSelf.shardsPerClient)
                   path:
                     description: 'File or folder of the data in the client''s file
                       system, or its URL: `s3://`, `gs://` or `az://`. Default: depends
@@ -922,34 +744,6 @@ spec:
                 required:
                 - name
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .name
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.name == oldSelf.name
-                - fieldPath: .path
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.path) == has(oldSelf.path) && (!has(self.path) ||
-                    self.path == oldSelf.path)
-                - fieldPath: .partition
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.partition) == has(oldSelf.partition)
-                - fieldPath: .parameters
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.parameters == oldSelf.parameters
-                - fieldPath: .maxTrainSamples
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.maxTrainSamples) == has(oldSelf.maxTrainSamples)
-                    && (!has(self.maxTrainSamples) || self.maxTrainSamples == oldSelf.maxTrainSamples)
-                - fieldPath: .maxTestSamples
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.maxTestSamples) == has(oldSelf.maxTestSamples) &&
-                    (!has(self.maxTestSamples) || self.maxTestSamples == oldSelf.maxTestSamples)
               evaluation:
                 default:
                   deadlineSeconds: 600
@@ -1039,21 +833,6 @@ spec:
                           message: is only for Shards
                           reason: FieldValueForbidden
                           rule: '!has(self.shardsPerClient) || self.scheme == ''Shards'''
-                        - fieldPath: .scheme
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          rule: self.scheme == oldSelf.scheme
-                        - fieldPath: .alpha
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          rule: has(self.alpha) == has(oldSelf.alpha) && (!has(self.alpha)
-                            || self.alpha == oldSelf.alpha)
-                        - fieldPath: .shardsPerClient
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          rule: has(self.shardsPerClient) == has(oldSelf.shardsPerClient)
-                            && (!has(self.shardsPerClient) || self.shardsPerClient
-                            == oldSelf.shardsPerClient)
                       path:
                         description: 'File or folder of the data in the client''s
                           file system, or its URL: `s3://`, `gs://` or `az://`. Default:
@@ -1062,37 +841,6 @@ spec:
                         minLength: 1
                         type: string
                     type: object
-                    x-kubernetes-validations:
-                    - fieldPath: .name
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.name) == has(oldSelf.name) && (!has(self.name)
-                        || self.name == oldSelf.name)
-                    - fieldPath: .path
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.path) == has(oldSelf.path) && (!has(self.path)
-                        || self.path == oldSelf.path)
-                    - fieldPath: .partition
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.partition) == has(oldSelf.partition)
-                    - fieldPath: .parameters
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.parameters) == has(oldSelf.parameters) && (!has(self.parameters)
-                        || self.parameters == oldSelf.parameters)
-                    - fieldPath: .maxTrainSamples
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.maxTrainSamples) == has(oldSelf.maxTrainSamples)
-                        && (!has(self.maxTrainSamples) || self.maxTrainSamples ==
-                        oldSelf.maxTrainSamples)
-                    - fieldPath: .maxTestSamples
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.maxTestSamples) == has(oldSelf.maxTestSamples)
-                        && (!has(self.maxTestSamples) || self.maxTestSamples == oldSelf.maxTestSamples)
                   deadlineSeconds:
                     default: 600
                     description: Time limit of an evaluation in seconds. After that,
@@ -1150,18 +898,6 @@ spec:
                   reason: FieldValueInvalid
                   rule: self.modes.all(mode, self.modes.exists_one(other, other ==
                     mode))
-                - fieldPath: .periodRounds
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.periodRounds == oldSelf.periodRounds
-                - fieldPath: .modes
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.modes == oldSelf.modes
-                - fieldPath: .data
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.data) == has(oldSelf.data)
               joinWaitSeconds:
                 default: 60
                 description: How long the job waits for further clients before it
@@ -1230,15 +966,6 @@ spec:
                         - name
                         - path
                         type: object
-                        x-kubernetes-validations:
-                        - fieldPath: .name
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          rule: self.name == oldSelf.name
-                        - fieldPath: .path
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          rule: self.path == oldSelf.path
                       federatedJob:
                         description: A checkpoint of another FederatedJob.
                         properties:
@@ -1275,19 +1002,6 @@ spec:
                           message: is only for checkpoint Round
                           reason: FieldValueForbidden
                           rule: '!has(self.round) || self.checkpoint == ''Round'''
-                        - fieldPath: .name
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          rule: self.name == oldSelf.name
-                        - fieldPath: .checkpoint
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          rule: self.checkpoint == oldSelf.checkpoint
-                        - fieldPath: .round
-                          message: cannot be changed
-                          reason: FieldValueForbidden
-                          rule: has(self.round) == has(oldSelf.round) && (!has(self.round)
-                            || self.round == oldSelf.round)
                       file:
                         description: A safetensors file in an object store (s3://,
                           gs://, az://), or, with `fedjob run`, a local file.
@@ -1305,19 +1019,6 @@ spec:
                         or claim, or the URL of an object
                       reason: FieldValueForbidden
                       rule: '!has(self.file) || self.file.matches(''^(s3|gs|az)://'')'
-                    - fieldPath: .federatedJob
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.federatedJob) == has(oldSelf.federatedJob)
-                    - fieldPath: .claim
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.claim) == has(oldSelf.claim)
-                    - fieldPath: .file
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.file) == has(oldSelf.file) && (!has(self.file)
-                        || self.file == oldSelf.file)
                   maxBytes:
                     default: 8589934592
                     description: Maximum size of the model in bytes. Default 8589934592
@@ -1342,27 +1043,6 @@ spec:
                 required:
                 - name
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .name
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.name == oldSelf.name
-                - fieldPath: .parameters
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.parameters == oldSelf.parameters
-                - fieldPath: .exclude
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.exclude == oldSelf.exclude
-                - fieldPath: .initFrom
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.initFrom) == has(oldSelf.initFrom)
-                - fieldPath: .maxBytes
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.maxBytes == oldSelf.maxBytes
               objectStore:
                 description: 'Credentials for object stores. Immutable. Default: the
                   pod''s credentials, such as its workload identity.'
@@ -1380,11 +1060,6 @@ spec:
                     required:
                     - name
                     type: object
-                    x-kubernetes-validations:
-                    - fieldPath: .name
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.name == oldSelf.name
                 required:
                 - secretRef
                 type: object
@@ -1410,15 +1085,6 @@ spec:
                 - metric
                 - mode
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .metric
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.metric == oldSelf.metric
-                - fieldPath: .mode
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.mode == oldSelf.mode
               privacy:
                 description: 'TLS between pods, secure aggregation and differential
                   privacy. Immutable. Default: none.'
@@ -1520,27 +1186,6 @@ spec:
                     - noiseMultiplier
                     - maxEpsilon
                     type: object
-                    x-kubernetes-validations:
-                    - fieldPath: .unit
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.unit == oldSelf.unit
-                    - fieldPath: .clipNorm
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.clipNorm == oldSelf.clipNorm
-                    - fieldPath: .noiseMultiplier
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.noiseMultiplier == oldSelf.noiseMultiplier
-                    - fieldPath: .delta
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.delta == oldSelf.delta
-                    - fieldPath: .maxEpsilon
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.maxEpsilon == oldSelf.maxEpsilon
                   secureAggregation:
                     description: 'Secure aggregation of updates, metrics and statistics.
                       Default: the aggregator sees each update.'
@@ -1555,11 +1200,6 @@ spec:
                         minimum: 3
                         type: integer
                     type: object
-                    x-kubernetes-validations:
-                    - fieldPath: .minParties
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.minParties == oldSelf.minParties
                   tls:
                     description: 'Encrypt the traffic between pods. Default: true
                       with secureAggregation or differential, otherwise false.'
@@ -1577,24 +1217,6 @@ spec:
                   message: are only for secureAggregation or differential
                   reason: FieldValueForbidden
                   rule: '!has(self.columns) || has(self.secureAggregation) || has(self.differential)'
-                - fieldPath: .tls
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.tls) == has(oldSelf.tls) && (!has(self.tls) || self.tls
-                    == oldSelf.tls)
-                - fieldPath: .secureAggregation
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.secureAggregation) == has(oldSelf.secureAggregation)
-                - fieldPath: .differential
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.differential) == has(oldSelf.differential)
-                - fieldPath: .columns
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.columns) == has(oldSelf.columns) && (!has(self.columns)
-                    || self.columns == oldSelf.columns)
               roundPolicy:
                 default:
                   deadlineSeconds: 3600
@@ -1661,29 +1283,6 @@ spec:
                     pattern: ^([1-9][0-9]?|100)%$
                     x-kubernetes-int-or-string: true
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .clientsPerRound
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.clientsPerRound) == has(oldSelf.clientsPerRound)
-                    && (!has(self.clientsPerRound) || self.clientsPerRound == oldSelf.clientsPerRound)
-                - fieldPath: .overSelect
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.overSelect == oldSelf.overSelect
-                - fieldPath: .minReports
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.minReports) == has(oldSelf.minReports) && (!has(self.minReports)
-                    || self.minReports == oldSelf.minReports)
-                - fieldPath: .maxAttempts
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.maxAttempts == oldSelf.maxAttempts
-                - fieldPath: .onQuorumLoss
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.onQuorumLoss == oldSelf.onQuorumLoss
               rounds:
                 description: Number of rounds. May be changed until the job is complete,
                   but not below the committed rounds.
@@ -1717,7 +1316,9 @@ spec:
                   all pods are deleted, and the next attempt follows after 1, 2, 4
                   … at most 30 minutes. If a running job waits this long for missing
                   clients, it deletes the pods of the other clients, and creates them
-                  again after the same time. May be changed. Default 900.
+                  again after the same time. A job whose spec or templates are refused
+                  fails after this time, unless it is corrected. May be changed. Default
+                  900.
                 maximum: 31536000
                 minimum: 1
                 type: integer
@@ -1926,49 +1527,6 @@ spec:
                           true.
                         type: boolean
                     type: object
-                    x-kubernetes-validations:
-                    - fieldPath: .trains
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.trains == oldSelf.trains
-                    - fieldPath: .hasSiteCode
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.hasSiteCode == oldSelf.hasSiteCode
-                    - fieldPath: .needsAllSites
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.needsAllSites == oldSelf.needsAllSites
-                    - fieldPath: .stopsItself
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.stopsItself == oldSelf.stopsItself
-                    - fieldPath: .readsEachSite
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.readsEachSite == oldSelf.readsEachSite
-                    - fieldPath: .keepsMemory
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.keepsMemory == oldSelf.keepsMemory
-                    - fieldPath: .needsSgd
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.needsSgd == oldSelf.needsSgd
-                    - fieldPath: .fitsRegression
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.fitsRegression == oldSelf.fitsRegression
-                    - fieldPath: .hasQueries
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.hasQueries) == has(oldSelf.hasQueries) && (!has(self.hasQueries)
-                        || self.hasQueries == oldSelf.hasQueries)
-                    - fieldPath: .growsModel
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: has(self.growsModel) == has(oldSelf.growsModel) && (!has(self.growsModel)
-                        || self.growsModel == oldSelf.growsModel)
                   weighting:
                     default: Examples
                     description: 'Weight of an update in a mean: Examples (its number
@@ -2072,31 +1630,6 @@ spec:
                     ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'',
                     ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton'',
                     ''Scaffold''])'
-                - fieldPath: .name
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.name == oldSelf.name
-                - fieldPath: .weighting
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.weighting == oldSelf.weighting
-                - fieldPath: .maxWeightRatio
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.maxWeightRatio == oldSelf.maxWeightRatio
-                - fieldPath: .maxExamples
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.maxExamples) == has(oldSelf.maxExamples) && (!has(self.maxExamples)
-                    || self.maxExamples == oldSelf.maxExamples)
-                - fieldPath: .parameters
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.parameters == oldSelf.parameters
-                - fieldPath: .traits
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.traits) == has(oldSelf.traits)
               suspend:
                 default: false
                 description: Delete all pods until this is false again. A round that
@@ -2163,15 +1696,6 @@ spec:
                     required:
                     - name
                     type: object
-                    x-kubernetes-validations:
-                    - fieldPath: .name
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.name == oldSelf.name
-                    - fieldPath: .parameters
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.parameters == oldSelf.parameters
                   localBaseline:
                     description: Each client also trains a model on its data alone.
                       That model stays at the client, and the report compares it with
@@ -2217,15 +1741,6 @@ spec:
                         maxProperties: 64
                         type: object
                     type: object
-                    x-kubernetes-validations:
-                    - fieldPath: .name
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.name == oldSelf.name
-                    - fieldPath: .parameters
-                      message: cannot be changed
-                      reason: FieldValueForbidden
-                      rule: self.parameters == oldSelf.parameters
                   parameters:
                     default: {}
                     description: 'Parameters of your own trainer. Default: none.'
@@ -2244,58 +1759,6 @@ spec:
                       Default false.
                     type: boolean
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .epochs
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.epochs == oldSelf.epochs
-                - fieldPath: .batchSize
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.batchSize == oldSelf.batchSize
-                - fieldPath: .learningRate
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.learningRate == oldSelf.learningRate
-                - fieldPath: .parameters
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: self.parameters == oldSelf.parameters
-                - fieldPath: .localSteps
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.localSteps) == has(oldSelf.localSteps) && (!has(self.localSteps)
-                    || self.localSteps == oldSelf.localSteps)
-                - fieldPath: .mixedPrecision
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.mixedPrecision) == has(oldSelf.mixedPrecision) &&
-                    (!has(self.mixedPrecision) || self.mixedPrecision == oldSelf.mixedPrecision)
-                - fieldPath: .gradientAccumulation
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.gradientAccumulation) == has(oldSelf.gradientAccumulation)
-                    && (!has(self.gradientAccumulation) || self.gradientAccumulation
-                    == oldSelf.gradientAccumulation)
-                - fieldPath: .updateType
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.updateType) == has(oldSelf.updateType) && (!has(self.updateType)
-                    || self.updateType == oldSelf.updateType)
-                - fieldPath: .localBaseline
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.localBaseline) == has(oldSelf.localBaseline) && (!has(self.localBaseline)
-                    || self.localBaseline == oldSelf.localBaseline)
-                - fieldPath: .vectorize
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.vectorize) == has(oldSelf.vectorize) && (!has(self.vectorize)
-                    || self.vectorize == oldSelf.vectorize)
-                - fieldPath: .learningRateSchedule
-                  message: cannot be changed
-                  reason: FieldValueForbidden
-                  rule: has(self.learningRateSchedule) == has(oldSelf.learningRateSchedule)
               ttlSecondsAfterFinished:
                 description: 'Delete the job this many seconds after it has finished.
                   May be changed. Default: `jobs.ttlSecondsAfterFinished` of the Helm
@@ -2369,8 +1832,9 @@ spec:
             - fieldPath: .roundPolicy.clientsPerRound
               message: is more than the number of clients
               reason: FieldValueInvalid
-              rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
-                || g.external.members.size() > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
+              rule: '!has(self.roundPolicy.clientsPerRound) || !(self.clientGroups.all(g,
+                has(g.external) ? (!has(g.external.federation) || g.external.members.size()
+                > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
                 && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
                 || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients,
                 g.external.members.size()].max() : (has(g.replicas) ? g.replicas :
@@ -2383,7 +1847,8 @@ spec:
               message: clientsPerRound and overSelect together are more than the number
                 of clients
               reason: FieldValueInvalid
-              rule: '!(type(self.roundPolicy.overSelect) == int || self.roundPolicy.overSelect.matches(''^([1-9][0-9]?|100)%$''))
+              rule: 'self.roundPolicy.overSelect == 0 || !(type(self.roundPolicy.overSelect)
+                == int || self.roundPolicy.overSelect.matches(''^([1-9][0-9]?|100)%$''))
                 || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
                 || g.external.members.size() > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
                 && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
@@ -2422,18 +1887,17 @@ spec:
             - fieldPath: .clientGroups
               message: 'have no clients: all groups have 0 replicas'
               reason: FieldValueInvalid
-              rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
-                || g.external.members.size() > 0) : has(g.replicas))) || self.clientGroups.map(g,
-                has(g.external) ? [g.external.minClients, g.external.members.size()].max()
-                : (has(g.replicas) ? g.replicas : 0)).sum() > 0'
+              rule: self.clientGroups.exists(g, has(g.external) || !has(g.replicas)
+                || g.replicas > 0)
             - fieldPath: .clientGroups
               message: have too many clients in total; the limit is 10000
               reason: FieldValueInvalid
-              rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
-                || g.external.members.size() > 0) : has(g.replicas))) || self.clientGroups.map(g,
-                has(g.external) ? [g.external.minClients, g.external.members.size()].max()
-                : has(g.maxReplicas) && (!has(g.replicas) || g.maxReplicas > g.replicas)
-                ? g.maxReplicas : has(g.replicas) ? g.replicas : 0).sum() <= 10000'
+              rule: 'self.clientGroups.map(g, has(g.external) ? [g.external.minClients,
+                g.external.members.size()].max() : has(g.maxReplicas) && (!has(g.replicas)
+                || g.maxReplicas > g.replicas) ? g.maxReplicas : has(g.replicas) ?
+                g.replicas : 0).sum() <= 10000 || !(self.clientGroups.all(g, has(g.external)
+                ? (!has(g.external.federation) || g.external.members.size() > 0) :
+                has(g.replicas)))'
             - fieldPath: .objective
               message: needs evaluation, but spec.evaluation.modes is empty
               reason: FieldValueInvalid
@@ -2446,93 +1910,15 @@ spec:
               message: needs spec.objective, which selects the metric
               reason: FieldValueInvalid
               rule: has(self.objective) || !has(self.stop) || !has(self.stop.patienceRounds)
-            - fieldPath: .seed
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: self.seed == oldSelf.seed
-            - fieldPath: .data
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: has(self.data) == has(oldSelf.data)
-            - fieldPath: .minClients
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: has(self.minClients) == has(oldSelf.minClients) && (!has(self.minClients)
-                || self.minClients == oldSelf.minClients)
-            - fieldPath: .joinWaitSeconds
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: self.joinWaitSeconds == oldSelf.joinWaitSeconds
-            - fieldPath: .lateJoiners
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: self.lateJoiners == oldSelf.lateJoiners
-            - fieldPath: .clientPods
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: self.clientPods == oldSelf.clientPods
-            - fieldPath: .clientGroups
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: self.clientGroups.map(item, item.name) == oldSelf.clientGroups.map(item,
-                item.name)
-            - fieldPath: .code
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: has(self.code) == has(oldSelf.code)
-            - fieldPath: .objectStore
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: has(self.objectStore) == has(oldSelf.objectStore)
-            - fieldPath: .privacy
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: has(self.privacy) == has(oldSelf.privacy)
-            - fieldPath: .objective
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: has(self.objective) == has(oldSelf.objective)
-            - fieldPath: .managedBy
-              message: cannot be changed
-              reason: FieldValueForbidden
-              rule: has(self.managedBy) == has(oldSelf.managedBy) && (!has(self.managedBy)
-                || self.managedBy == oldSelf.managedBy)
-            - fieldPath: .clientGroups
-              message: image of a group cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              rule: oldSelf.suspend || (self.clientGroups.all(g, oldSelf.clientGroups.all(old,
-                old.name != g.name || (has(g.image) == has(old.image) && (!has(g.image)
-                || g.image == old.image)))))
-            - fieldPath: .clientGroups
-              message: gpus of a group cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              rule: oldSelf.suspend || (self.clientGroups.all(g, oldSelf.clientGroups.all(old,
-                old.name != g.name || (g.gpus == old.gpus))))
-            - fieldPath: .clientGroups
-              message: template of a group cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              rule: oldSelf.suspend || (self.clientGroups.all(g, oldSelf.clientGroups.all(old,
-                old.name != g.name || (has(g.template) == has(old.template) && (!has(g.template)
-                || g.template == old.template)))))
-            - fieldPath: .aggregator.template
-              message: cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              rule: oldSelf.suspend || (has(self.aggregator.template) == has(oldSelf.aggregator.template)
-                && (!has(self.aggregator.template) || self.aggregator.template ==
-                oldSelf.aggregator.template))
-            - fieldPath: .evaluation.gpus
-              message: cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              rule: oldSelf.suspend || (self.evaluation.gpus == oldSelf.evaluation.gpus)
-            - fieldPath: .evaluation.template
-              message: cannot be changed unless the job is suspended
-              reason: FieldValueForbidden
-              rule: oldSelf.suspend || (has(self.evaluation.template) == has(oldSelf.evaluation.template)
-                && (!has(self.evaluation.template) || self.evaluation.template ==
-                oldSelf.evaluation.template))
           status:
             description: Observed state of the job.
             properties:
+              acceptedSpec:
+                description: 'On a cluster: the spec that the operator has accepted,
+                  with the allowed changes since then, as JSON text. Pods, reports
+                  and model cards follow it; other edits of `spec` have no effect.'
+                maxLength: 1048576
+                type: string
               aggregator:
                 description: State of the aggregators.
                 properties:
@@ -3718,7 +3104,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   purpose:
-                    description: Survey, Comparison, Update or Evaluation.
+                    description: The content of the sum.
                     enum:
                     - Survey
                     - Update
@@ -4054,8 +3440,8 @@ spec:
                         ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
                         NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller,
                         NothingLearned, ObjectiveReversed, ClassesDiffer, UpdateNotDelivered,
-                        EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing or
-                        Study.
+                        EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing,
+                        EditIgnored or Study.
                       maxLength: 1024
                       type: string
                     round:
@@ -4081,29 +3467,289 @@ spec:
             with a letter and not ending with a dash
           reason: FieldValueInvalid
           rule: self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - fieldPath: .spec.seed
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?seed] == [oldSelf.?spec.?seed] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.model
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?model] == [oldSelf.?spec.?model] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.data
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?data] == [oldSelf.?spec.?data] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.training
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?training] == [oldSelf.?spec.?training] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.strategy
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?strategy] == [oldSelf.?spec.?strategy] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.roundPolicy.clientsPerRound
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?roundPolicy.?clientsPerRound] == [oldSelf.?spec.?roundPolicy.?clientsPerRound]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.roundPolicy.overSelect
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?roundPolicy.?overSelect] == [oldSelf.?spec.?roundPolicy.?overSelect]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.roundPolicy.minReports
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?roundPolicy.?minReports] == [oldSelf.?spec.?roundPolicy.?minReports]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.roundPolicy.maxAttempts
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?roundPolicy.?maxAttempts] == [oldSelf.?spec.?roundPolicy.?maxAttempts]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.roundPolicy.onQuorumLoss
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?roundPolicy.?onQuorumLoss] == [oldSelf.?spec.?roundPolicy.?onQuorumLoss]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.minClients
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?minClients] == [oldSelf.?spec.?minClients] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.joinWaitSeconds
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?joinWaitSeconds] == [oldSelf.?spec.?joinWaitSeconds]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.lateJoiners
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?lateJoiners] == [oldSelf.?spec.?lateJoiners] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.clientPods
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?clientPods] == [oldSelf.?spec.?clientPods] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.clientGroups
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          messageExpression: '!(self.spec.clientGroups.map(g, g.?name) == oldSelf.spec.clientGroups.map(g,
+            g.?name)) ? ''the names and the order of the groups cannot be changed
+            once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?maxReplicas) == oldSelf.spec.clientGroups.map(g, g.?maxReplicas)) ?
+            ''maxReplicas of a group cannot be changed once the job is accepted or
+            has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?clientsPerPod)
+            == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)) ? ''clientsPerPod
+            of a group cannot be changed once the job is accepted or has ended; create
+            a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
+            g.?image)) ? ''image of a group cannot be changed unless the job is suspended''
+            : !(self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
+            g.?trainer)) ? ''trainer of a group cannot be changed once the job is
+            accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) ? ''device
+            of a group cannot be changed once the job is accepted or has ended; create
+            a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            g.?gpus)) ? ''gpus of a group cannot be changed unless the job is suspended''
+            : !(self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
+            g.?backoffLimit)) ? ''backoffLimit of a group cannot be changed once the
+            job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?data) == oldSelf.spec.clientGroups.map(g, g.?data)) ? ''data of a group
+            cannot be changed once the job is accepted or has ended; create a new
+            job'' : !(self.spec.clientGroups.map(g, g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g,
+            g.?volumeClaimTemplates)) ? ''volumeClaimTemplates of a group cannot be
+            changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
+            g.?template) == oldSelf.spec.clientGroups.map(g, g.?template)) ? ''template
+            of a group cannot be changed unless the job is suspended'' : !(self.spec.clientGroups.map(g,
+            g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients))
+            ? ''external.minClients of a group cannot be changed once the job is accepted
+            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?tokenSecretRef)
+            == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef)) ? ''external.tokenSecretRef
+            of a group cannot be changed once the job is accepted or has ended; create
+            a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation)
+            == oldSelf.spec.clientGroups.map(g, g.?external.?federation)) ? ''external.federation
+            of a group cannot be changed once the job is accepted or has ended; create
+            a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation.hasValue()
+            ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
+            g.?external.?federation.hasValue() ? g.external.members.join('','') :
+            '''')) ? ''external.members cannot be changed in a federation, whose sites
+            approve the list; start a new job'' : !(self.spec.clientGroups.map(g,
+            g.?replicas) == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout)
+            || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e,
+            e.group != g.name || g.replicas <= e.count))) ? ''replicas of a group
+            are more than its maxReplicas, or more than its initial replicas'' : ''cannot
+            be changed once the job is accepted or has ended; create a new job'''
+          reason: FieldValueForbidden
+          rule: '!has(self.status) || (self.status.?layout.orValue([]).size() == 0
+            && !has(self.status.volume) && !has(self.status.completionTime)) || !has(oldSelf.status)
+            || self.status != oldSelf.status || ((self.spec.clientGroups.map(g, g.?name)
+            == oldSelf.spec.clientGroups.map(g, g.?name)) && (self.spec.clientGroups.map(g,
+            g.?maxReplicas) == oldSelf.spec.clientGroups.map(g, g.?maxReplicas)) &&
+            (self.spec.clientGroups.map(g, g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g,
+            g.?clientsPerPod)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
+            g.?image)) && (self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
+            g.?trainer)) && (self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
+            g.?device)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            g.?gpus)) && (self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
+            g.?backoffLimit)) && (self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
+            g.?data)) && (self.spec.clientGroups.map(g, g.?volumeClaimTemplates) ==
+            oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) && (oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
+            g.?template) == oldSelf.spec.clientGroups.map(g, g.?template)) && (self.spec.clientGroups.map(g,
+            g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients))
+            && (self.spec.clientGroups.map(g, g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g,
+            g.?external.?tokenSecretRef)) && (self.spec.clientGroups.map(g, g.?external.?federation)
+            == oldSelf.spec.clientGroups.map(g, g.?external.?federation)) && (self.spec.clientGroups.map(g,
+            g.?external.?federation.hasValue() ? g.external.members.join('','') :
+            '''') == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue()
+            ? g.external.members.join('','') : '''')) && (self.spec.clientGroups.map(g,
+            g.?replicas) == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout)
+            || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e,
+            e.group != g.name || g.replicas <= e.count))))'
+        - fieldPath: .spec.code
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?code] == [oldSelf.?spec.?code] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.objectStore
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?objectStore] == [oldSelf.?spec.?objectStore] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.privacy
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?privacy] == [oldSelf.?spec.?privacy] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.aggregator.replicas
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?aggregator.?replicas] == [oldSelf.?spec.?aggregator.?replicas]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.aggregator.replication
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?aggregator.?replication] == [oldSelf.?spec.?aggregator.?replication]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.aggregator.storage
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?aggregator.?storage] == [oldSelf.?spec.?aggregator.?storage]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.aggregator.template
+          message: cannot be changed unless the job is suspended
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?aggregator.?template] == [oldSelf.?spec.?aggregator.?template]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'''
+        - fieldPath: .spec.evaluation.periodRounds
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?evaluation.?periodRounds] == [oldSelf.?spec.?evaluation.?periodRounds]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.evaluation.modes
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?evaluation.?modes] == [oldSelf.?spec.?evaluation.?modes]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.evaluation.data
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?evaluation.?data] == [oldSelf.?spec.?evaluation.?data]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.evaluation.gpus
+          message: cannot be changed unless the job is suspended
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?evaluation.?gpus] == [oldSelf.?spec.?evaluation.?gpus]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'''
+        - fieldPath: .spec.evaluation.template
+          message: cannot be changed unless the job is suspended
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?evaluation.?template] == [oldSelf.?spec.?evaluation.?template]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'''
+        - fieldPath: .spec.objective
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?objective] == [oldSelf.?spec.?objective] || !has(self.status)
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
+            && !has(self.status.completionTime))'
+        - fieldPath: .spec.managedBy
+          message: cannot be changed
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?managedBy] == [oldSelf.?spec.?managedBy]'
         - fieldPath: .spec.rounds
           message: is less than the number of committed rounds
           reason: FieldValueInvalid
-          rule: self.spec.rounds == oldSelf.spec.rounds || !(has(self.status) && has(self.status.rounds)
-            && has(self.status.rounds.committed)) || self.spec.rounds >= self.status.rounds.committed
+          rule: self.spec.rounds == oldSelf.spec.rounds || self.spec.rounds >= self.?status.?rounds.?committed.orValue(0)
         - fieldPath: .spec.rounds
           message: 'cannot be raised: the job is complete'
           reason: FieldValueForbidden
           rule: self.spec.rounds <= oldSelf.spec.rounds || !(has(self.status) && has(self.status.conditions)
             && self.status.conditions.exists(c, c.type == 'Complete' && c.status ==
             'True'))
-        - fieldPath: .spec.clientGroups
-          message: a group's replicas are more than its maxReplicas, or more than
-            its initial replicas
-          reason: FieldValueInvalid
-          rule: 'self.spec.clientGroups.all(g, !has(g.replicas) || oldSelf.spec.clientGroups.exists(old,
-            old.name == g.name && has(old.replicas) && old.replicas == g.replicas)
-            || ((has(self.status) && has(self.status.layout) ? self.status.layout.filter(e,
-            e.group == g.name) : []).size() > 0 ? (has(self.status) && has(self.status.layout)
-            ? self.status.layout.filter(e, e.group == g.name) : []).all(e, g.replicas
-            <= e.count) : oldSelf.spec.clientGroups.all(old, old.name != g.name ||
-            (has(old.replicas) && g.replicas <= old.replicas) || (has(old.maxReplicas)
-            && g.replicas <= old.maxReplicas))))'
     served: true
     storage: true
     subresources:
