@@ -55,7 +55,6 @@ def report_of(study: Study) -> Report:
     if study.regression and study.preparation:
         estimates = coefficients(sites, study.preparation, final.fit, study.tensors)
     rows, table1 = _description(study)
-    has_dependent_rows = any(site.summary.patient_rows for site in sites)
     boosted = trees(study, overall)
     report = Report(
         job=study.job.metadata.name,
@@ -76,7 +75,7 @@ def report_of(study: Study) -> Report:
             measured_on=study.measured_on,
             overall=overall,
             sites=by_site,
-            auc_interval=None if has_dependent_rows else auc_interval(overall.get("auc"), sums),
+            auc_interval=None if study.has_dependent_rows else auc_interval(overall.get("auc"), sums),
         ),
         roc=roc,
         calibration=calibration,

@@ -12,6 +12,7 @@ from fedjob_operator._report.study import Study
 from fedjob_operator._report.trees import tree_methods
 from fedjob_operator.api.resolve import built_in_parameter
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.group_data import DataOverride, united_parameters
 from fedjob_protocol.tables.columns import BySite, by_column, spread
 from fedjob_protocol.tables.fit import NEWTON, FitState
 from fedjob_protocol.tables.preparation import OTHER, Feature, Preparation
@@ -244,6 +245,26 @@ def _training(study: Study) -> Iterator[str]:
         yield f"Wald 95 % intervals and two-sided p values use {law}{errors}, without correction for multiple tests."
 
 
+def _choice_of_held_out(study: Study) -> Iterator[str]:
+    """Describe ``split`` and ``group``. Of a member's policy, only the survey's sign of repeated patients is known."""
+    if "held-out" not in study.measured_on:
+        return
+    spec = study.job.spec
+    settings = [united_parameters(spec.data, group.data or DataOverride()) for group in spec.client_groups]
+    has_split = [each.get("split") is not None and not each.get("testPath") for each in settings]
+    if any(has_split):
+        where = "" if all(has_split) else " at some sites"
+        yield f"The held-out {study.unit} were given by a column of the data{where}."
+    if any(each.get("user") is not None for each in settings):  # a share of each user is held out
+        return
+    has_group = [each.get("group", each.get("groupPattern")) is not None for each in settings]
+    is_told_by_all = study.survey.basis is None and all(site.summary.patient_rows for site in study.survey.sites)
+    if all(has_group) or is_told_by_all:
+        yield "Whole patients were held out."
+    elif any(has_group) or study.has_dependent_rows:
+        yield "Whole patients were held out at the sites that identify them."
+
+
 def _optimism(study: Study) -> Iterator[str]:
     if "training" in study.measured_on:
         yield f"Metrics on training {study.unit} are optimistic."
@@ -256,6 +277,7 @@ def _evaluation(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
         yield "The final model was not evaluated."
         return
     yield f"The final model was evaluated on the {study.measured_on}."
+    yield from _choice_of_held_out(study)
     yield from _optimism(study)
     if study.is_combined and study.preparation and not study.final.sums:
         yield f"The overall metrics are combined from those of the sites, not computed over all {study.unit}."
@@ -272,7 +294,7 @@ def _evaluation(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
         yield f"AUC, sensitivity and specificity are means over each class against the rest{means}."
     if "auc" in metrics and study.is_binary and study.is_combined and study.final.sums:
         yield f"The overall AUC compares {study.unit} of different sites by grouped predictions, so it is approximate."
-    if auc_interval(metrics.get("auc"), overall_figures(study)[1]):
+    if not study.has_dependent_rows and auc_interval(metrics.get("auc"), overall_figures(study)[1]):
         yield "The 95 % interval of the AUC is DeLong's, from grouped predictions."
     if "concordance" in metrics and study.preparation and study.preparation.design.outcome is Outcome.SURVIVAL:
         yield "The concordance compares pairs within a site."

@@ -161,6 +161,11 @@ class Study:
         return f"evaluator's data (overall) and the sites' {rows}" if has_sites else "evaluator's data"
 
     @property
+    def has_dependent_rows(self) -> bool:
+        """True if some site has told that its patients have several rows."""
+        return any(site.summary.patient_rows for site in self.survey.sites)
+
+    @property
     def _held_out(self) -> list[int]:
         """The held-out rows of each site that sent metrics. Sums are absent with a robust strategy."""
         if self.survey.basis is not None:
