@@ -1,6 +1,7 @@
 """Compare the columns of a job with those that its sites offer. Each check yields sites with their problems. Pure."""
 
 import json
+import shlex
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final, TypeAlias
@@ -24,11 +25,16 @@ def column_errors(config: ClientConfig, offers: Mapping[str, SiteOffer]) -> Find
     used, stated = used_columns(config, columns), listed_keys(config, "categorical")
     study = study_of(config.site_algorithm.name, config.site_algorithm.parameters)
     valued = study.selection(used).read if study else used
+    cluster = study.selection(used).formula.cluster if study else None
     for site in offers:
         own = {key: parts[site].name for key, parts in columns.items() if site in parts}
         for key in sorted((used | stated) - own.keys()) if own else ():
             near = near_names(key, own) or [at for at in own if at.startswith(key)]
             hint = f"did you mean {own[near[0]]!r}?" if near else f"it has {shortened([*own.values()], 12)}"
+            if cluster and cluster.kind == "Column" and key in cluster.columns:
+                setting = shlex.quote(f"data.{config.data.name}.offer.{cluster.name}.kind=Identifier")
+                remedy = f"to offer it for cluster(), the site runs `fedjob-client set {setting}`"
+                hint = f"{remedy}; or {hint}" if near else remedy
             yield site, f"{config.data.name} has no column {key!r}; {hint}"
     yield from other_units(config, columns)
     for key in sorted(valued & columns.keys()):

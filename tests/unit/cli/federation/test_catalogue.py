@@ -143,6 +143,7 @@ def test_a_site_without_the_data_is_no_member_and_the_others_must_allow_that():
     ("given", "message"),
     [
         ({"formula": "ill ~ wieght"}, "north, south, east: patients has no column 'wieght'; did you mean 'weight'"),
+        ({"formula": "ill ~ age + cluster(MRN)"}, "fedjob-client set data.patients.offer.MRN.kind=Identifier"),
         ({"label": "il"}, "did you mean 'ill'"),
         ({"label": "ill", "data": "patient"}, "offer patients, but not 'patient'"),
         ({"label": "ill", "secure": False}, "secure aggregation is demanded"),

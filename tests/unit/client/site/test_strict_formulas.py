@@ -71,7 +71,8 @@ def test_a_small_group_in_the_built_columns_is_refused_with_the_way_on(member, f
 
 
 def test_by_is_crossed_with_the_outcome_only_where_sums_show_it(member):
-    assert "arm:smokes" in member.answer("smokes ~ arm", by="arm")
+    assert "arm:smokes; `by` (--by) asks for" in member.answer("smokes ~ arm", by="arm")
+    assert "use fewer terms" in member.answer("weight ~ arm * smokes", by="arm")
     assert member.answer("smokes ~ age", by="arm") == ACCEPTED
     assert "together" in member.answer("weight ~ treated", by="arm")
 

@@ -58,6 +58,11 @@ class ModelColumns:
                 failed.append({*factors})
                 yield label(factors)
 
+    def is_crossed_only_for_by(self, names: Iterable[str]) -> bool:
+        """Return whether some of these `small_tables` cross the groups of ``by``, although no term does."""
+        tables = {*map(label, self._tables_of_by())} - {*map(label, self._own_tables)}
+        return not tables.isdisjoint(names)
+
     def isolates_rows(self) -> bool:
         """Return whether a weighted sum of the columns is, or nearly is, zero in all but a few rows."""
         formula = self._formula
@@ -122,11 +127,17 @@ class ModelColumns:
 
     def _crossed_tables(self) -> Iterator[Term]:
         """Yield the combinations that no term names, but that the sums show."""
-        formula, by = self._formula, distinct([self._by])
+        by = distinct([self._by])
         summed = [table for table in self._own_tables if table != by or (*by,) in self._terms]
         # With arm:age and sex in a model, the sum of their product is the total age of one arm's men.
         gates = [factors for each in self._products if 0 < len(factors := self._factors(each)) < len(each)]
         yield from (distinct([*first, *second]) for first, second in product(gates, summed))
+        yield from self._tables_of_by()
+
+    def _tables_of_by(self) -> Iterator[Term]:
+        """Yield the combinations that the results count for each group of ``by``."""
+        formula = self._formula
+        by = distinct([self._by])
         is_modelled = any(each.columns & at.columns for term in self._terms for each in term for at in by)
         if by and (is_modelled or formula.time or self._frame.selection.parameters.site_estimates):
             yield distinct([*by, *self._factors([formula.outcome])])

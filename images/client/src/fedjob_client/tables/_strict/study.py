@@ -173,6 +173,8 @@ def _small_groups(frame: Frame, model: ModelColumns, small: Collection[str]) -> 
             return f"{_named([cluster.text])} gives fewer than {cell} clusters; remove cluster()"
     if names := sorted(small) or [*model.small_tables()]:
         remedy = "join values, use fewer terms" + (", widen the subset" if frame.selection.parameters.subset else "")
+        if not small and model.is_crossed_only_for_by(names):
+            remedy = "`by` (--by) asks for these counts, so omit it, join values"
         return f"fewer than {cell} {unit} have some value of {_named(names)}; {remedy}"
     if model.isolates_rows():
         few = f"fewer than {cell} {model.sample.unit}"
