@@ -110,6 +110,9 @@ def _check(options: Mapping[str, Any]) -> None:
     elif not options[IMAGES] and not options[TEXTS]:
         flag: str = next(name for name in ("base", "lora", "text") if name in given)
         problem = f"--{flag} is for fine-tuning; name the examples of each site with --images or --texts"
+    elif "recode" in given:
+        example = "--set 'spec.data.parameters.recode.COLUMN.values={OLD: NEW}'"
+        problem = f"--recode is not for pictures and texts; write {example}"
     elif others := [name for name in given if name not in _ALLOWED]:
         flag = "table" if others[0] == "tables" else others[0].replace("_", "-")
         problem = f"--{flag} is not for pictures and texts; omit it, or set a field with --set"

@@ -4,11 +4,12 @@ import json
 import math
 import os
 from collections.abc import Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob._errors import ManifestError, UsageError
+from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._local.locations import Location
 from fedjob._local.processes import BASE_SECONDS, run_module
 from fedjob._manifest.checks import check_objects
@@ -16,7 +17,7 @@ from fedjob._manifest.declared_columns import declare_classes
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.rehearsal import rehearse
+from fedjob._manifest.rehearsal import Rehearsal, rehearse
 from fedjob._manifest.tables import Draft, check_privacy, data_and_groups, without_privacy
 from fedjob._observer import option
 from fedjob_operator.api.resolve import client_privacy
@@ -24,7 +25,7 @@ from fedjob_operator.api.rules import builtin_problems
 from fedjob_operator.api.types import as_object
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
-from fedjob_protocol.privacy.settings import Privacy
+from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit, differential
 from fedjob_protocol.tables.summary import IMAGES, TableSurvey
 
 LANGUAGE_MODEL: Final = "language-model"
@@ -84,10 +85,38 @@ def draft_examples(request: ExamplesRequest) -> Draft:
     if splits := _declare_splits(as_object(document["spec"]), found.survey):
         choices += splits
         found = rehearse(without_privacy(check_document(document)), request.folder)
+    is_group_settled = any("parameters.group=" in override for override in request.overrides)
+    if not is_group_settled and not differential(privacy, PrivacyUnit.RECORD):
+        document, found, notes = _with_patients(document, found, request.folder)
+        choices += notes
     if privacy and not found.survey.errors:
         choices += declare_classes(as_object(document["spec"]), found)
         check_privacy(document)
     return Draft(document, found, (f"the model is {model}, as {reason}", *choices), is_private=privacy is not None)
+
+
+def _with_patients(
+    document: dict[str, Any], rehearsal: Rehearsal, folder: Path
+) -> tuple[dict[str, Any], Rehearsal, list[str]]:
+    """Return a manifest with the proposed ``group``, its rehearsal and a note. A proposal that fails is left out."""
+    columns = {site: roles["group"] for site, roles in rehearsal.proposals.items() if "group" in roles}
+    if not columns:
+        return document, rehearsal, []
+    names = sorted(set(columns.values()))
+    grouped = deepcopy(document)
+    spec = grouped["spec"]
+    sections = [(site, columns[site["name"]]) for site in spec["clientGroups"] if site["name"] in columns]
+    if len(names) == 1 and len(sections) == len(spec["clientGroups"]):
+        sections = [(spec, names[0])]
+    for section, column in sections:
+        section.setdefault("data", {}).setdefault("parameters", {})["group"] = column
+    quoted = ", ".join(map(repr, names))
+    try:
+        rehearsal = rehearse(without_privacy(check_document(grouped)), folder)
+    except DataError as error:
+        return document, rehearsal, [f"data.parameters.group is not set, since with {quoted} the job fails: {error}"]
+    reason = "patients seem to have several examples, which then stay together"
+    return grouped, rehearsal, [f"data.parameters.group is {quoted}, as {reason}"]
 
 
 def _declare_splits(spec: dict[str, Any], survey: TableSurvey) -> list[str]:

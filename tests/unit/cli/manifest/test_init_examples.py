@@ -25,6 +25,7 @@ def folder(tmp_path):
     [
         ("--images north --texts a.jsonl --base a/b", "--images cannot be combined with --texts"),
         ("--images north --table a.jsonl --base a/b", "--table is not for pictures and texts"),
+        ("--images north --recode a:1=b --base a/b", "spec.data.parameters.recode.COLUMN"),
         ("--images north --model mlp --base a/b", "--model is not for pictures and texts"),
         ("--texts a.jsonl --time-grid 0 --base a/b", "--time-grid is not for pictures and texts"),
         ("--table a.jsonl --label y --text note", "--text is for fine-tuning"),

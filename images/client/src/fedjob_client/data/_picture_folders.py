@@ -4,7 +4,7 @@ import logging
 import os
 import unicodedata
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from fedjob_client.data._label_doubts import CONFIRM_CLASSES
 from fedjob_client.data._split_column import Side, is_split_column, side_of
+from fedjob_client.data._split_folders import UNLABELLED, doubled_folders, split_families
 from fedjob_client.data.picture_files import SUFFIXES
 from fedjob_client.data.reading.keys import value_key
 from fedjob_client.data.reading.limits import check_limit
@@ -78,9 +79,14 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
     kept = [path for path in paths if os.path.splitext(path)[1].lower() not in _COMPANIONS]  # noqa: PTH122
     notes = ["files such as .txt and .json are not taken for pictures"] * (len(kept) < len(paths))
     steps = [path.split("/") for path in sorted(kept, key=composed)]
-    parts = _parts(steps, notes, only_held_out=only_held_out)
+    tops = {each[0] for each in steps if len(each) > 1}
+    candidates = [top for top in sorted(tops) if value_key(top) not in classes]
+    words = {top: top.lower() for top in tops} | _split_words(root, candidates)
+    doubled = doubled_folders(steps, [top for top in candidates if side_of(words[top])])
+    shortened_steps = [each[1:] if each[0] in doubled else each for each in steps]
+    parts = _parts(shortened_steps, words, notes, only_held_out=only_held_out)
     if parts:
-        steps = [each for each in steps if each[0] in parts]
+        steps = [each for each in shortened_steps if each[0] in parts]
     depth = int(bool(parts))
     files = [
         Found("/".join(each), composed(each[depth]) if len(each) > depth + 1 else "", parts.get(each[0], False))
@@ -88,8 +94,11 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
         if len(each) > depth + 1 or os.path.splitext(each[-1])[1].lower() in SUFFIXES  # noqa: PTH122
     ]
     _check_classes(root, files, depth, classes)
-    notes += _left_out(root, kept, files)
     subfolders = _subfolders(files, depth)
+    if parts:
+        files = [_with_doubled_folder(file, doubled) for file in files]
+        notes += [f"the folder {top} is not used" for top in candidates if words[top] in UNLABELLED]
+    notes += _left_out(root, kept, files)
     if subfolders:
         notes.append("folders within a class are merged; if they are patients, set data.parameters.groupPattern")
     return Folder(
@@ -99,6 +108,23 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
         warnings=[*_ignored_split(subfolders)],
         class_doubts=[*_classes_below(root, subfolders)],
     )
+
+
+def _split_words(root: Path, tops: list[str]) -> dict[str, str]:
+    """Return the word of each folder such as ``seg_train``; raise `ColumnError` if there are several such splits."""
+    if any(side_of(top) is Side.TRAINING for top in tops):
+        return {}
+    families = split_families(tops)
+    if len(families) > 1:
+        problem = "has several pairs of folders such as a_train and a_test; make one folder train and one folder "
+        problem += f"test, with a folder for each class in them; {CONFIRM_CLASSES}"
+        raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
+    return families[0] if families else {}
+
+
+def _with_doubled_folder(file: Found, doubled: set[str]) -> Found:
+    top = file.path.partition("/")[0]
+    return file._replace(path=f"{top}/{file.path}") if top in doubled else file
 
 
 def _left_out(root: Path, paths: list[str], files: list[Found]) -> Iterator[str]:
@@ -154,13 +180,15 @@ def _walk(folder: str, prefix: str, above: set[str], depth: int) -> Iterator[str
             yield from _walk(entry.path, f"{prefix}{entry.name}/", {*above, real}, depth + 1)
 
 
-def _parts(steps: list[list[str]], notes: list[str], *, only_held_out: bool) -> dict[str, bool]:
+def _parts(
+    steps: list[list[str]], words: Mapping[str, str], notes: list[str], *, only_held_out: bool
+) -> dict[str, bool]:
     """Return the folders such as ``train`` that are used, and whether each is held out. A class may be a train too."""
     tops = {each[0] for each in steps if len(each) > 1}
-    with_classes = {each[0].lower(): each[0] for each in steps if len(each) > 2}.values()
+    with_classes = {words[each[0]]: each[0] for each in steps if len(each) > 2}
     train = _preferred(with_classes, [Side.TRAINING])
     held = _preferred(with_classes, [Side.VALIDATION, Side.TEST])
-    held_out_tops = {top for top in tops if side_of(top) in (Side.VALIDATION, Side.TEST)}
+    held_out_tops = {top for top in tops if side_of(words[top]) in (Side.VALIDATION, Side.TEST)}
     if train is None or not (len(tops) == 1 or held_out_tops):
         return {held: False} if held is not None and held_out_tops == tops else {}
     if held is None:
@@ -169,10 +197,10 @@ def _parts(steps: list[list[str]], notes: list[str], *, only_held_out: bool) -> 
     return {held: False} if only_held_out else {train: False, held: True}
 
 
-def _preferred(names: Collection[str], sides: list[Side]) -> str | None:
+def _preferred(by_word: Mapping[str, str], sides: list[Side]) -> str | None:
     """Return the folder that stands for one of some sides; a plain name goes before one such as ``test_set``."""
-    plain = [name for word in _PREFERRED for name in names if name.lower() == word and side_of(name) in sides]
-    others = [name for side in sides for name in names if side_of(name) is side]
+    plain = [by_word[word] for word in _PREFERRED if word in by_word and side_of(word) in sides]
+    others = [name for side in sides for word, name in by_word.items() if side_of(word) is side]
     return next(iter(plain + others), None)
 
 
@@ -189,7 +217,8 @@ def _check_classes(root: Path, files: list[Found], depth: int, classes: frozense
             problem += "join them, or rename one; the site's log names them"
             raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
     keys = {value_key(label) for label in {label for _, label in labelled}}
-    if is_split_column("", keys) and not keys <= classes:
+    is_split = is_split_column("", keys) or (not depth and split_families(key for key in keys if not side_of(key)))
+    if is_split and not keys <= classes:
         problem = "has folders such as train and test without classes in them; give each class a folder there, or "
         problem += f"name a table of files and labels; {CONFIRM_CLASSES}"
         raise ColumnError(f"{root}: {problem}", f"its folder {problem}")

@@ -1,12 +1,13 @@
 """Account for the columns of pictures and texts that a job does not read."""
 
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from itertools import islice
 from typing import Final
 
 from fedjob_client.data._records import Records
+from fedjob_client.data._split_codes import CODED_AT_MEMBER, coded_split_warning, guessed_sides, has_split_title
 from fedjob_client.data._split_column import Side, is_split_column, side_of
 from fedjob_client.data.reading.table import Table
 from fedjob_protocol.errors import shortened
@@ -34,6 +35,8 @@ def with_unused_columns(
     split_column = _split_column(records, unused) if seeks_split else None
     if split_column is not None:
         unused.remove(split_column)
+    elif seeks_split:
+        warnings += _coded_splits(records, unused)
     if split_column is not None and not records.may_tell_names:
         problem = naming_keys(
             "a column seems to mark test rows, but any row may be trained on", [split_column], records
@@ -56,6 +59,14 @@ def naming_keys(finding: str, keys: Collection[str], records: Records) -> str:
     if records.may_tell_names:
         return f"{finding}: {shortened(names, 12)}"[:800]
     return f"{finding}: see the site's log"
+
+
+def _coded_splits(records: Records, keys: Iterable[str]) -> Iterator[str]:
+    """Yield a warning for each column that seems to state a split in codes."""
+    for key in filter(has_split_title, keys):
+        if sides := guessed_sides(key, records.texts(key)):
+            _log.info("%s: the codes of column %r may mean %s", records.name, key, sides)
+            yield coded_split_warning(key, sides) if records.may_tell_names else CODED_AT_MEMBER
 
 
 def _has_values(records: Records, key: str) -> bool:
