@@ -9,6 +9,7 @@ from fedjob._api import federation
 from fedjob_protocol._federation.catalogue import SiteOffer
 from tests.adapters import tiny_bases
 from tests.adapters.test_pretrained_jobs import labelled_texts
+from tests.support.example_sites import jsonl
 
 pytestmark = pytest.mark.slow
 
@@ -50,3 +51,14 @@ def test_a_federation_drafts_a_job_for_the_base_that_its_sites_list(tmp_path, mo
     assert spec.model.parameters["digest"].startswith("sha256:")
     assert (spec.data.name, spec.data.parameters["classes"]) == ("scans", ["cat", "dog", "owl"])
     assert spec.client_groups[0].external.federation == "heart"
+
+
+@pytest.mark.parametrize(("trained", "group"), [(60, "patient_id"), (61, None)])
+@pytest.mark.filterwarnings("ignore:.*column 'patient_id' repeats")
+def test_a_draft_names_the_patient_unless_the_split_parts_one(tmp_path, trained, group):
+    labelled_texts(tmp_path)
+    sides = ["train"] * trained + ["test"] * 30
+    rows = [{"text": f"t{at}", "ill": at % 2, "patient_id": at // 3, "split": side} for at, side in enumerate(sides)]
+    job = fedjob.Job.from_texts(jsonl(tmp_path / "notes.jsonl", rows), base="./base", label="ill", clients=2)
+    assert job.spec.data.parameters.get("group") == group
+    assert ("on both sides" in str(job.notes)) == (group is None)

@@ -11,8 +11,9 @@ from fedjob_operator._report.protection import protection
 from fedjob_operator._report.study import Study
 from fedjob_operator._report.trees import tree_methods
 from fedjob_operator.api.resolve import built_in_parameter
+from fedjob_protocol.config import DataOverride
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.group_data import DataOverride, united_parameters
+from fedjob_protocol.group_data import united_parameters
 from fedjob_protocol.tables.columns import BySite, by_column, spread
 from fedjob_protocol.tables.fit import NEWTON, FitState
 from fedjob_protocol.tables.preparation import OTHER, Feature, Preparation

@@ -2,6 +2,7 @@
 
 import shlex
 
+import numpy as np
 import pytest
 
 from fedjob._manifest.overrides import apply_overrides
@@ -43,7 +44,7 @@ def test_the_options_in_the_warning_split_texts(tmp_path, suffix, title, codes):
 
 @CODED
 def test_the_options_in_the_warning_split_a_table(tmp_path, title, codes):
-    columns = {key: cells[: len(codes)] for key, cells in visits(each=1).items()} | {title: codes}
+    columns = {key: cells[: len(codes)] for key, cells in visits(each=1).items()} | {title: np.array(codes)}
     warnings = tables.surveyed(tables.table(tmp_path, columns)).warnings
     assert tables.table(tmp_path, columns, **advised(warnings)).test.numbers.tolist() == [*range(40, 52)]
 

@@ -3,7 +3,7 @@
 import logging
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
@@ -21,7 +21,6 @@ from fedjob_client.data._offer import Offer
 from fedjob_client.data._split_column import GivenSplit, given_split
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading._recoding import recoded
-from fedjob_client.data.reading._roles import means_person
 from fedjob_client.data.reading._user_ids import user_keys
 from fedjob_client.data.reading.formats import read_grid
 from fedjob_client.data.reading.grid import Arrow, Grid, distinct, is_text
@@ -176,7 +175,6 @@ class Records:
         only = frozenset([] if label is None else [label])
         wanted = Wanted(only=only, categorical=only, ignored=self._ignored, allows_idle_rules=label is None)
         wanted, grid = self._offer.limited(wanted) if self._offer else wanted, self._filled(label)
-        grid = self._with_patient_ids(grid)
         with self._discreetly():
             table = interpreted(self.name, grid, self._settings, wanted, [*self._notes, *notes])
         if label is not None and table.columns[label].kind is not Kind.CATEGORY:
@@ -190,16 +188,6 @@ class Records:
             note = "labels that are spelt differently, such as Cat and cat, count as one class (data.parameters.recode)"
             table = replace(table, notes=(*table.notes, note))
         return table, column
-
-    def _with_patient_ids(self, grid: Grid) -> Grid:
-        """Add the cells of the columns that seem to name patients, since the grid of JSONL has only names."""
-        if self._lines is None:
-            return grid
-        for place, key in enumerate(self._all):
-            if key and means_person(grid, place):
-                with suppress(ColumnError):  # a list is no id
-                    grid = grid.changed(place, self._filled(key).columns[place])
-        return grid
 
     def groups(self, key: str) -> Array:
         """Return a hash of each row's patient; raise `ColumnError` if one has none."""
