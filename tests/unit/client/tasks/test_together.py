@@ -90,7 +90,7 @@ class Counting:
         trainer.calls += 1
         return trainer.index, trainer.calls, trainer.num_examples
 
-    def _group(self, params, config):
+    def _fedjob_group(self, params, config):
         return self
 
 
