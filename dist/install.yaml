@@ -3454,7 +3454,7 @@ spec:
                   - round
                   - message
                   type: object
-                maxItems: 34
+                maxItems: 35
                 type: array
                 x-kubernetes-list-type: atomic
             type: object

@@ -37,7 +37,7 @@ MAX_RECENT_ROUNDS = 10
 MAX_CONTRIBUTORS = 1000
 """Maximum number of contributors in a row of `status.recentRounds`, so that the object stays small."""
 MAX_RESTARTED = 1000
-MAX_WARNINGS = 34
+MAX_WARNINGS = 35
 MAX_ENDED_PODS = 1000
 MAX_STOPPED_PODS = 5
 MAX_LOG = 16_384
