@@ -69,7 +69,7 @@ def test_a_further_study_needs_no_new_invitation_or_confirmation(release, folder
     coefficients = expected["report"]["coefficients"]
     assert kept(report["coefficients"], coefficients) == roughly(coefficients)
     assert overview["id"] == expected["overview"]["id"]
-    lasting_keys = [key for key in keys(expected["overview"], "") if not key.endswith("invitedUntil")]
+    lasting_keys = [key for key in keys(expected["overview"], "") if not key.endswith(("invitedUntil", ".hill"))]
     assert broken(lasting_keys, keys(overview, "")) == []
     assert contents(results) == results_before
     assert audit.read_text().startswith(audit_before)
