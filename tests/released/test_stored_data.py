@@ -33,7 +33,9 @@ def test_a_run_from_another_machine_is_read_and_predicts(release, tmp_path, name
 
 
 def test_no_field_of_a_job_is_lost(release):
-    local = [json.loads(file.read_bytes()) for file in release.folder.rglob("job.json")]
+    # Hubs and agents have other records of this name.
+    files = [file for file in release.folder.rglob("job.json") if {"announced", "_federation"}.isdisjoint(file.parts)]
+    local = [json.loads(file.read_bytes()) for file in files]
     for document in [*local, release.read("cluster.json")["job"]]:
         today = dump(FederatedJob.from_document(document))
         for part in ("spec", "status"):
