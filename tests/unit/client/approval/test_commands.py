@@ -163,7 +163,7 @@ def test_many_jobs_do_not_make_a_site_forget_what_was_read_or_rejected(site, mon
     site.review.reject("rejected")
     for uid in ("x1", "x2"):
         site.announce(an_analysis(job_uid=uid))
-    SiteJobs(site.folder, Desk(site.folder), lambda *_: False).tidy([], [])
+    SiteJobs(site.folder, Desk(site.folder)).tidy([], [])
     assert sorted(path.name.strip("12") for path in site.folder.jobs.iterdir()) == ["read", "rejected", "x"]
 
 
