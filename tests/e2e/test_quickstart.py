@@ -23,6 +23,12 @@ def run(script: str, folder: Path) -> str:
     return done.stdout
 
 
+def without_age(line: str) -> list[str]:
+    """Return all columns except the age, which depends on timing."""
+    *columns, _age, reason = line.split()
+    return [*columns, reason]
+
+
 def test_the_quick_start_works_verbatim(cluster, installation, tmp_path):
     create, *rest = blocks(PAGE, "sh")
     assert create.startswith("kind create cluster")  # the test cluster is used instead
@@ -33,8 +39,7 @@ def test_the_quick_start_works_verbatim(cluster, installation, tmp_path):
         run(install, tmp_path)
         shown = run(apply, tmp_path).splitlines()[-2:]
         (expected,) = blocks(PAGE, "text")
-        # All columns except the age, which depends on timing.
-        assert [line.split()[:-1] for line in shown] == [line.split()[:-1] for line in expected.splitlines()]
+        assert [*map(without_age, shown)] == [*map(without_age, expected.splitlines())]
         left = Kubectl("default")
         digest = left.status("digits")["model"]["digest"]
         assert f"digest: {digest}\n" in run(fetch, tmp_path)
