@@ -15,7 +15,7 @@ def test_a_refusal_shows_everywhere_and_holds_nothing(heart):
     confirm(heart.agents)
     north = heart.agents["north"]
     north.command("set", "statistics.minRows=500")
-    run = heart.run(training("risk", rounds=1))
+    run = heart.run(training("risk", rounds=25, strategy={"name": "Newton"}))
 
     refusal = "north: refused (statistics.minRows"
     run.wait_until(lambda: refusal in waiting_message(run) and refusal in run.output, "the refusal")

@@ -1,4 +1,4 @@
-"""Keep a study's rows out of the site's history until its first task, since another site may refuse the job."""
+"""Keep a job's rows out of the site's history until its first task, since another site may refuse the job."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

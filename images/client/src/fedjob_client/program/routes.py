@@ -94,7 +94,7 @@ async def info(request: Request) -> Response:
     backend, problem = _placement(service)
     data = {} if loaded is None else data_info(loaded)
     if service.guard and service.guard.pending_rows.writes:
-        data["examples"] = None  # two studies that never enter the history could differ by one patient
+        data["examples"] = None  # two jobs that never enter the history could differ by one patient
     service.last_info = ClientInfo(
         job_uid=config.job_uid if config else None,
         role=config.role if config else Role.TRAINER,

@@ -229,8 +229,8 @@ class Service:
         )
 
     def _load(self, config: ClientConfig) -> Loaded:
-        # Any other job tells its number of rows at once, for the weights, and so enters the history at once.
-        if self.guard is None or study_in(config) is None:
+        # A training tells its number of rows at once, for the weights, and so enters the history at once.
+        if self.guard is None or config.traits.trains:
             return load_job(config, self.settings)
         self.guard.pending_rows.writes.clear()  # of an earlier try, which has failed
         return JobLoader(config, self.settings, _make_history=self.guard.pending_rows.history).load(config)
