@@ -27,4 +27,6 @@ def test_a_pod_has_at_least_one_client(api_server):
 def test_it_is_fixed_even_while_the_job_is_suspended(api_server, old, new):
     job = Job(api_server, **with_group(old, replicas=4))
     job.replace(**with_group(old, replicas=3)).ok()
-    assert fields(job.replace(**with_group(new, replicas=4))) == {FIELD}
+    answer = job.replace(**with_group(new, replicas=4))
+    assert fields(answer) == {"spec.clientGroups"}
+    assert "clientsPerPod of a group cannot be changed" in answer.message
