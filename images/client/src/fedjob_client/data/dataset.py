@@ -194,5 +194,8 @@ def _has_accelerator(torch: Any) -> bool:
     """Return whether PyTorch may find a device. CUDA's are counted without starting its driver."""
     if not hasattr(torch, "accelerator"):
         return True
-    kind = torch.accelerator.current_accelerator()
+    try:
+        kind = torch.accelerator.current_accelerator()
+    except RuntimeError:  # PyTorch 2.6 raises if there is none
+        return False
     return kind is not None and (kind.type != "cuda" or torch.cuda.device_count() > 0)
