@@ -32,7 +32,9 @@ def _hint(line: str, known: Collection[str]) -> str:
     elif "such as 9, 999" in text:
         advice, rule, unnamed = "if the code is 999", "missing: [999]", ""
     elif "such as 1900-01-01" in text:
-        advice, rule, unnamed = "with that date as the file writes it", 'missing: ["1900-01-01"]', ""
+        advice = "with that date as the file writes it"
+        rule = 'missing: ["1900-01-01"]'
+        unnamed = ""
     elif "under missing" in text:
         advice, rule, unnamed = "with that value for VALUE", "missing: [VALUE]", "SITE:"
     else:

@@ -251,7 +251,8 @@ class BuiltinTrainer:
             return {"loss": loss / len(test), "accuracy": correct / len(test)} | self.__ranking(model, params, test)
         y = test.y
         if self.__preparation:  # in the units of the files, but centred
-            y, loss = y * self.__preparation.scale, loss * self.__preparation.scale**2
+            y = y * self.__preparation.scale
+            loss = loss * self.__preparation.scale**2
             self.evaluation_sums = {"rows": len(y), "loss": loss, "y": float(y.sum()), "yy": float(y @ y)}
         spread = float(((y - y.mean()) ** 2).sum())
         metrics = {"loss": loss / len(test), "rmse": float(np.sqrt(loss / len(test)))}
@@ -384,7 +385,8 @@ class BuiltinTrainer:
         return self.__model.shapes(self.__train.x.shape[1:], self.dataset.num_classes)
 
     def __check_shapes(self, params: Params) -> None:
-        given, own = {name: array.shape for name, array in params.items()}, self.__shapes
+        given = {name: array.shape for name, array in params.items()}
+        own = self.__shapes
         if given != own:
             name = next(name for name in sorted({*given, *own}) if given.get(name) != own.get(name))
             raise TrainerError(

@@ -130,7 +130,8 @@ def with_findings(survey: TableSurvey, purpose: Purpose, findings: Findings) -> 
     def joined(*lines: str) -> tuple[str, ...]:
         return tuple(dict.fromkeys(line[:MAX_MESSAGE] for line in lines))
 
-    warnings, errors = joined(*survey.warnings, *findings.warnings), joined(*survey.errors, *findings.errors)
+    warnings = joined(*survey.warnings, *findings.warnings)
+    errors = joined(*survey.errors, *findings.errors)
     if len(warnings) > MAX_NOTES:
         warnings = (*warnings[: MAX_NOTES - 1], f"and {len(warnings) - MAX_NOTES + 1} more")
     checks = (*(survey.checks or ()), purpose.value)

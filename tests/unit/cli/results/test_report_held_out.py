@@ -1,4 +1,4 @@
-"""What a report says of the held-out rows and their AUC."""
+"""The report's statements on the held-out rows and their AUC."""
 
 import numpy as np
 import pytest

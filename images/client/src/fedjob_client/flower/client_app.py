@@ -123,7 +123,8 @@ class App:
         params = self.__ordered(params)
         if self.__evaluate_fn is not None:
             return numbers(self.__evaluate_fn(config.round, record_of(params)) or {})
-        first, changes = self.__parameters.get("evaluate", {}), self.__parameters.get("evaluateChanges", {})
+        first = self.__parameters.get("evaluate", {})
+        changes = self.__parameters.get("evaluateChanges", {})
         message = self.__message("evaluate", params, settings_in(config.round, first, changes), config.round)
         weight, metrics = measured(self.__ask("evaluate", message, config.round), self.__weight_key)
         self.num_test_examples = None if weight is None else whole_weight(weight, self.__weight_key)

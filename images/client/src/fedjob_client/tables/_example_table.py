@@ -257,7 +257,9 @@ class ExampleTable(SiteTable):
             return _given_sides(whole, needs_held_out=True)
         # Unreadable pictures take part, so that an evaluator holds out the same ones as the clients of a partition.
         rows = np.flatnonzero(~gaps(whole.label)) if self.config.name == IMAGES else whole.numbers
-        groups, users, share = whole.groups[rows], whole.table.users, self._own.held_out
+        groups = whole.groups[rows]
+        users = whole.table.users
+        share = self._own.held_out
         is_held_out = held_out(groups, share) if users is None else held_out_of_each(users[rows], share, groups)
         is_held_out = is_held_out[np.searchsorted(rows, whole.numbers)]
         if whole.listing.has_patients and self._own.held_out and not is_held_out.any():

@@ -274,7 +274,8 @@ class TorchTrainer:
         if self._fedjob_initial is not None:
             return {name: array.copy() for name, array in self._fedjob_initial.items()}
         with self.__drawn(seed):
-            params, constants = _arrays(self._fedjob_tensors()), fates.constants_of(self.model, self._fedjob_fates)
+            params = _arrays(self._fedjob_tensors())
+            constants = fates.constants_of(self.model, self._fedjob_fates)
         own_seed = self.context.seed
         if seed == own_seed or self.__draw_constants(own_seed) == constants:
             return params

@@ -55,7 +55,7 @@ class ColumnProfile(Message):
     has_unchecked_list: bool = False
     """True if it has many categories, and the policy neither names the patient nor declares the column ordinary."""
     personal_content: str | None = None
-    """What it seems to have, such as postcodes, unless the policy declares it to be ordinary."""
+    """Its likely personal content, such as postcodes, unless the policy declares it to be ordinary."""
     former_name: str = ""
     """Its name in the file, if a rule renames it."""
     is_numeric_id: bool = False

@@ -166,7 +166,9 @@ def _site_estimates(frame: Frame, limits: Disclosure) -> Iterator[str]:
 
 
 def _small_groups(frame: Frame, model: ModelColumns, small: Collection[str]) -> str | None:
-    cell, cluster, unit = model.sample.cell, frame.selection.formula.cluster, model.sample.unit
+    cell = model.sample.cell
+    cluster = frame.selection.formula.cluster
+    unit = model.sample.unit
     if cluster and cluster.columns:
         unit = "clusters"
         if frame.clusters.max() + 1 < cell:
