@@ -15,11 +15,11 @@ QUICK := -m "not slow"
 SUITES := test test-slow test-contract test-install test-stores test-adapters test-lowest test-compile test-references test-r test-api test-platforms test-chart e2e test-faults e2e-faults
 TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,torch_defaults torch_steps torch_tensors vectorized_comparison \
   vectorized_refusals pretrained chat_tokens unusual_bases) tests/adapters/test_released.py::test_trainers_continue_with_their_stored_optimizers
-REFUSAL_TESTS := $(addprefix tests/unit/client/,approval offer site) tests/integration/agent/test_running.py \
+REFUSAL_TESTS := $(addprefix tests/unit/client/,federation policy) tests/integration/agent/test_running.py \
   $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals)
-LOWEST_TESTS := $(addprefix tests/unit/,protocol client/data client/tables controller/kube repo/test_library_internals.py) \
+LOWEST_TESTS := $(addprefix tests/unit/,protocol workloads/trees/boosting client/datasets client/tables operator/adapters/kube repo/test_library_internals.py) \
   tests/contract tests/released/test_algorithms.py tests/released/test_federation.py
-DISTRIBUTIONS := protocol operator images/client images/aggregator cli
+DISTRIBUTIONS := protocol workloads operator images/client images/aggregator cli
 COMPILERS := .cache/image-client-cuda .cache/cuda13
 SEAWEEDFS := .cache/seaweedfs
 WEED ?= $(SEAWEEDFS)/bin/weed
@@ -36,7 +36,7 @@ PUSH_FLAGS = $(if $(PUSH),--push --sbom=true --provenance=mode=max --metadata-fi
 DIGEST = $$(sed -n 's/.*"containerimage.digest": "\(sha256:[0-9a-f]*\)".*/\1/p' build/$(1).json)
 RENDER = helm template fedjob $(1) --namespace fedjob-system --kube-version 1.35.0 --no-hooks --set createNamespace=true
 # Paths of generated files.
-GENERATED := docs protocol/src/fedjob_protocol/builtin.py crds charts/fedjob/files dist
+GENERATED := docs protocol/src/fedjob_protocol/_registry/builtin.py crds charts/fedjob/files dist
 PROJECTS := VERSION hatch_build.py pyproject.toml $(DISTRIBUTIONS:%=%/pyproject.toml)
 # Numba's last wheels for Intel Macs are for Python 3.13.
 INTEL_MAC := $(filter Darwin-x86_64,$(shell uname -s)-$(shell uname -m))
@@ -126,7 +126,7 @@ test-r: $(VENV)/.dev $(RSCRIPT) ## Compare random studies with R (needs micromam
 	RSCRIPT="$(abspath $(RSCRIPT))" $(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/r $(ARGS)
 
 test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or print why they are skipped
-	@if $(BIN)/python -m fedjob_client.gpu; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
+	@if $(BIN)/python -m fedjob_client._gpu; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
 	$(BIN)/python -m pytest tests/gpu $(ARGS)
 
 test-slow: $(VENV)/.dev ## Run the tests that `make test` leaves out for their time
@@ -212,7 +212,7 @@ clean: ## Remove the virtual environments and caches
 .PHONY: release-record release-version release-images release-sign release-chart release-packages
 release-version: $(VENV)/.dev ## Write a new version into all files: NEW=0.2.0 (needs helm)
 	@test -n "$(NEW)" || { echo "name the new version: make release-version NEW=0.2.0"; exit 1; }
-	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/routes.py README.md charts 'docs/*.md' examples images ':!docs/reference/compatibility.md' ':!docs/reference/upgrading.md' ':!docs/reference/performance.md' ':!docs/concepts/reliability.md' ':!images/*/src/*' \
+	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/_codes/routes.py README.md charts 'docs/*.md' examples images ':!docs/reference/compatibility.md' ':!docs/reference/upgrading.md' ':!docs/reference/performance.md' ':!docs/concepts/reliability.md' ':!images/*/src/*' \
 	  | xargs sed -i.old "s/$$(sed 's/\./\\./g' VERSION)/$(NEW)/g"
 	find VERSION protocol README.md charts docs examples images -name '*.old' -delete
 	$(MAKE) --no-print-directory generate dist

@@ -32,7 +32,7 @@ ROOT: Final = Path(__file__).resolve().parents[1]
 
 FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
     {
-        "protocol/src/fedjob_protocol/builtin.py": built_in,
+        "protocol/src/fedjob_protocol/_registry/builtin.py": built_in,
         f"crds/{CRD_NAME}.yaml": custom_resource_definition,
         f"charts/fedjob/files/{CRD_NAME}.yaml": custom_resource_definition,
         "crds/federations.fedjob.dev.yaml": federation_definition,

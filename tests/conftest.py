@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from fedjob_protocol.system import HAS_FORK_SERVER
+from fedjob_protocol._runtime.system import HAS_FORK_SERVER
 from tests.suites import COUNTS_VARIABLE
 from tests.support.forks.starts import Launcher, forking
+from tests.support.processor_time import ProcessorTime
 
 COLD_SUITES = ("install", "portable", "e2e")
 """These test programs as users start them."""
@@ -27,6 +28,7 @@ settings.load_profile(ANY_MACHINE)
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options of several suites."""
     parser.addoption("--cold", action="store_true", help="start every program in a new interpreter")
+    parser.addoption("--processor-time", type=int, metavar="N", help="list the N files that use the most of it")
     help_ = "write counts of fault runs by class as JSON"
     group = parser.getgroup("faults")
     group.addoption("--faults-report", type=Path, metavar="PATH", help=help_)
@@ -34,7 +36,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the fault run collector in the controlling process."""
+    """Register the plugins that options ask for."""
+    if shown_files := config.getoption("--processor-time"):
+        config.pluginmanager.register(ProcessorTime(shown_files), "processor-time")
     path = config.getoption("--faults-report")
     if path is not None and not hasattr(config, "workerinput"):
         from tests.faults.report import Collector  # noqa: PLC0415 - needs the programs, which few tests do

@@ -13,10 +13,10 @@ from urllib.parse import urlsplit
 import numpy as np
 
 from bench.harness.children import Child, server
-from fedjob_protocol import routes
+from fedjob_protocol._codes import routes
+from fedjob_protocol._numerics.tensors import encode, xxh3_of
+from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol.aggregator_api import ModelReference, Participant, RoundSpec
-from fedjob_protocol.round import RoundState
-from fedjob_protocol.tensors import encode, xxh3_of
 
 JOB: Final = "bench"
 TENSORS: Final = 50

@@ -7,8 +7,8 @@ import os
 import socket
 from typing import Final
 
-from fedjob_protocol.lifeline import hold_lifeline
-from fedjob_protocol.process import announce, base_url, listen
+from fedjob_protocol._runtime.lifeline import hold_lifeline
+from fedjob_protocol._runtime.process import announce, base_url, listen
 
 BLOCK_BYTES: Final = 1 << 20
 

@@ -16,9 +16,9 @@ import psutil
 from bench.aggregator.driver import JOB, Connection, Rounds, aggregator, model_and_update
 from bench.harness.children import Child
 from bench.harness.report import Check, Row, Section
-from fedjob_protocol import routes
+from fedjob_protocol._codes import routes
+from fedjob_protocol._numerics.tensors import xxh3_of
 from fedjob_protocol.aggregator_api import Leadership
-from fedjob_protocol.tensors import xxh3_of
 
 NAMES: Final = ("aggregator-0", "aggregator-1", "aggregator-2")
 MAX_RATIO: Final = 3.0

@@ -14,7 +14,7 @@ from bench.aggregator.driver import MODEL_BYTES, Connection, Rounds, aggregator,
 from bench.harness.children import server
 from bench.harness.machine import shared_memory_bytes, status_bytes
 from bench.harness.report import Check, Row, Section
-from fedjob_protocol.tensors import xxh3_of
+from fedjob_protocol._numerics.tensors import xxh3_of
 
 UPLOADS_PER_ROUND: Final = 5
 AT_ONCE: Final = 5

@@ -15,7 +15,7 @@ import uuid
 from pathlib import Path
 from typing import Final
 
-from fedjob_protocol.routes import __version__
+from fedjob_protocol._codes.routes import __version__
 
 TRAINER: Final = """
 import numpy as np

@@ -11,8 +11,8 @@ from typing import Any
 from aiohttp import web
 from typing_extensions import override
 
-from fedjob_operator.core.observed import PodRole
-from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT
 from tests.support.cluster.access import Access, path
 from tests.support.cluster.kubelet import Kubelet
 from tests.support.memory_network import Request

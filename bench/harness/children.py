@@ -12,9 +12,9 @@ from typing import Final
 
 from pydantic import ValidationError
 
+from fedjob_protocol._runtime.lifeline import LIFELINE_VARIABLE
+from fedjob_protocol._runtime.process import Announcement
 from fedjob_protocol.config import ONE_THREAD
-from fedjob_protocol.lifeline import LIFELINE_VARIABLE
-from fedjob_protocol.process import Announcement
 
 STOP_SECONDS: Final = 10.0
 

@@ -11,10 +11,11 @@ import aiohttp
 from pydantic import BaseModel
 
 from bench.harness.children import Child, free_port, server
+from fedjob_protocol._codes.routes import TOKEN_HEADER, __version__
 from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.admin_api import Announcement, JobView, Upstream
-from fedjob_protocol._federation.analysis import Analysis
 from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import Decision, Verdict
 from fedjob_protocol._federation.keys import join_statement, login_statement
 from fedjob_protocol._federation.site_api import (
@@ -27,11 +28,10 @@ from fedjob_protocol._federation.site_api import (
     Notice,
     Session,
 )
-from fedjob_protocol.credentials import TOKEN_VARIABLE
-from fedjob_protocol.privacy.identities import IdentityKey
-from fedjob_protocol.privacy.tls import trusting
-from fedjob_protocol.registration import POLL_SECONDS
-from fedjob_protocol.routes import TOKEN_HEADER, __version__
+from fedjob_protocol._messages.registration import POLL_SECONDS
+from fedjob_protocol._privacy.credentials import TOKEN_VARIABLE
+from fedjob_protocol._privacy.identities import IdentityKey
+from fedjob_protocol._privacy.tls import trusting
 
 SITE: Final = "north"
 ANALYSIS: Final = {
@@ -76,7 +76,7 @@ class Hub:
         """Announce a job with the aggregator at a URL, and approve it as `SITE`; return the member's pass."""
         await self._call("PUT", self.url + routes.OFFER_PATH, SiteOffer(), credential)
         upstream = Upstream(url=url, authority=authority, tokens={SITE: secrets.token_hex()})
-        analysis = Analysis.model_validate(ANALYSIS)
+        analysis = JobScope.model_validate(ANALYSIS)
         analysis = analysis.model_copy(update={"config": analysis.config.model_copy(update={"job_uid": uid})})
         job = Announcement(term=1, analysis=analysis, aggregator=upstream)
         view = JobView.model_validate_json(

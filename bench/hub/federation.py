@@ -22,14 +22,14 @@ from bench.harness.children import Child, free_port, server
 from bench.harness.machine import status_bytes
 from bench.harness.report import Check, Row, Section
 from bench.hub.driver import SITE, Hub, certificate, running_hub, with_tls
-from fedjob_client.local.encoding import EncodedUpdate, encode_update
-from fedjob_client.tasks.transfer import Transfer, open_session
-from fedjob_protocol._pieces import PIECE_BYTES
+from fedjob_client._tasks.transfer.aggregator import Transfer, open_session
+from fedjob_client._training.encoding import EncodedUpdate, encode_update
+from fedjob_protocol._codes.routes import UPDATE_PATH, model_path
+from fedjob_protocol._messages.chunked_upload import PIECE_BYTES
+from fedjob_protocol._messages.client_api import Destination, ModelOrigin
+from fedjob_protocol._messages.registration import POLL_SECONDS
+from fedjob_protocol._runtime.concurrency import cancel_all
 from fedjob_protocol.aggregator_api import TrainingReport
-from fedjob_protocol.client_api import Destination, ModelOrigin
-from fedjob_protocol.concurrency import cancel_all
-from fedjob_protocol.registration import POLL_SECONDS
-from fedjob_protocol.routes import UPDATE_PATH, model_path
 
 MEGABYTES: Final = 100
 REPEATS: Final = 7

@@ -11,7 +11,7 @@ from contextlib import suppress
 from queue import SimpleQueue
 from typing import Final
 
-from fedjob_protocol.process import announce, base_url
+from fedjob_protocol._runtime.process import announce, base_url
 
 BLOCK_BYTES: Final = 256 << 10
 QUEUE_SECONDS: Final = 0.01

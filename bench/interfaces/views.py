@@ -17,12 +17,12 @@ from bench.harness.report import Check, Row, Section
 from bench.rounds.overhead import fedjob_run, trivial_manifest
 from fedjob._local.folder import RunFolder
 from fedjob._page.data import ROUNDS_AT_ONCE
-from fedjob_aggregator.storage.disk import Disk
-from fedjob_aggregator.storage.round_log import RoundLogFile
-from fedjob_operator.adapters.local import JobFile
-from fedjob_operator.adapters.metrics import OperatorMetrics
-from fedjob_operator.api.types import Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_aggregator._storage.disk import Disk
+from fedjob_aggregator._storage.round_log import RoundLogFile
+from fedjob_operator._adapters.local import JobFile
+from fedjob_operator._adapters.metrics import OperatorMetrics
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME
 
 FEDJOB: Final = str(Path(sys.executable).with_name("fedjob"))

@@ -17,14 +17,14 @@ from flwr.common.secure_aggregation.secaggplus_constants import Key
 
 from bench.harness.machine import Others
 from bench.harness.report import Check, Row, Section
-from fedjob_client.local.encoding import encode_update, encoded_bytes
-from fedjob_client.secure.folder import PartyFolder
-from fedjob_client.secure.inputs import Input
-from fedjob_client.secure.party import Party
-from fedjob_client.secure.updates import UpdateSum
+from fedjob_client._secure.folder import PartyFolder
+from fedjob_client._secure.inputs import Input
+from fedjob_client._secure.party import Party
+from fedjob_client._secure.updates import UpdateSum
+from fedjob_client._training.encoding import encode_update, encoded_bytes
+from fedjob_protocol._privacy.identities import IdentityKey
+from fedjob_protocol._privacy.secure_api import Purpose, SumName, digest_of
 from fedjob_protocol.aggregator_api import SCALE_BITS, SumRule, TrainingReport, Weighting
-from fedjob_protocol.privacy.identities import IdentityKey
-from fedjob_protocol.privacy.secure_api import Purpose, SumName, digest_of
 
 EXAMPLES: Final = 600
 

@@ -18,9 +18,9 @@ from opacus import PrivacyEngine  # type: ignore[import-not-found, unused-ignore
 from bench.harness.machine import describe
 from bench.harness.report import Check, Row
 from fedjob import Job
+from fedjob_client._datasets.registry import load_dataset
 from fedjob_client.data.dataset import Split
-from fedjob_client.data.registry import load_dataset
-from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
 
 EXAMPLE: Final = Path(__file__).parents[2] / "examples" / "81-record-privacy.yaml"

@@ -16,8 +16,8 @@ import psutil
 from bench.harness.children import free_port, server
 from bench.harness.report import Check, Row, Section
 from bench.rounds.overhead import REPEATS, ROUNDS, WARM_UP, fedjob_run, in_milliseconds, trivial_manifest
-from fedjob_protocol.registration import POLL_SECONDS, Poll, RegisterRequest
-from fedjob_protocol.routes import CLIENTS_PATH, REGISTER_PATH
+from fedjob_protocol._codes.routes import CLIENTS_PATH, REGISTER_PATH
+from fedjob_protocol._messages.registration import POLL_SECONDS, Poll, RegisterRequest
 
 CLIENTS: Final = 3
 MAX_MORE_MILLISECONDS: Final = 10.0

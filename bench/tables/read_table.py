@@ -13,13 +13,13 @@ from statistics import median
 import numpy as np
 import pandas as pd
 
-from fedjob_client.data.disclosure import OWN_CLIENT
-from fedjob_client.data.reading.options import FileFormat, Wanted
-from fedjob_client.data.reading.reader import read_table
-from fedjob_client.tables.site_table import SiteTable
-from fedjob_client.tables.statistics import summarise
+from fedjob_client._datasets.disclosure import OWN_CLIENT
+from fedjob_client._datasets.reading.options import FileFormat, Wanted
+from fedjob_client._datasets.reading.reader import read_table
+from fedjob_client._tables.site_table import SiteTable
+from fedjob_client._tables.statistics import summarise
+from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.config import DataConfig
-from fedjob_protocol.tables.summary import Question
 
 FEATURES = 20
 

@@ -28,7 +28,7 @@ from sklearn.preprocessing import OneHotEncoder, StandardScaler
 from bench.harness.children import run_python
 from bench.harness.machine import describe
 from bench.harness.report import Check, Row, Section, write_json
-from fedjob_client.tables.site_table import SiteTable
+from fedjob_client._tables.site_table import SiteTable
 from fedjob_protocol.config import DataConfig
 
 HOSPITALS: Final = ("cleveland", "hungarian", "switzerland", "va")

@@ -25,7 +25,7 @@ def problem(images: int) -> tuple[Floats, Integers]:
 
 
 def initial(side: int) -> dict[str, Floats]:
-    """Return weights initialized and named as in `fedjob_client.models.cnn`."""
+    """Return weights initialized and named as in `fedjob_client._models.cnn`."""
     generator = np.random.default_rng(SEED + 1)
     shapes = ((5, 5, 1, 32), (5, 5, 32, 64), ((side // 4) ** 2 * 64, 512), (512, 10))
     params = {}

@@ -1,4 +1,4 @@
-"""The network of `fedjob_client.models.cnn` in plain PyTorch."""
+"""The network of `fedjob_client._models.cnn` in plain PyTorch."""
 
 import numpy as np
 import torch

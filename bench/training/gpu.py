@@ -22,9 +22,9 @@ import numpy as np
 
 from bench.harness.machine import describe
 from bench.harness.report import Check, Row, Section, write_json
-from fedjob_client.cuda.choice import check_gpu, check_gpu_for_networks
+from fedjob_client._cuda.choice import check_gpu, check_gpu_for_networks
+from fedjob_client._gpu import is_simulated
 from fedjob_client.errors import GpuUnavailableError
-from fedjob_client.gpu import is_simulated
 
 COPY_BYTES: Final = 2**30
 SIZES: Final = (

@@ -14,12 +14,12 @@ import numpy as np
 import numpy.typing as npt
 from numba import cuda
 
+from fedjob_client._cuda.gradient import GpuGradient
+from fedjob_client._cuda.kernels import shape_of
+from fedjob_client._models.linear import Gram
+from fedjob_client._models.logistic import FusedGradient
 from fedjob_client.builtin import make_model
-from fedjob_client.cuda.gradient import GpuGradient
-from fedjob_client.cuda.kernels import shape_of
 from fedjob_client.data.dataset import Split
-from fedjob_client.models.linear import Gram
-from fedjob_client.models.logistic import FusedGradient
 from fedjob_client.trainer import Params
 
 Array = npt.NDArray[Any]

@@ -12,10 +12,10 @@ import torch
 
 from bench.training.cnn_problem import LEARNING_RATE, SIDE, initial, problem
 from bench.training.cnn_torch import Cnn, load
-from fedjob_client.cuda.networks import GpuNetwork
+from fedjob_client._cuda.networks import GpuNetwork
+from fedjob_client._models import cnn
+from fedjob_client._models.cnn import CnnParameters
 from fedjob_client.data.dataset import Split
-from fedjob_client.models import cnn
-from fedjob_client.models.cnn import CnnParameters
 from fedjob_client.trainer import TrainConfig
 
 BATCHES: Final = (50, 500)

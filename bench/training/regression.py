@@ -75,9 +75,9 @@ def _once(which: str) -> None:
 
 
 def _by_the_client(x: Vector, y: Vector) -> tuple[Vector, float]:
+    from fedjob_client._models.linear import LinearRegression  # noqa: PLC0415
     from fedjob_client.builtin import BuiltinTrainer  # noqa: PLC0415
     from fedjob_client.data.dataset import Dataset, Split  # noqa: PLC0415 - the plain loop shall not import it
-    from fedjob_client.models.linear import LinearRegression  # noqa: PLC0415
     from fedjob_client.trainer import TrainConfig  # noqa: PLC0415
 
     split = Split(x=x, y=y)

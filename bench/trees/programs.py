@@ -16,9 +16,9 @@ import numpy as np
 
 from bench.harness.peers import environment_with
 from bench.trees.table import LABEL, NAMES
-from fedjob_protocol._trees.forest import Forest
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME
 from fedjob_protocol.config import ONE_THREAD
+from fedjob_workloads._trees.boosting.forest import Forest
 
 XGBOOST_VERSION: Final = "3.2.0"
 OWN_NETWORK: Final = ("unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")

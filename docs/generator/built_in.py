@@ -1,4 +1,4 @@
-"""The module `fedjob_protocol.builtin`: names and parameters of all built-in strategies, models and data sets.
+"""The module `_registry.builtin`: names and parameters of all built-in strategies, models and data sets.
 
 The classes of parameters are copied from the modules that declare them, with the names that they refer to.
 """
@@ -8,27 +8,33 @@ import inspect
 import subprocess
 import sys
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from functools import cache
 from importlib import import_module
 from pathlib import Path
-from pkgutil import iter_modules, resolve_name
+from pkgutil import resolve_name
 from textwrap import wrap
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, get_args
 
-from fedjob_client.differential.dense import LAYERS
-from fedjob_client.models._family import Family
+from fedjob_client._differential.dense import LAYERS
+from fedjob_client._models.family import Family
+from fedjob_protocol._registry.workloads import PartName
+from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms._traits import AVERAGING, ROBUST_AVERAGING
 from fedjob_protocol.declaration import DECLARATION, Declaration, ModelTraits
 from fedjob_protocol.strategies.strategy import RobustStrategy
-from fedjob_protocol.tables.summary import Outcome
 
 ROOT: Final = Path(__file__).parents[2]
+WORKLOADS: Final = ROOT / "workloads/src/fedjob_workloads"
 TABLES: Final = {
-    "STRATEGIES": "fedjob_protocol.strategies",
-    "MODELS": "fedjob_client.models",
-    "DATA_SETS": "fedjob_client.data",
+    "STRATEGIES": ("fedjob_protocol.strategies.*", "fedjob_workloads.*.algorithm"),
+    "MODELS": ("fedjob_client._models.*", "fedjob_workloads.*.declaration"),
+    "DATA_SETS": ("fedjob_client._datasets.*",),
 }
-"""By table: the package whose modules declare its entries."""
+"""By table: the modules that may declare its entries."""
+COPIED_FROM: Final = ("fedjob_client.", "fedjob_protocol.strategies.", "fedjob_workloads.")
+"""The packages that the generated module must not import."""
 HEAD: Final = '''"""Names and parameters of the built-in strategies, models and data sets.
 
 Made by `make generate` from the classes and functions marked with `fedjob_protocol.declaration.built_in`: change those.
@@ -43,8 +49,8 @@ def implementation(name: str) -> Any:
     return resolve_name(BUILT_IN[name][1])
 
 
-def _parameters(package: str) -> Mapping[str, type[Message]]:
-    return {name: parameters for name, (parameters, place) in BUILT_IN.items() if place.startswith(package)}
+def _parameters(*names: str) -> Mapping[str, type[Message]]:
+    return {name: BUILT_IN[name][0] for name in names}
 '''
 
 
@@ -61,7 +67,7 @@ class Excerpt:
         nodes = ast.parse(source).body
         for node, following in zip(nodes, [*nodes[1:], None], strict=True):
             if isinstance(node, ast.ImportFrom) and name in {alias.name for alias in node.names}:
-                if str(node.module).startswith("fedjob_client."):
+                if str(node.module).startswith(COPIED_FROM):
                     self.add(import_module(str(node.module)), name)
                 else:
                     self.imports.add(f"from {node.module} import {name}\n")
@@ -76,37 +82,45 @@ class Excerpt:
 
 def built_in() -> str:
     """Return the source of the module."""
-    excerpt, tables, rows, with_path = Excerpt(), [], [], []
-    for table, package in TABLES.items():
-        entries = sorted(_declared(package), key=lambda entry: entry[0].name)
+    excerpt = Excerpt()
+    tables = []
+    rows = []
+    with_path = []
+    for table in TABLES:
+        entries = sorted(_declared(table), key=lambda entry: entry[0].name)
         for declaration, place in entries:
-            rows.append(f'"{declaration.name}": ({declaration.parameters.__name__}, "{place}"),')
-            with_path += [declaration.name] if declaration.needs_path else []
-            kind, module = declaration.parameters, place.split(":")[0]
-            if kind.__module__ == module:
-                excerpt.add(import_module(module), kind.__name__)
+            parameters = declaration.parameters
+            rows.append(f'"{declaration.name}": ({parameters.__name__}, "{place}"),')
+            if declaration.needs_path:
+                with_path.append(declaration.name)
+            if parameters.__module__.startswith(COPIED_FROM):
+                excerpt.add(import_module(parameters.__module__), parameters.__name__)
             else:
-                excerpt.imports.add(f"from {kind.__module__} import {kind.__name__}\n")
-        tables.append(f'{table}: Final = _parameters("{package}")\n')
+                excerpt.imports.add(f"from {parameters.__module__} import {parameters.__name__}\n")
+        names = tuple(declaration.name for declaration, _ in entries)
+        tables.append(f"{table}: Final = _parameters{names}\n")
     excerpt.imports |= {
         "from collections.abc import Mapping\n",
         "from pkgutil import resolve_name\n",
         "from typing import Any, Final\n",
         "from fedjob_protocol.algorithms import Traits\n",
         "from fedjob_protocol.declaration import ModelTraits\n",
-        "from fedjob_protocol.tables.summary import Outcome\n",
+        "from fedjob_protocol._tables.summary import Outcome\n",
         "from fedjob_protocol.wire import Message\n",
     }
     tables.append(f"DATA_SETS_WITH_PATH: Final = frozenset({sorted(with_path)})\n")
     tables.append(f"TRAITS: Final[Mapping[str, Traits]] = {{{''.join(sorted(_traits()))}}}\n")
     tables.append(f"MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {{{''.join(sorted(_model_traits()))}}}\n")
+    tables.append(f"WORKLOAD_OF_ALGORITHM: Final[Mapping[str, str]] = {_owners('STRATEGIES')}\n")
+    tables.append(f"WORKLOAD_OF_MODEL: Final[Mapping[str, str]] = {_owners('MODELS')}\n")
+    tables.append(f"WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {_workload_parts()}\n")
     parts = [HEAD, *sorted(excerpt.imports), *excerpt.texts.values(), TABLE.replace("ROWS", "".join(rows)), *tables]
     return _formatted("".join(parts))
 
 
 def _traits() -> Iterator[str]:
     """Yield an entry of a dict for each strategy and algorithm."""
-    for declaration, place in _declared(TABLES["STRATEGIES"]):
+    for declaration, place in _declared("STRATEGIES"):
         kind = resolve_name(place)
         traits = getattr(kind, "traits", ROBUST_AVERAGING if issubclass(kind, RobustStrategy) else AVERAGING)
         fields = ", ".join(f"{name}={value}" for name, value in traits.model_dump(exclude_defaults=True).items())
@@ -115,7 +129,7 @@ def _traits() -> Iterator[str]:
 
 def _model_traits() -> Iterator[str]:
     """Yield an entry of a dict for each model."""
-    for declaration, place in _declared(TABLES["MODELS"]):
+    for declaration, place in _declared("MODELS"):
         kind = resolve_name(place)
         declared = getattr(kind, "traits", None) or ModelTraits(
             outcome=Outcome.CLASSES if kind.is_classifier else Outcome.VALUES
@@ -137,13 +151,54 @@ def _literal(value: object) -> str:
     return " ".join(map(repr, wrap(value, 90, drop_whitespace=False))) if isinstance(value, str) else repr(value)
 
 
-def _declared(package: str) -> Iterator[tuple[Declaration, str]]:
-    """Yield each declaration in the modules of a package, with its ``module:name``."""
-    for info in iter_modules(import_module(package).__path__, f"{package}."):
-        for name, value in vars(import_module(info.name)).items():
+def _owners(table: str) -> dict[str, str]:
+    """Return the workload of each entry of a table that one declares."""
+    owners = {}
+    for declaration, place in _declared(table):
+        package, folder, *_ = place.split(".")
+        if package == WORKLOADS.name:
+            owners[declaration.name] = folder.removeprefix("_")
+    return owners
+
+
+def _workload_parts() -> dict[str, dict[str, str]]:
+    """Return the ``module:name`` of each part of each workload."""
+    workloads = {}
+    for folder in sorted(file.parent for file in WORKLOADS.glob("*/__init__.py")):
+        package = f"{WORKLOADS.name}.{folder.name}"
+        parts = [part for part in get_args(PartName) if (folder / f"{part}.py").is_file()]
+        workloads[folder.name.removeprefix("_")] = {part: f"{package}.{part}:{part.upper()}" for part in parts}
+    return workloads
+
+
+def _declared(table: str) -> Iterator[tuple[Declaration, str]]:
+    """Yield each declaration of a table, with its ``module:name``."""
+    for module in _declaring_modules():
+        if _table_of(module) != table:
+            continue
+        for name, value in vars(import_module(module)).items():
             declaration = getattr(value, "__dict__", {}).get(DECLARATION)
-            if declaration is not None and value.__module__ == info.name:
-                yield declaration, f"{info.name}:{name}"
+            if declaration is not None and value.__module__ == module:
+                yield declaration, f"{module}:{name}"
+
+
+@cache
+def _declaring_modules() -> list[str]:
+    """List the modules with ``@built_in``. All sources are searched, so that a misplaced one is an error."""
+    modules = []
+    for source in (*ROOT.glob("*/src"), *ROOT.glob("images/*/src")):
+        for file in source.rglob("*.py"):
+            if b"\n@built_in(" in file.read_bytes():
+                path = file.relative_to(source).with_suffix("")
+                modules.append(".".join(path.parts))
+    return sorted(modules)
+
+
+def _table_of(module: str) -> str:
+    for table, patterns in TABLES.items():
+        if any(fnmatchcase(module, pattern) for pattern in patterns):
+            return table
+    raise SystemExit(f"{module} uses @built_in, but belongs to no table; move it to one of {TABLES}")
 
 
 def _defined(node: ast.stmt) -> set[str]:
@@ -156,7 +211,7 @@ def _defined(node: ast.stmt) -> set[str]:
 
 def _formatted(text: str) -> str:
     for command in (["check", "--fix-only", "--quiet", "--select", "I"], ["format", "--quiet"]):
-        name = ["--stdin-filename", "protocol/src/fedjob_protocol/builtin.py", "-"]
+        name = ["--stdin-filename", "protocol/src/fedjob_protocol/_registry/builtin.py", "-"]
         ruff = [sys.executable, "-m", "ruff", *command, *name]
         done = subprocess.run(ruff, input=text, capture_output=True, text=True, check=True, cwd=ROOT)  # noqa: S603 - ours
         text = done.stdout

@@ -11,7 +11,7 @@ The API server evaluates every rule at each status write, too. ``python -m bench
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
-from fedjob_operator.api._accepted_spec import ALWAYS, WHILE_SUSPENDED
+from fedjob_operator._api.accepted_spec import ALWAYS, WHILE_SUSPENDED
 from generator.cel import FORBIDDEN, Validation
 
 Schema: TypeAlias = Mapping[str, Any]

@@ -1,4 +1,4 @@
-"""Cross-field rules in CEL, mirroring `fedjob_operator.api.rules`.
+"""Cross-field rules in CEL, mirroring `fedjob_operator._validation.rules`.
 
 The tests run one corpus and randomly generated jobs against both sets of rules. Rules that apply only in a cluster
 exist only here: those on the job's name and on local files, which only `fedjob run` can read.
@@ -10,11 +10,11 @@ from collections.abc import Iterator, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from fedjob_operator.api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
-from fedjob_protocol.algorithms._declared import IN_SCHEMA
-from fedjob_protocol.builtin import STRATEGIES
+from fedjob_operator._api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
+from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
+from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._storage.object_urls import SCHEMES
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
-from fedjob_protocol.object_urls import SCHEMES
 from generator.cel import FORBIDDEN, REQUIRED, Validation, exactly_one, let
 
 _COUNTED: Final = (

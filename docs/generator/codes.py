@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from fedjob_protocol.errors import PROBLEM_MEDIA_TYPE, ErrorCode
-from fedjob_protocol.reasons import Reason
+from fedjob_protocol._codes.errors import PROBLEM_MEDIA_TYPE, ErrorCode
+from fedjob_protocol._codes.reasons import Reason
 from generator.markdown import code, page, table
 from generator.members import member_docs
 

@@ -6,19 +6,18 @@ from typing import Any, Final
 
 from fedjob._manifest.fields import merged
 from fedjob._manifest.reading import with_layout
+from fedjob_client._policy.algorithms import check_algorithm
+from fedjob_client._policy.policy import PLAIN_UPDATES, Required, SecureRule, SitePolicy
 from fedjob_client.errors import RefusedError
-from fedjob_client.site import Site
-from fedjob_client.site._algorithms import check_algorithm
-from fedjob_client.site.policy import PLAIN_UPDATES, Required, SecureRule
-from fedjob_operator.api.rules import spec_problems, unsupported_on_cluster
-from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
-from fedjob_operator.build.config import client_config
-from fedjob_operator.core.observed import PodRole
-from fedjob_protocol._models import MODEL_OF_ALGORITHM
+from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
+from fedjob_operator._build.config import client_config
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._validation.rules import spec_problems, unsupported_on_cluster
+from fedjob_protocol._registry.algorithm_traits import traits_of
+from fedjob_protocol._registry.builtin import STRATEGIES, TRAITS
+from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM
+from fedjob_protocol._registry.references import traits_line
 from fedjob_protocol.algorithms import Traits
-from fedjob_protocol.algorithms._declared import traits_of
-from fedjob_protocol.algorithms._references import traits_line
-from fedjob_protocol.builtin import STRATEGIES, TRAITS
 from generator.markdown import code, page, table
 
 _NOISE: Final = {"noiseMultiplier": 1, "maxEpsilon": 8}
@@ -120,7 +119,7 @@ def _refusal(strategy: dict[str, Any], *features: str) -> str | None:
         return str(problems[0])
     if _DEMAND in features:
         demand = Required(secure_aggregation=SecureRule.model_construct(parties={}))
-        site = Site.model_construct(algorithms=(PLAIN_UPDATES, strategy["name"]), require=demand)
+        site = SitePolicy.model_construct(algorithms=(PLAIN_UPDATES, strategy["name"]), require=demand)
         try:
             check_algorithm(site, client_config(with_layout(job), role=PodRole.CLIENT, index=0))
         except RefusedError as error:

@@ -6,7 +6,7 @@ from typing import Any, Final
 import yaml
 from typing_extensions import override
 
-from fedjob_operator.api.v1alpha1 import GROUP, KIND, PLURAL, SHORT_NAME, VERSION, FederatedJob
+from fedjob_operator._api.v1alpha1 import GROUP, KIND, PLURAL, SHORT_NAME, VERSION, FederatedJob
 from generator.cel import Validation
 from generator.cel_changes import change_rules
 from generator.cel_rules import NAME, RULES

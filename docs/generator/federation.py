@@ -2,8 +2,8 @@
 
 from typing import Any, Final
 
-from fedjob_operator.api._federation_resource import FEDERATION_KIND, FEDERATION_PLURAL, Federation
-from fedjob_operator.api.v1alpha1 import API_VERSION
+from fedjob_operator._api.federation_resource import FEDERATION_KIND, FEDERATION_PLURAL, Federation
+from fedjob_operator._api.v1alpha1 import API_VERSION
 from generator.cel import FORBIDDEN, Validation
 from generator.crd import definition, manifest, root_schema
 from generator.markdown import page

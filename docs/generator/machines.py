@@ -1,9 +1,9 @@
 """The state machines as diagrams and tables: rounds of the aggregator, phases of the job."""
 
-from fedjob_operator.api.types import Phase
-from fedjob_operator.core import conditions
-from fedjob_protocol import round as rounds
-from fedjob_protocol.round import RoundEvent, RoundState
+from fedjob_operator._api.types import Phase
+from fedjob_operator._core.state import conditions
+from fedjob_protocol._records import round_states as rounds
+from fedjob_protocol._records.round_states import RoundEvent, RoundState
 from generator.markdown import code, fence, page, table
 from generator.members import member_docs
 
@@ -16,8 +16,9 @@ def state_machine() -> str:
         "This page lists the states that a round goes through in the aggregator, and the phases of a job that you see "
         "in `status.phase`. For an explanation in prose, read [How a round works](../concepts/rounds.md) first. The "
         "[glossary](../concepts/glossary.md) explains the terms.",
-        "The transitions are defined in [`fedjob_protocol/round.py`](../../protocol/src/fedjob_protocol/round.py) and "
-        "[`core/conditions.py`](../../operator/src/fedjob_operator/core/conditions.py). A transition that is not "
+        "The transitions are defined in "
+        "[`round_states.py`](../../protocol/src/fedjob_protocol/_records/round_states.py) and "
+        "[`conditions.py`](../../operator/src/fedjob_operator/_core/state/conditions.py). A transition that is not "
         "listed is refused.",
         "## A round",
         "A *report* is a client's update. `Masking` and `Unmasking` occur only with [secure "

@@ -7,12 +7,12 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.metrics_core import Metric
 
 from fedjob._cluster.doctor import SMALL_JOB
-from fedjob_aggregator.metrics import MetricsRecorder as AggregatorRecorder
-from fedjob_client.tasks.metrics import MetricsRecorder as ClientRecorder
-from fedjob_operator.adapters.metrics import EVENTS, REQUESTS, WRITES, OperatorMetrics
-from fedjob_operator.api.status import Metric as Value
-from fedjob_operator.api.types import Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_aggregator._metrics import MetricsRecorder as AggregatorRecorder
+from fedjob_client._tasks.metrics import MetricsRecorder as ClientRecorder
+from fedjob_operator._adapters.metrics import EVENTS, REQUESTS, WRITES, OperatorMetrics
+from fedjob_operator._api.status import Metric as Value
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from generator.markdown import code, page, table
 
 OWN: Final = "fedjob_"

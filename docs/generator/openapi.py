@@ -7,19 +7,19 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from fedjob_aggregator._hub.admin_routes import federation_routes, job_routes
-from fedjob_aggregator._hub.admin_service import AdminService
-from fedjob_aggregator._hub.folder import HubFolder
-from fedjob_aggregator._hub.server import TITLE
-from fedjob_aggregator._hub.site_routes import agent_routes, login_routes
-from fedjob_aggregator._hub.site_service import SiteService
-from fedjob_aggregator._hub.state import HubState, Timing
-from fedjob_aggregator.app import Settings as AggregatorSettings
-from fedjob_aggregator.app import create_app as create_aggregator
-from fedjob_aggregator.app import create_service
+from fedjob_aggregator._app import Settings as AggregatorSettings
+from fedjob_aggregator._app import create_app as create_aggregator
+from fedjob_aggregator._app import create_service
+from fedjob_aggregator._federation.admin_routes import federation_routes, job_routes
+from fedjob_aggregator._federation.admin_service import AdminService
+from fedjob_aggregator._federation.folder import HubFolder
+from fedjob_aggregator._federation.server import TITLE
+from fedjob_aggregator._federation.site_routes import agent_routes, login_routes
+from fedjob_aggregator._federation.site_service import SiteService
+from fedjob_aggregator._federation.state import HubState, Timing
 from fedjob_client.app import create_app as create_client
 from fedjob_client.settings import Settings as ClientSettings
-from fedjob_protocol.http_application import Application
+from fedjob_protocol._http.application import Application
 
 
 def aggregator_api() -> str:

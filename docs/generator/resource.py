@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
-from fedjob_operator.api._federation_resource import URL_PATTERN
-from fedjob_operator.api.types import (
+from fedjob_operator._api.federation_resource import URL_PATTERN
+from fedjob_operator._api.types import (
     CONTROLLER_PATTERN,
     DNS_1035,
     DNS_1123_SUBDOMAIN,
@@ -15,8 +15,8 @@ from fedjob_operator.api.types import (
     STRATEGY_PATTERN,
     TRAINER_PATTERN,
 )
-from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
-from fedjob_protocol.builtin import DATA_SETS, MODELS
+from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
+from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
 from fedjob_protocol.wire import MAX_SAFE_INTEGER, WORD_PATTERN
 from generator.markdown import code, page, table
 

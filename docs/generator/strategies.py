@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from fedjob_protocol.builtin import STRATEGIES, implementation
+from fedjob_protocol._registry.builtin import STRATEGIES, implementation
 from fedjob_protocol.declaration import ENTRY_POINTS, MAX_COMPARED
 from generator.markdown import code, page, table
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
-from fedjob_operator.api.privacy_rules import PROTECTIONS
+from fedjob_operator._validation.privacy import PROTECTIONS
 from generator.cel import Validation
 
 Schema: TypeAlias = Mapping[str, Any]

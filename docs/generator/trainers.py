@@ -35,7 +35,7 @@ def trainers() -> str:
     """Return the page of all these classes."""
     blocks = []
     for module, names in CLASSES.items():
-        paths = [folder / f"{module.replace('.', '/')}{end}" for folder in FOLDERS for end in (".py", "/trainer.py")]
+        paths = [folder / f"{module.replace('.', '/')}{end}" for folder in FOLDERS for end in (".py", "/_trainer.py")]
         text = next(path for path in paths if path.exists()).read_text(encoding="utf-8")
         classes = {node.name: node for node in ast.parse(text).body if isinstance(node, ast.ClassDef)}
         for name in names:

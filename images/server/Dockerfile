@@ -21,12 +21,13 @@ RUN /opt/fedjob/bin/python prune.py /opt/fedjob
 FROM packages AS programs
 COPY VERSION LICENSE hatch_build.py ./
 COPY protocol protocol
+COPY workloads workloads
 COPY operator operator
 COPY images/client images/client
 COPY images/aggregator images/aggregator
 COPY cli cli
 RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation --wheel-dir wheels \
-      ./protocol ./operator ./images/client ./images/aggregator ./cli \
+      ./protocol ./workloads ./operator ./images/client ./images/aggregator ./cli \
     && /build/tools/bin/pip --python /opt/fedjob/bin/python install --quiet --no-compile --no-deps --no-index \
       --prefix /build/programs wheels/*.whl \
     && cp LICENSE programs/ \

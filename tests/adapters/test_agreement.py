@@ -10,13 +10,13 @@ from torch.utils.data import ConcatDataset, DataLoader, Dataset, Subset
 from torchvision.datasets import ImageFolder
 from torchvision.transforms import ToTensor
 
-from fedjob_client._lifecycle.meaning import ClassesError, MeaningTracker
-from fedjob_client.program._data_info import data_info
-from fedjob_client.program.service import load_job
+from fedjob_client._lifecycle.model_signature import ClassesError, MeaningTracker
+from fedjob_client._program.data_info import data_info
+from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
-from fedjob_protocol._meaning import disagreement, doubt
+from fedjob_protocol._records.model_signature import disagreement, doubt
 from tests.support.repository import ROOT, blocks
 from tests.support.runs import Folder, fedjob, manifest, write_manifest
 from tests.unit.client.builders import a_config, a_context

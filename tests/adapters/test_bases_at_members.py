@@ -6,12 +6,12 @@ from unittest import mock
 
 import pytest
 
-from fedjob_client._pretrained.bases import pin
-from fedjob_client.checks._rehearsal import rehearse
+from fedjob_client._checks.rehearsal import rehearse
 from fedjob_client.errors import RefusedError
+from fedjob_workloads._finetuning.trainers.bases import pin
 from tests.adapters.tiny_bases import write_base
-from tests.unit.client.site.example_member import BASE, DIGEST, ExampleMember, tuning
-from tests.unit.client.site.strict_member import ACCEPTED
+from tests.unit.client.policy.example_member import BASE, DIGEST, ExampleMember, tuning
+from tests.unit.client.policy.strict_member import ACCEPTED
 
 
 @pytest.fixture(scope="module")

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 import transformers
 
-from fedjob_client._pretrained.tokens import prompt_ids, stop_ids, tokens_of
 from fedjob_client.errors import DataError
+from fedjob_workloads._finetuning.trainers.tokens import prompt_ids, stop_ids, tokens_of
 from tests.adapters import tiny_bases
 from tests.adapters.test_pretrained import CHAT, LANGUAGE, dataset, trained, trainer_of
 

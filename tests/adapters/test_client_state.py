@@ -7,8 +7,8 @@ import pytest
 import torch
 from torch import nn
 
-from fedjob_client.host.clients import HostedClients
-from fedjob_client.program.service import load_job
+from fedjob_client._host.clients import HostedClients
+from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, Stateful

@@ -7,7 +7,7 @@ import yaml
 
 from tests.adapters.tiny_bases import write_base
 from tests.support.federations import Agent, Consortium, confirm
-from tests.unit.client.site.example_member import BASE, MARKER, write_pictures
+from tests.unit.client.policy.example_member import BASE, MARKER, write_pictures
 
 CLASSES = {"north": ("red", "green", "blue"), "south": ("red", "green", "blue"), "east": ("red", "green")}
 

@@ -6,9 +6,9 @@ import sys
 import pytest
 
 from fedjob_client.errors import TrainerError
-from fedjob_client.flower import nodes
-from fedjob_client.flower.manifest import job_of
-from fedjob_client.flower.project import read_project
+from fedjob_client.flower import _nodes as nodes
+from fedjob_client.flower._manifest import job_of
+from fedjob_client.flower._project import read_project
 from tests.adapters.flower_apps import main_of, write_app
 
 PARTS = """

@@ -14,8 +14,8 @@ from flwr.serverapp import ServerApp, strategy
 from fedjob_client import randomness
 from fedjob_client.errors import TrainerError
 from fedjob_client.flower import App
-from fedjob_client.flower.arrays import order_of
-from fedjob_client.flower.takeover import start
+from fedjob_client.flower._arrays import order_of
+from fedjob_client.flower._takeover import start
 from fedjob_client.trainer import EvalConfig, TrainConfig
 from fedjob_protocol.config import Role
 from tests.unit.client.builders import a_context

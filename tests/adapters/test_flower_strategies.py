@@ -16,11 +16,11 @@ from flwr.serverapp import ServerApp
 from flwr.serverapp import strategy as modern
 
 from fedjob_client.errors import TrainerError
-from fedjob_client.flower.strategies import LEGACY_NAMES, NEAREST, translate
-from fedjob_client.flower.takeover import Start
-from fedjob_operator.api.resolve import weight_limit
-from fedjob_operator.api.spec import Strategy
-from fedjob_protocol.tensors import decode
+from fedjob_client.flower._strategies import LEGACY_NAMES, NEAREST, translate
+from fedjob_client.flower._takeover import Start
+from fedjob_operator._api.resolve import weight_limit
+from fedjob_operator._api.spec import Strategy
+from fedjob_protocol._numerics.tensors import decode
 from tests.adapters.flower_grid import run_apps, subclasses
 from tests.unit.aggregator.harness import running
 

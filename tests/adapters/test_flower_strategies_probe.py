@@ -22,8 +22,9 @@ from flwr.serverapp import strategy as modern
 from tensorboardX import SummaryWriter
 
 from fedjob_client.errors import TrainerError
-from fedjob_client.flower import probe, scratch
-from fedjob_client.flower.strategies import translate
+from fedjob_client.flower import _probe as probe
+from fedjob_client.flower import _scratch as scratch
+from fedjob_client.flower._strategies import translate
 from tests.adapters.test_flower_strategies import MODEL, started
 
 

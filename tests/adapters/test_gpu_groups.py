@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 import torch
 
-from fedjob_client.cuda import choice
-from fedjob_client.cuda._stacked_networks import StackedNetworks
+from fedjob_client._cuda import choice
+from fedjob_client._vectorize.cuda.stacked_networks import StackedNetworks
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol.config import Device
 from tests.support.groups import assert_independent, assert_like_the_loop, dense_trainers, random_model

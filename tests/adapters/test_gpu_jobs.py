@@ -6,7 +6,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from fedjob._engine.needs import measured_needs
+from fedjob._engine.client_memory import measured_needs
 from fedjob._local.machine import Machine
 from tests.support.builders import a_job
 from tests.support.packings import completed

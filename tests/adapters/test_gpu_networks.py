@@ -8,12 +8,12 @@ import numpy as np
 import pytest
 import torch
 
+from fedjob_client._cuda import choice, networks
+from fedjob_client._cuda.networks import GpuNetwork
+from fedjob_client._models.cnn import Cnn, CnnParameters
+from fedjob_client._models.mlp import Mlp, MlpParameters
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.cuda import choice, networks
-from fedjob_client.cuda.networks import GpuNetwork
 from fedjob_client.errors import GpuOutOfMemoryError, GpuUnavailableError, TrainerError
-from fedjob_client.models.cnn import Cnn, CnnParameters
-from fedjob_client.models.mlp import Mlp, MlpParameters
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol.config import Device
 from fedjob_protocol.training import Optimizer
@@ -182,7 +182,7 @@ def test_a_built_in_network_uses_pytorch_if_a_gpu_is_found(monkeypatch, caplog, 
 
 def test_a_pytorch_that_finds_no_gpu_is_reported(monkeypatch):
     monkeypatch.setattr(choice, "ask_driver", lambda: None)
-    monkeypatch.setattr("fedjob_client.torch.device.ask_driver", lambda: None)
+    monkeypatch.setattr("fedjob_client.torch._device.ask_driver", lambda: None)
     monkeypatch.setattr(torch.version, "cuda", None)
     monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
     with pytest.raises(GpuUnavailableError, match=f"PyTorch {torch.__version__.split('+')[0]}.* finds none"):

@@ -15,12 +15,12 @@ from sklearn.neural_network import MLPClassifier
 from torch import nn
 from torch.utils.data import DataLoader, TensorDataset
 
-from fedjob_client.host.clients import HostedClients
-from fedjob_client.program.service import load_job
+from fedjob_client._host.clients import HostedClients
+from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.sklearn import SklearnTrainer
 from fedjob_client.torch import TorchTrainer
-from fedjob_client.torch.shortcuts import PlainSgd, in_whole_batches
+from fedjob_client.torch._shortcuts import PlainSgd, in_whole_batches
 from fedjob_client.trainer import TrainConfig, Update
 from fedjob_protocol.config import Device
 from tests.support.hosted import a_host_config, alone, assert_same_on_hosts, hosted, initial_model, state_files, trained

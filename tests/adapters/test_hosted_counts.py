@@ -9,8 +9,8 @@ import torch
 from torch import nn
 from torch.utils.data import DataLoader, TensorDataset
 
-from fedjob_client.program._data_info import data_info
-from fedjob_client.program.service import load_job
+from fedjob_client._program.data_info import data_info
+from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.torch import TorchTrainer
 from tests.support.groups import digests, process, updates

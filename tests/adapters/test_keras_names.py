@@ -7,8 +7,8 @@ from unittest import mock
 
 import pytest
 
-from fedjob_client.host.clients import HostedClients
-from fedjob_client.program.service import load_job
+from fedjob_client._host.clients import HostedClients
+from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
 from tests.support.hosted import a_host_config, trained
 

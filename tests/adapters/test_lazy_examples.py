@@ -5,8 +5,8 @@ from inspect import getsource
 import pytest
 import torch
 
-from fedjob_client.checks._rehearsal import survey_here
-from fedjob_client.differential._made_up import with_made_up_data
+from fedjob_client._checks.rehearsal import survey_here
+from fedjob_client._differential.synthetic import with_made_up_data
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig

@@ -5,7 +5,7 @@ import pytest
 import torch
 
 from fedjob_client.torch import TorchTrainer
-from fedjob_protocol._baseline import BaselineConfig
+from fedjob_protocol._records.local_baseline import BaselineConfig
 from tests.adapters import tiny_bases
 from tests.support.example_sites import jsonl
 from tests.support.hosted import a_host_config

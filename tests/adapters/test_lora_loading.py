@@ -6,11 +6,11 @@ from peft import LoraConfig, PeftModel, get_peft_model
 from transformers import LlamaConfig, LlamaForCausalLM
 
 from fedjob._results.adapter import WEIGHTS, adapter_bytes, write_config
-from fedjob_client._lifecycle.meaning import check_adapter
+from fedjob_client._lifecycle.model_signature import check_adapter
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import TrainConfig
-from fedjob_protocol.tensors import encode
+from fedjob_protocol._numerics.tensors import encode
 from tests.unit.client.builders import a_context
 
 TOKENS = torch.tensor([[8, 1, 9, 2, 8, 3], [9, 3, 8, 2, 9, 1]])

@@ -10,7 +10,7 @@ import pytest
 import requests
 from mlflow import MlflowClient
 
-from tests.integration.test_run import SMALL
+from tests.integration.cli.test_run import SMALL
 from tests.support.runs import Folder, fedjob, write_manifest
 from tests.support.tcp_ports import free_ports
 from tests.support.waiting import wait_until

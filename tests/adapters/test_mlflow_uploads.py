@@ -11,7 +11,7 @@ from threading import Event, Thread
 import pytest
 
 from fedjob._results.tracking import MlflowRun
-from tests.integration.test_run import SMALL
+from tests.integration.cli.test_run import SMALL
 from tests.support.builders import a_job
 from tests.support.runs import FEDJOB, environment, write_manifest
 from tests.support.waiting import WAIT_SECONDS, wait_until

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from fedjob_protocol.tensors import decode
+from fedjob_protocol._numerics.tensors import decode
 from tests.support.runs import fedjob, manifest, write_manifest
 
 TRAINER = """

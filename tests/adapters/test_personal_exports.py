@@ -10,13 +10,13 @@ import torch
 import transformers
 
 import fedjob
-from fedjob_client._agent.export import export_own_model
-from fedjob_client._agent.folder import AgentFolder
-from fedjob_client.local._final_model import keep_final_model
-from fedjob_client.local.model_files import read_model_file
-from fedjob_client.tables._example_table import ExampleTable
-from fedjob_operator.build.config import client_config
-from fedjob_operator.core.observed import PodRole
+from fedjob_client._federation.export import export_own_model
+from fedjob_client._federation.folder import AgentFolder
+from fedjob_client._tables.example_table import ExampleTable
+from fedjob_client._training.final_model import keep_final_model
+from fedjob_client._training.model_files import read_model_file
+from fedjob_operator._build.config import client_config
+from fedjob_operator._core.state.observed import PodRole
 from tests.adapters import tiny_bases
 from tests.support.packings import completed
 from tests.support.runs import manifest, write_manifest

@@ -9,7 +9,7 @@ import urllib3
 from PIL import Image
 
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client.local.model_files import LoadedModel
+from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.settings import Settings
 from fedjob_client.torch import TorchTrainer
 from tests.unit.client.asgi import serving

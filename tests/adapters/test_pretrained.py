@@ -8,17 +8,17 @@ import pytest
 import torch
 import transformers
 
-from fedjob_client._pretrained import bases
-from fedjob_client._pretrained.tokens import tokens_of
-from fedjob_client._pretrained.trainer import PretrainedTrainer
+from fedjob_client._checks import rehearsal
+from fedjob_client._datasets.media.examples import LazyExamples, PromptAnswer
 from fedjob_client.builtin import built_in_factory
-from fedjob_client.checks import _rehearsal
 from fedjob_client.data.dataset import Dataset, Split
-from fedjob_client.data.examples import LazyExamples, PromptAnswer
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.trainer import ClientContext, EvalConfig, TrainConfig, make_trainer
-from fedjob_protocol._models import model_traits
+from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol.config import ClientConfig, Device, Role
+from fedjob_workloads._finetuning.trainers import bases
+from fedjob_workloads._finetuning.trainers.pretrained import PretrainedTrainer
+from fedjob_workloads._finetuning.trainers.tokens import tokens_of
 from tests.adapters import tiny_bases
 from tests.support.example_sites import folders
 
@@ -167,7 +167,7 @@ def test_a_training_fills_no_new_tensor_and_has_the_same_result(base, monkeypatc
     params, _ = trained(trainer, epochs=1)
     trainer.evaluate(params, EVALUATION)
     assert (seen, settings.fill_uninitialized_memory) == ({False}, True)
-    monkeypatch.setattr("fedjob_client._pretrained.trainer.unfilled", nullcontext)
+    monkeypatch.setattr("fedjob_workloads._finetuning.trainers.pretrained.unfilled", nullcontext)
     np.testing.assert_equal(trained(trainer, epochs=1)[0], params)
     assert True in seen
 
@@ -181,7 +181,7 @@ def test_a_survey_of_three_sites_verifies_and_loads_the_base_once(base, tmp_path
     for owner, name in ((bases, "verified"), (PretrainedTrainer, "make_model")):
         original = getattr(owner, name)
         monkeypatch.setattr(owner, name, lambda given, call=original: calls.append(call.__name__) or call(given))
-    found = _rehearsal.run(_rehearsal.Request(clients=configs))
+    found = rehearsal.run(rehearsal.Request(clients=configs))
     assert [site.summary.rows for site in found.survey.sites] == [24, 48, 72]
     assert calls == ["verified", "make_model"]
 

@@ -6,7 +6,7 @@ import torch
 
 from fedjob_client.torch._ranks.processes import processes
 from fedjob_client.trainer import TrainConfig
-from fedjob_protocol._gpus import GPUS_VARIABLE
+from fedjob_protocol._runtime.gpus import GPUS_VARIABLE
 from tests.adapters import tiny_bases
 from tests.adapters.test_pretrained import IMAGE, LANGUAGE, TEXT, dataset, trainer_of
 

@@ -16,19 +16,19 @@ from torch.utils.checkpoint import checkpoint
 from torch.utils.data import DataLoader, default_collate
 
 from fedjob_client import randomness
+from fedjob_client._differential.class_weights import warn_of_clipping
+from fedjob_client._differential.denominators import Denominators
+from fedjob_client._differential.errors import UnsupportedError
+from fedjob_client._differential.mechanism import Mechanism
+from fedjob_client._differential.pytorch import Examples
+from fedjob_client._differential.support import loop_for
+from fedjob_client._training.training import evaluated
 from fedjob_client.data.dataset import Dataset, Split
-from fedjob_client.differential._class_weights import warn_of_clipping
-from fedjob_client.differential._denominators import Denominators
-from fedjob_client.differential.errors import UnsupportedError
-from fedjob_client.differential.mechanism import Mechanism
-from fedjob_client.differential.pytorch import Examples
-from fedjob_client.differential.support import loop_for
 from fedjob_client.errors import GpuFailedError, GpuOutOfMemoryError
-from fedjob_client.local.training import evaluated
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
+from fedjob_protocol._privacy.settings import Differential
 from fedjob_protocol.config import Device
-from fedjob_protocol.privacy.settings import Differential
 from tests.adapters.zoo import ZOO, perceptron
 from tests.unit.client.builders import a_context
 from tests.unit.client.differential.jobs import private_config

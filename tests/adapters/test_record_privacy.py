@@ -8,8 +8,8 @@ from multiprocessing import get_context
 import numpy as np
 import pytest
 
-from fedjob_client.differential.errors import UnsupportedError
-from fedjob_client.differential.pytorch import Examples
+from fedjob_client._differential.errors import UnsupportedError
+from fedjob_client._differential.pytorch import Examples
 from tests.support.repository import ROOT
 from tests.support.runs import fedjob
 from tests.unit.client.differential.jobs import arrays_of, base_of, privacy, private_config, started, train_once

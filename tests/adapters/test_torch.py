@@ -21,8 +21,8 @@ from fedjob_client.errors import (
 )
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
+from fedjob_protocol._numerics.tensors import decode, encode
 from fedjob_protocol.config import Device, Role
-from fedjob_protocol.tensors import decode, encode
 from fedjob_protocol.training import Optimizer
 from tests.support.repository import ROOT, blocks
 from tests.support.runs import fedjob, manifest, write_manifest

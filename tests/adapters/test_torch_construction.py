@@ -7,8 +7,8 @@ import pytest
 import torch
 from torch import nn
 
-from fedjob_client.local.personal import Personal
-from fedjob_client.local.training import trained
+from fedjob_client._training.personal import Personal
+from fedjob_client._training.training import trained
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import TrainConfig, Update
 from fedjob_protocol.config import ModelConfig

@@ -6,11 +6,11 @@ import numpy as np
 import pytest
 import torch
 
-from fedjob_client.local._copies import lent
+from fedjob_client._training.copies import lent
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import ClientContext, TrainConfig
+from fedjob_protocol._numerics.tensors import decode, encode
 from fedjob_protocol.config import DataConfig, Device, ModelConfig
-from fedjob_protocol.tensors import decode, encode
 
 CONFIG = TrainConfig(round=1)
 

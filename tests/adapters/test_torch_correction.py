@@ -10,9 +10,9 @@ import torch
 from torch import nn, optim
 from torch.utils.data import DataLoader, TensorDataset
 
+from fedjob_client._tasks.training import check_support
+from fedjob_client._training.personal import Personal
 from fedjob_client.errors import TrainerError
-from fedjob_client.local.personal import Personal
-from fedjob_client.tasks.training import check_support
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol.config import ModelConfig

@@ -6,8 +6,8 @@ import pytest
 import torch
 from torch.nn import functional
 
+from fedjob_client._cuda.networks import GpuNetwork
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.cuda.networks import GpuNetwork
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import GpuUnavailableError
 from fedjob_client.torch import TorchTrainer

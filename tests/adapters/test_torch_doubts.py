@@ -8,10 +8,10 @@ import torch
 from torch import nn
 from torch.utils.data import DataLoader, Subset
 
+from fedjob_client._training.description import described
+from fedjob_client._training.held_out import held_out_examples
+from fedjob_client._training.training import _watched_training, evaluated
 from fedjob_client.errors import TrainerError
-from fedjob_client.local._description import described
-from fedjob_client.local._held_out import held_out_examples
-from fedjob_client.local.training import _watched_training, evaluated
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
 from tests.unit.client.builders import a_classification, a_context

@@ -9,9 +9,9 @@ import pytest
 import torch
 
 from fedjob_client.errors import SettingsError
-from fedjob_client.torch import device
+from fedjob_client.torch import _device as device
 from fedjob_client.trainer import TrainConfig
-from fedjob_protocol._gpus import GPUS_VARIABLE, SLOT_VARIABLE
+from fedjob_protocol._runtime.gpus import GPUS_VARIABLE, SLOT_VARIABLE
 from fedjob_protocol.config import Device, Role
 from tests.unit.client.builders import a_context
 
@@ -115,7 +115,7 @@ def test_only_a_trainer_that_surely_uses_one_gpu_says_so_before_it_trains(own, m
 def test_an_own_loop_is_measured_if_it_steps_here(own, selected, monkeypatch, steps, used, is_named):
     monkeypatch.setenv(GPUS_VARIABLE, "2")
     monkeypatch.setattr(torch.cuda, "max_memory_allocated", lambda ordinal: 512 * (ordinal < used))
-    monkeypatch.setattr("fedjob_client.torch.trainer.devices_of_steps", lambda _: nullcontext(steps))
+    monkeypatch.setattr("fedjob_client.torch._trainer.devices_of_steps", lambda _: nullcontext(steps))
     trainer = own(FIT)
     trainer.train(trainer.init(0), TrainConfig(round=1))
     named = "uses 1 of 2 GPUs; use the default fit with splits_batches = True in Own, or set gpus: 1"

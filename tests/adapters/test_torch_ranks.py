@@ -13,7 +13,7 @@ from fedjob_client.torch import _stepper
 from fedjob_client.torch._ranks.parts import parts_of
 from fedjob_client.torch._ranks.processes import processes
 from fedjob_client.trainer import TrainConfig
-from fedjob_protocol._gpus import GPUS_VARIABLE
+from fedjob_protocol._runtime.gpus import GPUS_VARIABLE
 from tests.adapters.split_trainers import Branches, Failing, Net, Normed, OwnLoss
 from tests.unit.client.builders import a_context
 

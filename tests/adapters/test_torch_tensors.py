@@ -9,14 +9,14 @@ import torch
 from safetensors.torch import save_file, save_model
 from torch import nn
 
+from fedjob_client._training.model_files import read_model_file
+from fedjob_client._training.personal import Personal
+from fedjob_client._training.training import evaluated, finite_metrics, initial
 from fedjob_client.errors import ArchitectureError, DataError, TrainerError
-from fedjob_client.local.model_files import read_model_file
-from fedjob_client.local.personal import Personal
-from fedjob_client.local.training import evaluated, finite_metrics, initial
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
-from fedjob_protocol.state_dict import unpacked
-from fedjob_protocol.tensors import decode
+from fedjob_protocol._numerics.state_dict import unpacked
+from fedjob_protocol._numerics.tensors import decode
 from tests.adapters.zoo import Architecture, Causal, Fourier, WarmingUp, perceptron
 from tests.support.repository import ROOT
 from tests.support.runs import fedjob

@@ -8,8 +8,8 @@ import torch
 from torch import nn
 from torch.utils.data import DataLoader, RandomSampler, TensorDataset
 
-from fedjob_client.torch._vectorized import batches, group, wide
-from fedjob_client.torch._vectorized.recording import Library
+from fedjob_client._vectorize.torch import batches, group, wide
+from fedjob_client._vectorize.torch.recording import Library
 from tests.adapters.vectorized_zoo import SIZES, ZOO, Host, around, with_model
 
 CLIENTS = range(len(SIZES))

@@ -6,9 +6,9 @@ from torch import nn
 from torch.nn.functional import cross_entropy
 from torch.utils.data import DataLoader, TensorDataset
 
+from fedjob_client._vectorize.torch import sampling
+from fedjob_client._vectorize.torch.comparison import Comparison
 from fedjob_client.errors import SettingsError
-from fedjob_client.torch._vectorized import sampling
-from fedjob_client.torch._vectorized.comparison import Comparison
 from tests.adapters.test_vectorized import assert_like_the_loop, bits
 from tests.adapters.vectorized_zoo import ZOO, Dense, Host, with_loss, with_model
 

@@ -8,7 +8,7 @@ from torch import nn
 from torch.nn import functional
 from torch.utils.data import DataLoader, TensorDataset
 
-from fedjob_client.data.shared import SharedData
+from fedjob_client._datasets.shared import SharedData
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import TrainConfig, Update, make_trainer
 from tests.unit.client.builders import a_context

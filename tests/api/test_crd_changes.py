@@ -4,12 +4,12 @@ from itertools import count
 
 import pytest
 
-from fedjob_operator.api.resolve import layout
-from fedjob_operator.api.types import dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.resolve import layout
+from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from tests.support.cluster.access import MERGE
 from tests.support.spec_changes import ALLOWED, GROUP, REFUSED, SUSPENDED
-from tests.unit.controller.api_samples import document
+from tests.unit.operator.api_samples import document
 
 JOBS = "/apis/fedjob.dev/v1alpha1/namespaces/default/federatedjobs"
 NUMBERS = count(1)

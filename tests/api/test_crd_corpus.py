@@ -10,11 +10,11 @@ import pytest
 
 from fedjob._errors import ManifestError
 from fedjob._manifest.reading import load_manifest
-from fedjob_operator.api.types import dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from tests.support.cluster.apiserver import ApiServer
 from tests.support.repository import ROOT
-from tests.unit.controller.api_samples import document
+from tests.unit.operator.api_samples import document
 
 CORPUS = ROOT / "tests/data/manifests"
 VALID = sorted((CORPUS / "valid").glob("*.yaml"))

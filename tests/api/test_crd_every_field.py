@@ -7,8 +7,8 @@ import pytest
 import yaml
 
 from fedjob._manifest.reading import load_manifest
-from fedjob_operator.api.types import dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from tests.api.test_crd_changes import accept
 from tests.support.repository import ROOT
 from tests.support.spec_changes import a_document, refusal

@@ -2,8 +2,8 @@
 
 import pytest
 
-from fedjob_operator.api._federation_resource import Federation
-from fedjob_operator.api.types import dump
+from fedjob_operator._api.federation_resource import Federation
+from fedjob_operator._api.types import dump
 from tests.support.cluster.access import MERGE, path
 from tests.support.cluster.hubs import EXAMPLE, a_federation
 

@@ -5,15 +5,15 @@ import json
 import pytest
 import yaml
 
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import dump
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.types import dump
 from tests.api.test_crd_changes import accept
 from tests.released.releases import RELEASES, kept
 from tests.support.cluster.access import MERGE
 from tests.support.cluster.apiserver import ApiServer, find_assets
 from tests.support.repository import ROOT
 from tests.support.waiting import wait_until
-from tests.unit.controller.api_samples import document
+from tests.unit.operator.api_samples import document
 
 CRDS = ROOT / "crds"
 CRD = "federatedjobs.fedjob.dev"

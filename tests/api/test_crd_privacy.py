@@ -9,8 +9,8 @@ import yaml
 
 import fedjob
 from fedjob._cluster import client
-from fedjob_operator.api.privacy_rules import dropped_privacy
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._validation.privacy import dropped_privacy
 from tests.api.test_crd_every_field import SCHEMA, disagreements, field_paths, full, with_another, without
 from tests.api.test_crd_install import JOBS, definition, schema_of, without_rules
 from tests.api.test_crd_rules import contradicting_fields, refused_fields
@@ -18,7 +18,7 @@ from tests.support.cluster.apiserver import ApiServer, find_assets
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.operators import Operators
 from tests.support.repository import ROOT
-from tests.unit.controller.api_samples import document
+from tests.unit.operator.api_samples import document
 
 SUMS = {"secureAggregation": {}}
 

@@ -5,9 +5,9 @@ import re
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from fedjob_operator.api.rules import spec_problems
-from fedjob_protocol.algorithms._declared import IN_SCHEMA
-from tests.unit.controller.api_samples import document, job
+from fedjob_operator._validation.rules import spec_problems
+from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
+from tests.unit.operator.api_samples import document, job
 
 DRY_RUN = "/apis/fedjob.dev/v1alpha1/namespaces/default/federatedjobs?dryRun=All&fieldValidation=Strict"
 COUNTS = st.integers(1, 6)

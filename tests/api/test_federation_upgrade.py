@@ -9,7 +9,7 @@ from fedjob._cluster.client import Cluster
 from fedjob._cluster.doctor import check_cluster
 from fedjob._cluster.submission import create_job
 from fedjob._errors import ClusterError
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from tests.support.cluster.hubs import Heart, example
 from tests.support.cluster.jobs import a_job
 from tests.support.cluster.operators import tracebacks

@@ -14,9 +14,9 @@ import yaml
 
 from fedjob import ClusterError
 from fedjob._cluster.client import Cluster
-from fedjob_operator.adapters.kube import client
-from fedjob_operator.adapters.kube.documents import PODS
-from fedjob_operator.adapters.kube.errors import ApiError
+from fedjob_operator._adapters.kube import client
+from fedjob_operator._adapters.kube.documents import PODS
+from fedjob_operator._adapters.kube.errors import ApiError
 from tests.support.cluster.apiserver import ASSETS_VARIABLE, REQUIRE_VARIABLE
 from tests.support.logins import LOOPBACK, UNEXEMPT, Certificate, encoded, id_token, isolated_logins
 

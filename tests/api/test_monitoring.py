@@ -9,7 +9,7 @@ import pytest
 import requests
 import yaml
 
-from fedjob_operator.api.types import Phase
+from fedjob_operator._api.types import Phase
 from tests.support.cluster.jobs import a_job
 from tests.support.repository import ROOT
 from tests.support.tcp_ports import free_ports

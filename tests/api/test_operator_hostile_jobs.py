@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fedjob_protocol.routes import CLIENT_PORT
+from fedjob_protocol._codes.routes import CLIENT_PORT
 from tests.support.cluster.jobs import a_job
 from tests.support.cluster.pod import START_DELAY
 from tests.support.cluster.podstatus import now

@@ -140,7 +140,7 @@ def test_a_job_that_does_not_start_releases_its_pods(cluster, home):
 
 
 def test_a_client_of_another_release(cluster, home, tmp_path):
-    code = "import fedjob_protocol.routes as v; v.PROTOCOL_VERSION += 7"
+    code = "import fedjob_protocol._codes.routes as v; v.PROTOCOL_VERSION += 7"
     (tmp_path / "sitecustomize.py").write_text(code, encoding="utf-8")
     cluster.submit(home, a_job("j", group=in_container(env=[{"name": "PYTHONPATH", "value": str(tmp_path)}])))
     until(cluster, home, "ProtocolMismatch")

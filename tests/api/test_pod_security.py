@@ -2,11 +2,11 @@
 
 import pytest
 
-from fedjob_operator.api.settings import JobSettings
-from fedjob_operator.build.pod_security import violations
-from fedjob_operator.build.pods import build_pod
+from fedjob_operator._api.settings import JobSettings
+from fedjob_operator._build.pod_security import violations
+from fedjob_operator._build.pods import build_pod
 from tests.support.pod_changes import POD_CHANGES
-from tests.unit.controller.documents.test_pods import CLIENT, a_job
+from tests.unit.operator.build.test_pods import CLIENT, a_job
 
 
 @pytest.mark.parametrize("level", ["restricted", "baseline"])

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from fedjob_protocol.tensors import sha256_of
+from fedjob_protocol._numerics.tensors import sha256_of
 from tests.api.test_restore import as_restored, continuing
 from tests.released.recording.on_api_server import use_a_cluster
 from tests.released.releases import RELEASES, SINCE_0_2

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob_operator.api.settings import JobSettings
-from fedjob_operator.build._limit_ranges import within
-from fedjob_operator.build._template_faults import contradictions
-from fedjob_operator.build.pods import build_pod, server_deployment
+from fedjob_operator._api.settings import JobSettings
+from fedjob_operator._build.limit_ranges import within
+from fedjob_operator._build.pods import build_pod, server_deployment
+from fedjob_operator._build.template_faults import contradictions
 from tests.support.cluster.access import path
 from tests.support.cluster.hubs import Heart
 from tests.support.cluster.jobs import a_job as a_manifest
@@ -15,11 +15,11 @@ from tests.support.cluster.jobs import a_steered_job
 from tests.support.cluster.operators import JOBS
 from tests.support.expansion import expand
 from tests.support.waiting import wait_until
-from tests.unit.controller.documents.test_long_variables import MODEL
-from tests.unit.controller.documents.test_pods import AGGREGATOR, CLIENT, EVALUATOR, a_job
-from tests.unit.controller.documents.test_serving import SERVING
-from tests.unit.controller.documents.test_template_faults import CONTRADICTIONS
-from tests.unit.controller.kube.test_hubs import objects
+from tests.unit.operator.adapters.kube.test_hubs import objects
+from tests.unit.operator.build.test_long_variables import MODEL
+from tests.unit.operator.build.test_pods import AGGREGATOR, CLIENT, EVALUATOR, a_job
+from tests.unit.operator.build.test_serving import SERVING
+from tests.unit.operator.build.test_template_faults import CONTRADICTIONS
 
 CHART = JobSettings.model_validate({**JOBS, "podSecurity": "privileged"})
 ROLES = ("client", "host", "evaluator", "aggregator", "server", "hub", "chart", "chart below a job")

@@ -6,7 +6,7 @@ from base64 import b64decode
 import pytest
 import requests
 
-from fedjob_protocol.tensors import sha256_of
+from fedjob_protocol._numerics.tensors import sha256_of
 from tests.api.test_operator_warm_start import begun_with
 from tests.support.cluster.jobs import a_job, a_steered_job, hold, release
 from tests.support.outside import hand_started

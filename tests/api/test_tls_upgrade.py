@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 from cryptography import x509
 
-from fedjob_protocol.credentials import TLS_AUTHORITY_VARIABLE
+from fedjob_protocol._privacy.credentials import TLS_AUTHORITY_VARIABLE
 from tests.api.test_operator_warm_start import begun_with
 from tests.api.test_restore import CLAIMS, continuing, remove
 from tests.api.test_tls import OUTSIDE, TLS, digest, is_ready, join

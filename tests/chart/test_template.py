@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from fedjob_operator.__main__ import main
-from fedjob_operator.api.settings import JobSettings
+from fedjob_operator._api.settings import JobSettings
 from tests.chart.helm import CHART, NAMESPACE, HelmError, parse
 from tests.support.repository import ROOT
 

@@ -21,8 +21,8 @@ CASES = [
 
 def kernels():
     """Compute gradients as a training does, and describe the machine code of each kernel."""
-    from fedjob_client.cuda.gradient import GpuGradient  # noqa: PLC0415
-    from fedjob_client.cuda.kernels import LINKS, gradient_kernel, reduction_kernel, shape_of  # noqa: PLC0415
+    from fedjob_client._cuda.gradient import GpuGradient  # noqa: PLC0415
+    from fedjob_client._cuda.kernels import LINKS, gradient_kernel, reduction_kernel, shape_of  # noqa: PLC0415
 
     assert {link for link, _, _ in CASES} == set(LINKS)
     launched = [reduction_kernel(16, 64), reduction_kernel(32, 8)]
@@ -40,9 +40,9 @@ def kernels():
 
 
 def _launched_for_a_group(link):
+    from fedjob_client._vectorize.cuda.stacked_regressions import StackedRegressions, group_kernel  # noqa: PLC0415
+    from fedjob_client._vectorize.dense.stacked_batches import Plan, chunks  # noqa: PLC0415
     from fedjob_client.builtin import make_model  # noqa: PLC0415
-    from fedjob_client.cuda._stacked_regressions import StackedRegressions, group_kernel  # noqa: PLC0415
-    from fedjob_client.models._stacked_batches import Plan, chunks  # noqa: PLC0415
     from fedjob_client.trainer import TrainConfig  # noqa: PLC0415
 
     model, config = make_model(link), TrainConfig(round=1)
@@ -56,8 +56,8 @@ def _launched_for_a_group(link):
 
 def answers():
     """Return what a client without a job says about its device."""
-    from fedjob_client.program.backend import lab_placement  # noqa: PLC0415
-    from fedjob_client.program.lab import SimpleTrainRequest, train_simple  # noqa: PLC0415
+    from fedjob_client._program.backend import lab_placement  # noqa: PLC0415
+    from fedjob_client._program.lab import SimpleTrainRequest, train_simple  # noqa: PLC0415
     from fedjob_protocol.config import Device  # noqa: PLC0415
 
     return [train_simple(SimpleTrainRequest(), index=0, device=Device.AUTO).backend, *lab_placement(Device.AUTO)]

@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass, field
 
-from fedjob_protocol._models import MODEL_OF_ALGORITHM
+from fedjob_protocol._registry.builtin import STRATEGIES, TRAITS
+from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM
 from fedjob_protocol.algorithms import Analysis, Traits
-from fedjob_protocol.builtin import STRATEGIES, TRAITS
 
 _ALONE = {"localBaseline": True}
 _TOGETHER = {"vectorize": True}

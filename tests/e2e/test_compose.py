@@ -8,7 +8,7 @@ import pytest
 
 from tests.e2e.jobs import JOB_SECONDS
 from tests.e2e.test_external_clients import post
-from tests.integration.test_docs_lab import (
+from tests.integration.manual.test_lab import (
     AGGREGATOR,
     CLIENTS,
     SAME_PORTS,

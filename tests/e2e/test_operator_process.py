@@ -23,7 +23,7 @@ HANG_ONCE = """\
 import pathlib
 import time
 
-from fedjob_operator import reconcile
+from fedjob_operator import _reconcile as reconcile
 
 decide = reconcile.decide
 mark = pathlib.Path("/home/fedjob/hung")

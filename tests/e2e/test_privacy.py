@@ -5,8 +5,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from fedjob_protocol.privacy.accountant import spent
-from fedjob_protocol.tensors import sha256_of
+from fedjob_protocol._numerics.tensors import sha256_of
+from fedjob_protocol._privacy.accountant import spent
 from tests.e2e.jobs import (
     JOB_SECONDS,
     LONG_TRAINING,

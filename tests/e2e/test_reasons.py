@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from fedjob_protocol.reasons import Reason
+from fedjob_protocol._codes.reasons import Reason
 from tests.e2e.jobs import JOB_SECONDS, REASON_SECONDS, digits, fix_group, is_complete, job_selector
 from tests.support.kubectl import Kubectl
 from tests.support.runs import fedjob

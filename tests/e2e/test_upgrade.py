@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_protocol.tensors import sha256_of
+from fedjob_protocol._numerics.tensors import sha256_of
 from tests.e2e.installation import Installation, images, load
 from tests.e2e.jobs import JOB_SECONDS, LONG_TRAINING, MANY_ROUNDS, digits, is_complete, job_selector
 from tests.released.releases import RELEASES, SINCE_0_2

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from pydantic import ValidationError
 from safetensors.numpy import load_file
 
-from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_protocol.aggregator_api import RoundRecord
 
 NEVER: Final = float("inf")

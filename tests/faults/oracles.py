@@ -9,8 +9,8 @@ from itertools import pairwise
 from types import MappingProxyType
 from typing import Final
 
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import ConditionType, Phase
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.types import ConditionType, Phase
 from fedjob_protocol.aggregator_api import Contribution
 from tests.faults.allowances import WRITES_SHARE, Allowance
 from tests.faults.evidence import Evidence

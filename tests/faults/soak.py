@@ -11,7 +11,7 @@ Memory is the resident set size, sampled once a second. For each process that ra
     python -m tests.faults.soak [--minutes 30] [--seed 1]
 
 With ``--simulated-hours 10`` it disturbs the operator instead, on a cluster in memory and for that many hours of
-virtual time, one seed after the other (`tests.unit.controller.kube.test_simulation`).
+virtual time, one seed after the other (`tests.unit.operator.adapters.kube.test_simulation`).
 """
 
 import argparse
@@ -35,7 +35,7 @@ from tests.support.faults.local import ALL_OF_THREE, THREE_OF_SIX, Job, prepare,
 from tests.support.faults.points import FOLDER_VARIABLE
 from tests.support.runs import LiveRun, is_gone
 from tests.support.waiting import wait_until
-from tests.unit.controller.kube.test_simulation import play
+from tests.unit.operator.adapters.kube.test_simulation import play
 
 JOBS: Final = 10
 """Minimum number of jobs."""

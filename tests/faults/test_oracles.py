@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob_operator.api.status import CommittedModel, Condition, FederatedJobStatus, RecentRound, Rounds
-from fedjob_operator.api.types import ConditionStatus as Is
-from fedjob_operator.api.types import Phase
+from fedjob_operator._api.status import CommittedModel, Condition, FederatedJobStatus, RecentRound, Rounds
+from fedjob_operator._api.types import ConditionStatus as Is
+from fedjob_operator._api.types import Phase
 from tests.faults.allowances import Allowance
 from tests.faults.evidence import Evidence, StatusSeen
 from tests.faults.oracles import (

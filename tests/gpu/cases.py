@@ -1,13 +1,13 @@
-"""Problems for the kernels, their exact gradients, and the bound that `fedjob_client.cuda.gradient` promises."""
+"""Problems for the kernels, their exact gradients, and the bound that `fedjob_client._cuda.gradient` promises."""
 
 from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 
+from fedjob_client._cuda.gradient import GpuGradient
+from fedjob_client._cuda.kernels import Shape, shape_of
 from fedjob_client.builtin import make_model
-from fedjob_client.cuda.gradient import GpuGradient
-from fedjob_client.cuda.kernels import Shape, shape_of
 from fedjob_client.data.dataset import Split
 
 U = 2.0**-24

@@ -7,7 +7,7 @@ Without either, one test remains, which skips, or fails if FEDJOB_REQUIRE_GPU is
 import os
 from pathlib import Path
 
-from fedjob_client.cuda.choice import check_gpu
+from fedjob_client._cuda.choice import check_gpu
 from fedjob_client.errors import GpuUnavailableError
 
 SIMULATED = os.environ.get("NUMBA_ENABLE_CUDASIM") == "1"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_client.cuda import _stacked_regressions
+from fedjob_client._vectorize.cuda import stacked_regressions
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import Device
 from tests.support.groups import assert_independent, assert_like_the_loop, dense_trainers, random_model, together
@@ -17,14 +17,14 @@ def test_a_group_takes_one_launch_for_each_step(name, monkeypatch):
     base = random_model(trainers[0])
     assert_like_the_loop(trainers, base, dense_trainers(name, SIZES, features=2), **SETTINGS)
     assert_independent(trainers, base, **SETTINGS | {"epochs": 1})
-    blocks, kernel = [], _stacked_regressions.group_kernel(name)
+    blocks, kernel = [], stacked_regressions.group_kernel(name)
 
     class Counted:
         def __getitem__(self, sizes):
             blocks.append(sizes[0])
             return kernel[sizes]
 
-    monkeypatch.setattr(_stacked_regressions, "group_kernel", lambda _: Counted())
+    monkeypatch.setattr(stacked_regressions, "group_kernel", lambda _: Counted())
     together(trainers, base, [0, 2], **SETTINGS)
     assert blocks == [2, 2, 1, 1]
 

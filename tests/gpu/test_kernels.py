@@ -5,8 +5,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from fedjob_client.cuda import kernels
-from fedjob_client.cuda.kernels import shape_of
+from fedjob_client._cuda import kernels
+from fedjob_client._cuda.kernels import shape_of
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import DataError
 from tests.gpu.cases import Case, a_case, assert_within_the_bound, exact
@@ -68,7 +68,7 @@ def test_a_gradient_has_the_same_bits_each_time_and_however_little_of_the_data_f
         for piece in (None, None, 20 * MOST, 1):
             gradient = case.gradient()
             gradient._is_streamed = piece is not None
-            monkeypatch.setattr("fedjob_client.cuda.gradient.PIECE_BYTES", (piece or 100 * MOST) * 4 * (features + 1))
+            monkeypatch.setattr("fedjob_client._cuda.gradient.PIECE_BYTES", (piece or 100 * MOST) * 4 * (features + 1))
             for chosen in (None, rows):
                 out = case.empty()
                 sums = gradient(case.params, out, chosen)

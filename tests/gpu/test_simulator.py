@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from numba import cuda, float64
 
-from fedjob_client.cuda import kernels
+from fedjob_client._cuda import kernels
 from tests.gpu.conftest import SIMULATED
 
 pytestmark = pytest.mark.skipif(not SIMULATED, reason="this machine has a GPU")

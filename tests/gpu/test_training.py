@@ -5,12 +5,12 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from fedjob_client._cuda import gradient
+from fedjob_client._cuda.gradient import try_out
+from fedjob_client._cuda.kernels import shape_of
+from fedjob_client._models.model import Sums
 from fedjob_client.builtin import BuiltinTrainer, make_model
-from fedjob_client.cuda import gradient
-from fedjob_client.cuda.gradient import try_out
-from fedjob_client.cuda.kernels import shape_of
 from fedjob_client.errors import GpuFailedError, GpuOutOfMemoryError, GpuUnavailableError
-from fedjob_client.models.model import Sums
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol.config import Device
@@ -146,7 +146,7 @@ def test_a_kernel_that_cannot_be_launched_is_reported(monkeypatch):
     def kernel(*_args, **_kwargs):
         raise LAUNCH_FAILED
 
-    monkeypatch.setattr("fedjob_client.cuda.gradient.gradient_kernel", kernel)
+    monkeypatch.setattr("fedjob_client._cuda.gradient.gradient_kernel", kernel)
     with pytest.raises(GpuFailedError, match=r"training linear regression on the GPU: CudaAPIError: \[719\]"):
         case.gradient()(case.params, case.empty())
 
@@ -160,7 +160,7 @@ def test_a_gpu_that_disagrees_with_the_cpu_is_not_used(monkeypatch):
             array[...] = 0
         return Sums(0.0, 0)
 
-    monkeypatch.setattr("fedjob_client.cuda.gradient.GpuGradient.__call__", wrong)
+    monkeypatch.setattr("fedjob_client._cuda.gradient.GpuGradient.__call__", wrong)
     with pytest.raises(GpuUnavailableError, match="differ between this GPU and the CPU"):
         try_out(*tried)
 

@@ -20,7 +20,7 @@ def uv():
 
 @pytest.fixture(scope="module")
 def released(tmp_path_factory):
-    """Return the sources of the release whose five distributions require each other by name."""
+    """Return the sources of the release whose distributions require each other by name."""
     folder = tmp_path_factory.mktemp("released")
     archive = subprocess.run(["git", "archive", RELEASE], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:

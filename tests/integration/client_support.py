@@ -15,8 +15,8 @@ import aiohttp
 import numpy as np
 from aiohttp import web
 
+from fedjob_protocol._numerics.tensors import decode, encode, sha256_of
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.tensors import decode, encode, sha256_of
 from tests.integration.client_trainers import FOLDER
 from tests.support.waiting import async_wait_until
 

@@ -82,7 +82,7 @@ def hold(record):
             time.sleep(0.01)
     return True
 
-logging.getLogger("fedjob_client.local.training").addFilter(hold)
+logging.getLogger("fedjob_client._training.training").addFilter(hold)
 """
 """A log filter, because importing the trainers would load NumPy before the client has set its number of threads."""
 

@@ -10,7 +10,7 @@ lacks_unix = pytest.mark.skipif(sys.platform == "darwin", reason="macOS has the 
 
 BUSY = """
 import pathlib, time
-from fedjob_aggregator.storage.disk import Disk
+from fedjob_aggregator._storage.disk import Disk
 
 path = pathlib.Path("model")
 Disk().write_new(path, [b"old"])
@@ -22,7 +22,7 @@ print("waited:", reader.closed)
 
 STOPPED = """
 import os, signal, sys, time
-from fedjob_protocol.lifeline import STOP_REQUEST, hold_lifeline
+from fedjob_protocol._runtime.lifeline import STOP_REQUEST, hold_lifeline
 
 reading, writing = os.pipe()
 os.dup2(reading, 0)
@@ -37,14 +37,14 @@ while True:
 
 REPLACED = """
 import os, sys
-from fedjob_protocol.system import replace_process
+from fedjob_protocol._runtime.system import replace_process
 
 replace_process([sys.executable, "-c", "print('the other'); raise SystemExit(7)"], os.environ)
 """
 
 LIMITED = """
 import resource
-from fedjob_protocol.system import allow_open_files
+from fedjob_protocol._runtime.system import allow_open_files
 
 resource.setrlimit(resource.RLIMIT_NOFILE, (256, 1000))
 allow_open_files()

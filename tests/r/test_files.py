@@ -3,11 +3,11 @@
 import numpy as np
 import pytest
 
-from fedjob_client.data.reading.options import FileFormat, Wanted
-from fedjob_client.data.reading.reader import read_table
+from fedjob_client._datasets.reading.options import FileFormat, Wanted
+from fedjob_client._datasets.reading.reader import read_table
 from fedjob_client.errors import DataError
 from tests.r.rscript import run_r
-from tests.unit.client.data.test_reading import values
+from tests.unit.client.datasets.test_reading import values
 
 WRITE = """
 library(haven)

@@ -9,9 +9,9 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedjob_protocol._study.fit import SEPARATED
+from fedjob_workloads._studies.regression.fit import SEPARATED
 from tests.r.rscript import run_r
-from tests.unit.study.trials import effects, studied, trial
+from tests.unit.workloads.studies.trials import effects, studied, trial
 
 SEEDS = range(int(os.environ.get("FEDJOB_TEST_FORMULAS", "150")))
 VARIABLES = [

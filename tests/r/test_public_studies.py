@@ -15,7 +15,7 @@ import pandas as pd
 import pytest
 
 from fedjob_client.testing import simulate
-from fedjob_protocol.strategies._study import Study
+from fedjob_workloads._studies.algorithm import Study
 from tests.support.runs import fedjob
 
 CENTRES = {"indo_rct": "site", "opt": "Clinic", "cgd": "center"}

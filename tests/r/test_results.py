@@ -8,8 +8,8 @@ import pytest
 from tests.r.rscript import run_r
 from tests.support.repository import ROOT, blocks
 from tests.support.runs import environment
-from tests.unit.cli.results.papers import paper
-from tests.unit.study.trials import trial
+from tests.unit.workloads.studies.papers import paper
+from tests.unit.workloads.studies.trials import trial
 
 GUIDES = ROOT / "docs/studies"
 NEW = "paste -d, <(printf '%s\\n' Patient N1 N2 N3) <(head -4 north.csv) > new.csv\n"

@@ -7,10 +7,10 @@ import random
 import numpy as np
 import pytest
 
-from fedjob_protocol._study.fit import SEPARATED
+from fedjob_workloads._studies.regression.fit import SEPARATED
 from tests.r.rscript import run_r
-from tests.unit.study.cohorts import cohort
-from tests.unit.study.trials import studied
+from tests.unit.workloads.studies.cohorts import cohort
+from tests.unit.workloads.studies.trials import studied
 
 SEEDS = range(int(os.environ.get("FEDJOB_TEST_COHORTS", "80")))
 TERMS = [

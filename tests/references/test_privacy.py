@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from fedjob_protocol.privacy.accountant import rdp, spent
-from fedjob_protocol.privacy.noise import SecretRandom, discrete_gaussian
+from fedjob_protocol._privacy.accountant import rdp, spent
+from fedjob_protocol._privacy.noise import SecretRandom, discrete_gaussian
 from tests.support.repository import ROOT
 
 ENVIRONMENT = os.environ.get("FEDJOB_TEST_REFERENCES", "")

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fedjob_client._agent.invitation import read_invitation
+from fedjob_client._federation.invitation import read_invitation
 from tests.released.federation import NAME, Federation
 from tests.released.releases import SINCE_0_3, contents, kept, roughly
 from tests.released.serving import SITES

@@ -7,8 +7,8 @@ import subprocess
 import sys
 
 import pytest
-
 from fedjob_protocol.threaded_server import Handler, ThreadedServer
+
 from tests.released.modules import lost_names
 from tests.support.kubectl import command
 from tests.support.repository import ROOT

@@ -3,9 +3,7 @@
 from importlib import import_module
 
 import numpy as np
-
 from fedjob_client.program.service import Service, load_job
-from fedjob_client.settings import Settings
 from fedjob_client.site import NO_SITE, Site
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.transfer import open_session
@@ -14,10 +12,12 @@ from fedjob_operator.observations import Observations
 from fedjob_protocol.client_api import EvaluateTask, SurveyTask, SurveyView, TrainTask
 from fedjob_protocol.host_api import HostEvaluateTask, HostEvaluations
 from fedjob_protocol.privacy.party_api import PartyView
+
+from fedjob_client.settings import Settings
 from tests.integration.client_support import an_aggregator
 from tests.support.waiting import WAIT_SECONDS, async_wait_until
 from tests.unit.client.builders import a_config
-from tests.unit.controller.test_http_programs import EVALUATED, QUESTION, client, connected, document
+from tests.unit.operator.adapters.test_http_programs import EVALUATED, QUESTION, client, connected, document
 
 
 async def test_a_task_runner_uploads_and_a_service_evaluates():

@@ -5,10 +5,10 @@ import shutil
 
 import numpy as np
 import pytest
-
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.tensors import sha256_of
+
 from tests.integration.steering import invoke
 from tests.released.releases import kept
 from tests.released.serving import train_session

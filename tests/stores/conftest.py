@@ -12,7 +12,7 @@ import pytest
 from obstore.exceptions import BaseError
 from obstore.store import S3Store
 
-from fedjob_protocol.object_store import RETRIES
+from fedjob_protocol._storage.object_store import RETRIES
 from tests.stores.flat_store import FlatStore
 from tests.stores.relay import serving
 from tests.support.repository import ROOT

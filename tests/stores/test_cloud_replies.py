@@ -9,10 +9,10 @@ import pytest
 
 from fedjob import UsageError
 from fedjob._local.locations import written
-from fedjob_client.data.downloads import local_copy
+from fedjob_client._datasets.downloads import local_copy
 from fedjob_client.errors import DataError, StoreUnreachableError
-from fedjob_protocol.object_errors import ObjectError
-from fedjob_protocol.object_store import RETRIES, Remote
+from fedjob_protocol._storage.object_errors import ObjectError
+from fedjob_protocol._storage.object_store import RETRIES, Remote
 
 CLOUDS = pytest.mark.parametrize("study", ["s3://study", "gs://study", "az://study"])
 

@@ -10,13 +10,13 @@ from click.testing import CliRunner
 
 import fedjob
 from fedjob.__main__ import cli
+from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.policy_file import read_site
+from fedjob_client._program.service import load_job
 from fedjob_client.errors import DataError, RefusedError
-from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
-from fedjob_client.site.admission import permitted
-from fedjob_client.site.policy_file import read_site
+from fedjob_protocol._numerics.tensors import sha256_of
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.tensors import sha256_of
 from tests.stores.conftest import SECRET
 from tests.stores.relay import relay
 from tests.support.runs import manifest

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_client.checks._rehearsal import survey_here
+from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import DataConfig
 from tests.support.example_sites import client, folders

@@ -14,11 +14,11 @@ import pytest
 from botocore.credentials import SSOProvider
 from botocore.tokens import SSOTokenProvider
 
-from fedjob_client.data.downloads import local_copy
-from fedjob_protocol.object_errors import ObjectError
-from fedjob_protocol.object_store import Remote
-from fedjob_protocol.privacy.certificates import Authority
-from fedjob_protocol.privacy.tls import PodTls
+from fedjob_client._datasets.downloads import local_copy
+from fedjob_protocol._privacy.certificates import Authority
+from fedjob_protocol._privacy.tls import PodTls
+from fedjob_protocol._storage.object_errors import ObjectError
+from fedjob_protocol._storage.object_store import Remote
 from tests.stores.conftest import SECRET
 from tests.stores.relay import serving
 from tests.stores.test_jobs import job_of, table

@@ -10,9 +10,9 @@ from click.testing import CliRunner
 import fedjob
 from fedjob.__main__ import cli
 from fedjob._local.locations import local_path, location
+from fedjob_client._policy.policy_file import read_site
 from fedjob_client.errors import SettingsError
-from fedjob_client.site.policy_file import read_site
-from fedjob_protocol.object_urls import url_problem
+from fedjob_protocol._storage.object_urls import url_problem
 
 
 @pytest.mark.parametrize("text", ["a.csv", "C://data", "in/http://a", "s3://b", "gs://b/a/", "az://b/a b@c.csv"])

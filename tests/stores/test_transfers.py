@@ -15,7 +15,7 @@ import pytest
 from fedjob import StorageError
 from fedjob._local.locations import exists, written
 from fedjob._manifest.checks import check_objects
-from fedjob_client.data.downloads import local_copy
+from fedjob_client._datasets.downloads import local_copy
 from fedjob_client.errors import DataError, StoreUnreachableError
 from tests.stores.conftest import SECRET
 from tests.stores.relay import relay, serving
@@ -124,7 +124,7 @@ def test_the_extra_is_named_if_obstore_is_missing(monkeypatch):
 
 @contextmanager
 def holder(url):
-    code = f"from fedjob_client.data.downloads import *; print(local_copy({url!r})); input()"
+    code = f"from fedjob_client._datasets.downloads import *; print(local_copy({url!r})); input()"
     command = [sys.executable, "-uc", code]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         try:

@@ -14,8 +14,8 @@ from typing import Any
 
 import numpy as np
 
-from fedjob_protocol.credentials import AGGREGATOR_KEY_VARIABLE, TOKEN_VARIABLE
-from fedjob_protocol.tensors import encode, xxh3_of
+from fedjob_protocol._numerics.tensors import encode, xxh3_of
+from fedjob_protocol._privacy.credentials import AGGREGATOR_KEY_VARIABLE, TOKEN_VARIABLE
 
 JOB = "job-uid"
 TOKEN = "the operator's"

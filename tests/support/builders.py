@@ -9,15 +9,15 @@ from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from typing import Any, Literal, Self
 
-from fedjob_operator.adapters._released_clients import step_view
-from fedjob_operator.api.resolve import layout
-from fedjob_operator.api.status import Clients, CommittedModel, CurrentRound, FederatedJobStatus, Images, Rounds
-from fedjob_operator.api.types import IntentState
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import Action, AskClients, Call, StartTask
-from fedjob_operator.core.context import LOCAL, Platform, Step
-from fedjob_operator.core.decide import decide
-from fedjob_operator.core.observed import (
+from fedjob_operator._api.resolve import layout
+from fedjob_operator._api.status import Clients, CommittedModel, CurrentRound, FederatedJobStatus, Images, Rounds
+from fedjob_operator._api.types import IntentState
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._compat.clients import step_view
+from fedjob_operator._core.decide import decide
+from fedjob_operator._core.state.actions import Action, AskClients, Call, StartTask
+from fedjob_operator._core.state.context import LOCAL, Platform, Step
+from fedjob_operator._core.state.observed import (
     CallFailure,
     Cause,
     Observed,
@@ -28,8 +28,12 @@ from fedjob_operator.core.observed import (
     ReplicaSeen,
     incarnation_of,
 )
-from fedjob_operator.observations import Observations
-from fedjob_protocol._step_api import StepTask
+from fedjob_operator._observations import Observations
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import ClientInfo, EvaluationState, EvaluationView, ModelOrigin
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._records.round_states import DURABLE, RoundState
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
     CheckpointInfo,
@@ -41,10 +45,6 @@ from fedjob_protocol.aggregator_api import (
     RoundView,
     StorageProblem,
 )
-from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView, ModelOrigin
-from fedjob_protocol.privacy.secure_api import Purpose
-from fedjob_protocol.reasons import Reason
-from fedjob_protocol.round import DURABLE, RoundState
 
 EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 """Start time of the tests."""

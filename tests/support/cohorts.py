@@ -4,7 +4,7 @@ import csv
 
 import numpy as np
 
-from fedjob_client.program.service import load_job
+from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_protocol.config import ClientConfig
 from tests.support.runs import manifest

@@ -9,7 +9,7 @@ from dataclasses import replace
 from random import Random
 from typing import Any, TypeVar
 
-from fedjob_operator.api.status import (
+from fedjob_operator._api.status import (
     BestModel,
     CommittedModel,
     Divergence,
@@ -19,12 +19,12 @@ from fedjob_operator.api.status import (
     Recovery,
     Startup,
 )
-from fedjob_operator.api.types import ConditionType, IntentState
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import Action, Call, task_key
-from fedjob_operator.core.conditions import describe, finish, set_condition
-from fedjob_operator.core.context import LOCAL
-from fedjob_operator.core.observed import (
+from fedjob_operator._api.types import ConditionType, IntentState
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.actions import Action, Call, task_key
+from fedjob_operator._core.state.conditions import describe, finish, set_condition
+from fedjob_operator._core.state.context import LOCAL
+from fedjob_operator._core.state.observed import (
     CallFailure,
     Cause,
     ModelServersSeen,
@@ -37,6 +37,10 @@ from fedjob_operator.core.observed import (
     ReplicaSeen,
     incarnation_of,
 )
+from fedjob_protocol._codes.errors import ErrorCode
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import EvaluationState, EvaluationView
+from fedjob_protocol._records.round_states import DURABLE, RoundState
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
     CheckpointInfo,
@@ -45,10 +49,6 @@ from fedjob_protocol.aggregator_api import (
     RoundView,
     StorageProblem,
 )
-from fedjob_protocol.client_api import EvaluationState, EvaluationView
-from fedjob_protocol.errors import ErrorCode
-from fedjob_protocol.reasons import Reason
-from fedjob_protocol.round import DURABLE, RoundState
 from tests.support.builders import (
     BOOT,
     CLUSTER,

@@ -1,8 +1,8 @@
-"""The weighted mean of `fedjob_protocol.fixed_point` in Python's unbounded integers, to compare the aggregator with."""
+"""The weighted mean of `_numerics.fixed_point` in Python's unbounded integers, to compare the aggregator with."""
 
 import numpy as np
 
-from fedjob_protocol.fixed_point import divisor, quantized
+from fedjob_protocol._numerics.fixed_point import divisor, quantized
 
 
 def weighted_sum(updates, scale_bits):

@@ -5,20 +5,20 @@ from unittest import mock
 
 import numpy as np
 
+from fedjob_client._host.clients import HostedClients
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._program.service import load_job
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.turns import Turns
+from fedjob_client._tasks.vectorized_round import GroupWork, compute_group
+from fedjob_client._tasks.work import RoundWork
+from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.builtin import BuiltinTrainer, make_model
 from fedjob_client.data.dataset import Dataset, Split
-from fedjob_client.host.clients import HostedClients
-from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
-from fedjob_client.site import Site
-from fedjob_client.tasks._together import GroupWork, compute_group
-from fedjob_client.tasks._turns import Turns
-from fedjob_client.tasks._work import RoundWork
-from fedjob_client.tasks.machine import TrainerFailed
-from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.trainer import TrainConfig
-from fedjob_protocol._step_api import StepTask
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.config import Device
 
 URL = "http://127.0.0.1/unused"
@@ -40,7 +40,9 @@ def updates(turns, base, training, *, clients=None, number=1, **model):
     seeds = {client: 100 * number + client for client in clients}
     task = StepTask.model_validate({"jobUid": "job-1", "round": number, "seeds": seeds, **fields})
     loaded = LoadedModel(digest=origin["digest"], round=number - 1, params=base, **model)
-    work = (GroupWork if training.get("vectorize") else RoundWork)(task, Site(), MetricsRecorder(), lambda *_: None)
+    work = (GroupWork if training.get("vectorize") else RoundWork)(
+        task, SitePolicy(), MetricsRecorder(), lambda *_: None
+    )
     found = {}
     with mock.patch.dict(os.environ):
         while missing := [client for client in clients if client not in found]:

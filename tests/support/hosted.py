@@ -9,9 +9,9 @@ from unittest import mock
 
 import numpy as np
 
-from fedjob_client.host.clients import HostedClients
-from fedjob_client.local.training import delta_of
-from fedjob_client.program.service import load_job
+from fedjob_client._host.clients import HostedClients
+from fedjob_client._program.service import load_job
+from fedjob_client._training.training import delta_of
 from fedjob_client.settings import Settings, set_identity
 from fedjob_client.trainer import Params, TrainConfig
 from fedjob_protocol.config import ClientConfig

@@ -10,7 +10,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import psutil
 
-from fedjob_protocol.system import DETACHED
+from fedjob_protocol._runtime.system import DETACHED
 from tests.support.runs import RUN_SECONDS, assert_gone, environment
 from tests.support.waiting import wait_until
 

@@ -24,8 +24,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from typing_extensions import override
 
-from fedjob_protocol.process import utc_now
-from fedjob_protocol.threaded_server import Handler
+from fedjob_protocol._http.threaded_server import Handler
+from fedjob_protocol._runtime.process import utc_now
 
 LOOPBACK = "127.0.0.1"
 UNEXEMPT = "0.0.0.0"

@@ -6,20 +6,20 @@ from unittest import mock
 
 import numpy as np
 
-from fedjob_client.host.clients import HostedClients
-from fedjob_client.local._alone import read_alone
-from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.program.service import load_job
+from fedjob_client._host.clients import HostedClients
+from fedjob_client._policy.policy import NO_SITE
+from fedjob_client._program.service import load_job
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.work import RoundWork, StatisticWork
+from fedjob_client._training.baseline_files import read_alone
+from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.settings import Settings
-from fedjob_client.site import NO_SITE
-from fedjob_client.tasks._work import RoundWork, StatisticWork
-from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_protocol._baseline import BaselineConfig
-from fedjob_protocol._step_api import StepTask
-from fedjob_protocol.seeds import init_seed, training_seed
-from fedjob_protocol.tables.pooling import pool
-from fedjob_protocol.tables.summary import SURVEYED, Question, SurveyedSite
-from fedjob_protocol.tensors import decode
+from fedjob_protocol._numerics.seeds import init_seed, training_seed
+from fedjob_protocol._numerics.tensors import decode
+from fedjob_protocol._records.local_baseline import BaselineConfig
+from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol._survey.pooling import pool
+from fedjob_protocol._tables.summary import SURVEYED, Question, SurveyedSite
 
 URL = "http://127.0.0.1:1/unused"
 DIGEST = f"sha256:{'0' * 64}"

@@ -8,17 +8,17 @@ from unittest import mock
 
 import numpy as np
 
-from fedjob_client.program.routes import job_router
-from fedjob_client.program.service import Service
-from fedjob_client.secure.job import site_identity
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._program.routes import job_router
+from fedjob_client._program.service import Service
+from fedjob_client._secure.job import site_identity
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.transfer.aggregator import open_session
 from fedjob_client.settings import Settings
-from fedjob_client.site.policy import Site
-from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_client.tasks.transfer import open_session
 from fedjob_client.trainer import Update
-from fedjob_protocol.http_application import Application
-from fedjob_protocol.privacy.secure_api import Ready, seal_of
-from fedjob_protocol.seeds import training_seed
+from fedjob_protocol._http.application import Application
+from fedjob_protocol._numerics.seeds import training_seed
+from fedjob_protocol._privacy.secure_api import Ready, seal_of
 from tests.support.waiting import async_wait_until
 from tests.unit.aggregator.harness import JOB, MODEL, running
 
@@ -192,7 +192,7 @@ async def serving(folder, *, model=MODEL, allow=None, tables=None):
         if tables:
             (file := folder / name / "patients.csv").write_text(tables[name], encoding="utf-8")
             data = {"patients": {"name": "csv", "path": str(file), "label": "y"}}
-        return Site.model_validate({"trainers": [TRAINER], "require": require, "data": data})
+        return SitePolicy.model_validate({"trainers": [TRAINER], "require": require, "data": data})
 
     async with running(folder / "aggregator") as api, open_session(None) as session, AsyncExitStack() as stack:
         stack.enter_context(mock.patch.dict(os.environ))

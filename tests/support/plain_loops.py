@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from fedjob_client.testing import simulate
-from fedjob_protocol.strategies.fednova import FedNova
-from fedjob_protocol.strategies.scaffold import Scaffold
+from fedjob_protocol.strategies._fednova import FedNova
+from fedjob_protocol.strategies._scaffold import Scaffold
 
 SIZES, RATE, EPOCHS, BATCH, SERVER_RATE = (9, 22, 41), 0.01, 2, 8, 0.8
 CASES = pytest.mark.parametrize(

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import Action, CreatePod, DeletePod
-from fedjob_operator.core.observed import PodCheck, PodView
-from fedjob_operator.ports import Answer, CallError, StatusConflictError
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.actions import Action, CreatePod, DeletePod
+from fedjob_operator._core.state.observed import PodCheck, PodView
+from fedjob_operator._ports import Answer, CallError, StatusConflictError
 
 
 @dataclass(slots=True)

@@ -10,6 +10,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 DISTRIBUTIONS = {
     "protocol": "fedjob_protocol",
+    "workloads": "fedjob_workloads",
     "operator": "fedjob_operator",
     "images/client": "fedjob_client",
     "images/aggregator": "fedjob_aggregator",
@@ -59,3 +60,14 @@ def section(page: Path, heading: str) -> str:
     """Return the text below a heading, up to the next heading of any level."""
     parts = re.split(r"^#+ (.+)$", page.read_text(encoding="utf-8"), flags=re.MULTILINE)
     return dict(zip(parts[1::2], parts[2::2], strict=True))[heading]
+
+
+def source_modules() -> dict[str, Path]:
+    """Return the file of each module of our packages, by its import name."""
+    modules = {}
+    for folder in DISTRIBUTIONS:
+        source = ROOT / folder / "src"
+        for file in sorted(source.rglob("*.py")):
+            path = file.relative_to(source).with_suffix("")
+            modules[".".join(path.parts).removesuffix(".__init__")] = file
+    return modules

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 import psutil
 
-from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME, RoundRecord
 from tests.support.waiting import WAIT_SECONDS, wait_until
 

@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 from starlette.types import ASGIApp
 from uvicorn.server import ServerState
 
-from fedjob_aggregator.http.server import AggregatorProtocol
-from fedjob_protocol.concurrency import cancel_all
-from fedjob_protocol.http_server import server_config
+from fedjob_aggregator._http.server import AggregatorProtocol
+from fedjob_protocol._http.server import server_config
+from fedjob_protocol._runtime.concurrency import cancel_all
 
 
 @asynccontextmanager

@@ -5,8 +5,8 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from fedjob_operator.api.rules import immutable_changes, spec_problems
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._validation.rules import immutable_changes, spec_problems
 
 GROUP = {"name": "a", "replicas": 5, "maxReplicas": 8}
 OWN = {"name": "b", "replicas": 2, "trainer": "my.module:Trainer", "data": {"path": "/b"}}

@@ -3,7 +3,7 @@
 import importlib
 from typing import TYPE_CHECKING
 
-from fedjob_protocol import old_names
+from fedjob_protocol._compat import old_names
 
 __all__ = [
     "ClusterArguments",
@@ -38,7 +38,7 @@ __all__ = [
     "open",
 ]
 
-old_names.install()
+old_names.install(__name__)
 
 if TYPE_CHECKING:
     from fedjob._api.arguments import ClusterArguments, RunArguments
@@ -73,7 +73,7 @@ else:
     def __getattr__(name: str) -> object:
         """Import the library on first use: that takes longer than all of ``fedjob --help``."""
         if name == "__version__":
-            return importlib.import_module("fedjob_protocol.routes").__version__
+            return importlib.import_module("fedjob_protocol._codes.routes").__version__
         homes = "_errors", "_api.run", "_api.job", "_api.functions", "_api.federation", "_api.flower"
         for home in homes if name in __all__ else ():
             if name in (found := vars(importlib.import_module(f"fedjob.{home}"))):

@@ -3,8 +3,8 @@
 import os
 
 from fedjob._cli.commands.root import PLUGIN, cli
-from fedjob_protocol._user import user_variables
-from fedjob_protocol.system import escape_unencodable_output
+from fedjob_protocol._runtime.system import escape_unencodable_output
+from fedjob_protocol._runtime.user import user_variables
 
 
 def main(program: str = "fedjob") -> None:

@@ -11,7 +11,7 @@ from typing_extensions import override
 
 if TYPE_CHECKING:
     from fedjob._api.run import Run
-    from fedjob_operator.api.problems import Problem
+    from fedjob_operator._api.problems import Problem
 
 EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from fedjob._errors import FedjobWarning
 
 if TYPE_CHECKING:
-    from fedjob_operator.reconcile import OnChange
+    from fedjob_operator._reconcile import OnChange
 
 OnBytes = Callable[[int, int | None], None]
 """Called with the number of bytes received so far, and the expected number if it is known."""

@@ -1,5 +1,5 @@
 """The operator, and the decision core that it shares with ``fedjob run``."""
 
-from fedjob_protocol import old_names
+from fedjob_protocol._compat import old_names
 
-old_names.install()
+old_names.install(__name__)

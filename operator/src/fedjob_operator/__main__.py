@@ -7,16 +7,16 @@ import signal
 import sys
 from contextlib import suppress
 
-from fedjob_protocol._user import user_variables
-from fedjob_protocol.options import program
-from fedjob_protocol.process import CannotListenError, log_to_stderr
+from fedjob_protocol._runtime.options import program
+from fedjob_protocol._runtime.process import CannotListenError, log_to_stderr
+from fedjob_protocol._runtime.user import user_variables
 
 # The library kubernetes looks up the home folder when it is imported, and kopf names itself after the user.
 os.environ.update(user_variables(os.environ))
 
 try:
-    from fedjob_operator.adapters.kube.client import LoginError
-    from fedjob_operator.service import KeyUnusableError, OperatorSettings, serve
+    from fedjob_operator._adapters.kube.client import LoginError
+    from fedjob_operator._service import KeyUnusableError, OperatorSettings, serve
 except ModuleNotFoundError as missing:
     sys.exit(
         f"fedjob-operator needs the extra [kubernetes], and found no module {missing.name}: "

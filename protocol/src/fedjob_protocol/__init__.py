@@ -1,4 +1,8 @@
 """Messages, routes and conventions of the FederatedJob programs; the README has the wire protocol on one page.
 
-Imports nothing, so that `fedjob_protocol.lifeline` is imported without delay.
+Imports next to nothing, so that `fedjob_protocol._runtime.lifeline` is imported without delay.
 """
+
+from fedjob_protocol._compat import old_names
+
+old_names.install(__name__)

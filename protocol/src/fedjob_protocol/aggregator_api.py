@@ -6,17 +6,17 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field, model_validator
 
-from fedjob_protocol._baseline import Baseline
-from fedjob_protocol._meaning import Meaning, Witness
-from fedjob_protocol._provenance import Provenance, SurveyedProvenance
+from fedjob_protocol._numerics.sums import NamedSums
+from fedjob_protocol._numerics.tensor_description import ModelDescription
+from fedjob_protocol._privacy.secure_api import Roster
+from fedjob_protocol._privacy.settings import Privacy, Spending
+from fedjob_protocol._records.local_baseline import Baseline
+from fedjob_protocol._records.model_signature import Meaning, Witness
+from fedjob_protocol._records.provenance import Provenance, SurveyedProvenance
+from fedjob_protocol._records.round_states import RoundState
+from fedjob_protocol._tables.fit import Fit
+from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Result, Traits
-from fedjob_protocol.description import ModelDescription
-from fedjob_protocol.privacy.secure_api import Roster
-from fedjob_protocol.privacy.settings import Privacy, Spending
-from fedjob_protocol.round import RoundState
-from fedjob_protocol.sums import NamedSums
-from fedjob_protocol.tables.fit import Fit
-from fedjob_protocol.tables.summary import TableSurvey
 from fedjob_protocol.training import UpdateType
 from fedjob_protocol.wire import (
     MAX_METRIC_NAME,
@@ -193,7 +193,7 @@ class StrategySettings(Message):
     """Rule that computes the next model from the updates."""
 
     name: Name = "FedAvg"
-    """A member of `fedjob_protocol.builtin.STRATEGIES`, or a strategy installed in the aggregator."""
+    """A member of `fedjob_protocol._registry.builtin.STRATEGIES`, or a strategy installed in the aggregator."""
     parameters: dict[str, Any] = Field(default_factory=dict)
     traits: Traits | None = Field(default=None, exclude_if=is_absent)
     """Of an algorithm that is not built in, as the manifest declares them."""
@@ -348,7 +348,7 @@ class RefusedUpdate(Answer):
 
     client: ClientIndex
     code: Line
-    """A member of `fedjob_protocol.errors.ErrorCode`."""
+    """A member of `fedjob_protocol._codes.errors.ErrorCode`."""
     detail: Line
     bytes: int
     attempt: int
@@ -382,7 +382,7 @@ class FailedClient(Answer):
 
     client: ClientIndex
     reason: Line
-    """A member of `fedjob_protocol.reasons.Reason`."""
+    """A member of `fedjob_protocol._codes.reasons.Reason`."""
     message: Line
 
 
@@ -417,7 +417,7 @@ class FailureReport(Message):
     attempt: int = Field(ge=1)
     boot_id: Name
     reason: Annotated[Line, Field(max_length=128)]
-    """A member of `fedjob_protocol.reasons.Reason`."""
+    """A member of `fedjob_protocol._codes.reasons.Reason`."""
     message: ShortText
     traceback: Annotated[Lines, Field(max_length=MAX_TRACEBACK)] = ""
     """The end of the traceback, if the client's own code raised an exception."""
@@ -465,7 +465,7 @@ class EvaluationReport(Message):
     spread: dict[Annotated[str, Field(max_length=MAX_METRIC_NAME)], Spread] = Field(default={}, max_length=MAX_METRICS)
     """Distribution over the clients, by metric."""
     sums: NamedSums | None = Field(default=None, exclude_if=is_absent)
-    """In a job on tables: the sums behind the metrics, see `fedjob_protocol.scores`."""
+    """In a job on tables: the sums behind the metrics, see `fedjob_protocol._numerics.scores`."""
 
 
 class RoundRecord(Answer):
@@ -536,7 +536,7 @@ class RoundRecord(Answer):
     seal: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
     """With secure sums: digest of the parties and their inputs. Sites have it in their audit logs."""
     sums: NamedSums | None = Field(default=None, exclude_if=is_absent)
-    """In a job on tables: the sums behind the metrics, see `fedjob_protocol.scores`."""
+    """In a job on tables: the sums behind the metrics, see `fedjob_protocol._numerics.scores`."""
 
 
 class RoundView(Answer):

@@ -8,14 +8,14 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field
 
-from fedjob_protocol._baseline import BaselineConfig
+from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._records.local_baseline import BaselineConfig
+from fedjob_protocol._registry.algorithm_traits import study_of, traits_of
+from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
+from fedjob_protocol._tables.csv_columns import CsvColumns
+from fedjob_protocol._tables.fit import NEWTON
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
 from fedjob_protocol.algorithms import Traits
-from fedjob_protocol.algorithms._declared import study_of, traits_of
-from fedjob_protocol.builtin import DATA_SETS, MODELS
-from fedjob_protocol.csv_columns import CsvColumns
-from fedjob_protocol.privacy.settings import Privacy
-from fedjob_protocol.tables.fit import NEWTON
 from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.wire import (
     Amount,
@@ -251,5 +251,5 @@ class Termination(Message):
     """Cause of a program's end, written to its termination log: Kubernetes and the local engine read it."""
 
     reason: Annotated[str, Field(max_length=128)]
-    """A member of `fedjob_protocol.reasons.Reason`."""
+    """A member of `fedjob_protocol._codes.reasons.Reason`."""
     message: Annotated[str, Field(max_length=MAX_TERMINATION_MESSAGE)]

@@ -1,6 +1,6 @@
 """Declare built-in strategies, models and data sets where they are implemented; parameters that strategies share.
 
-`make generate` collects the declarations into `fedjob_protocol.builtin`. From there every program knows the names and
+`make generate` collects the declarations into `_registry.builtin`. From there every program knows the names and
 parameters, the operator too, which has neither NumPy nor the client's code.
 """
 
@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, TypeVar
 
 from pydantic import Field, ValidationError, ValidatorFunctionWrapHandler, WrapValidator
 
-from fedjob_protocol.tables.summary import Outcome
+from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.wire import Message, Number, Whole
 
 ENTRY_POINTS: Final = "fedjob.strategies"

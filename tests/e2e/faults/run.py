@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from fedjob_operator.api._saved_logs import SECRET_TYPE
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.saved_logs import SECRET_TYPE
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME, RoundRecord
 from tests.e2e.faults.logs import JobLogs
 from tests.e2e.jobs import digits, is_complete, job_selector

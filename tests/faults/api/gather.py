@@ -9,7 +9,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME
 from tests.faults.api.run import NAME, Run
 from tests.faults.evidence import Evidence, interrupted, lines_of, logged_rounds, printed_weights

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from fedjob_operator.core.decide import RIVAL_SECONDS
+from fedjob_operator._core.decide import RIVAL_SECONDS
 from tests.faults.api.campaign import Case, moments
 from tests.faults.api.run import ALL, SOME
 from tests.support.cluster.jobs import hold, release

@@ -10,8 +10,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from fedjob_client._agent.transport import HubError, Route, open_session, request
-from fedjob_protocol.process import utc_now
+from fedjob_client._federation.transport import HubError, Route, open_session, request
+from fedjob_protocol._runtime.process import utc_now
 
 
 def certificate_and_key(first_day, address):

@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from fedjob_client._agent.link import open_link
-from fedjob_client._agent.loop import Agent
-from fedjob_client._agent.offer.editing import PolicyEditor
+from fedjob_client._federation.link import open_link
+from fedjob_client._federation.loop import Agent
+from fedjob_client._federation.offer.editing import PolicyEditor
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation import routes
-from fedjob_protocol.concurrency import background
+from fedjob_protocol._runtime.concurrency import background
 from tests.integration.agent.rig import Site
 from tests.support.federations import write_patients
 from tests.support.waiting import async_wait_until
@@ -42,7 +42,7 @@ async def test_the_catalogue_follows_new_absent_and_broken_files(hub, site, monk
     async def shows(*wanted):
         await async_wait_until(lambda: sizes() == [*wanted], f"a catalogue with {wanted}")
 
-    monkeypatch.setattr("fedjob_client._agent.loop.DATA_SECONDS", 0.05)
+    monkeypatch.setattr("fedjob_client._federation.loop.DATA_SECONDS", 0.05)
     async with open_link(site.folder) as link, background(Agent(link).run(), "agent"):
         (site.state / "lab.csv").unlink()
         await shows(100, "unavailable")

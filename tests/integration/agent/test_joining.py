@@ -9,7 +9,7 @@ import pytest
 
 from fedjob_protocol._federation import routes
 from tests.integration.agent.rig import POLICY, Hub, Site
-from tests.integration.test_member_proxy import proxy  # noqa: F401 - a fixture
+from tests.integration.members.test_member_proxy import proxy  # noqa: F401 - a fixture
 from tests.support.federations import MARKER, write_patients
 from tests.support.tcp_ports import free_port
 

@@ -1,7 +1,7 @@
 """Comparing and confirming the keys, also with a hub that lies."""
 
 from fedjob_protocol._federation.routes import KEYS_PATH
-from fedjob_protocol.privacy.identities import IdentityKey
+from fedjob_protocol._privacy.identities import IdentityKey
 
 STRANGER = IdentityKey(b"stranger").public
 

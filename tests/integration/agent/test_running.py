@@ -6,11 +6,11 @@ import shutil
 import psutil
 import pytest
 
-from fedjob_client._agent.approval.records import JobStore
-from fedjob_client._agent.link import open_link
-from fedjob_client._agent.loop import Agent
+from fedjob_client._federation.approval.records import JobStore
+from fedjob_client._federation.link import open_link
+from fedjob_client._federation.loop import Agent
 from fedjob_protocol._federation import routes
-from fedjob_protocol.concurrency import background
+from fedjob_protocol._runtime.concurrency import background
 from tests.integration.agent.rig import POLICY, Site
 from tests.support.runs import assert_gone, is_gone
 from tests.support.waiting import async_wait_until

@@ -5,7 +5,7 @@ import shutil
 import numpy as np
 import pytest
 
-from fedjob_protocol.tensors import decode
+from fedjob_protocol._numerics.tensors import decode
 from tests.integration.federation.jobs import training
 from tests.support.certificates import make_certificate
 from tests.support.federations import Consortium, Daemon, at_each, confirm

@@ -7,7 +7,7 @@ import shutil
 import numpy as np
 import pytest
 
-from fedjob_protocol.tensors import decode
+from fedjob_protocol._numerics.tensors import decode
 from tests.integration.federation.jobs import training
 from tests.support.federations import at_each, confirm
 

@@ -5,9 +5,9 @@ import json
 import psutil
 import pytest
 
-from fedjob_client._agent.approval.review import Review
-from fedjob_client._agent.folder import AgentFolder
-from fedjob_protocol.builtin import TRAITS
+from fedjob_client._federation.approval.review import Review
+from fedjob_client._federation.folder import AgentFolder
+from fedjob_protocol._registry.builtin import TRAITS
 from tests.support import own_algorithm
 from tests.support.federations import Consortium
 from tests.support.own_code import write_files

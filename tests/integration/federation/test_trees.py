@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fedjob_protocol.tensors import sha256_of
+from fedjob_protocol._numerics.tensors import sha256_of
 from tests.support.federations import SITES, confirm
 from tests.support.runs import Folder
 

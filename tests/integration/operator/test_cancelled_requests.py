@@ -8,15 +8,15 @@ from contextlib import asynccontextmanager
 import aiohttp
 import pytest
 
-from fedjob_operator.adapters import http
-from fedjob_operator.adapters.http import HttpPrograms
-from fedjob_operator.adapters.kube import client as kube
-from fedjob_operator.adapters.kube.client import KubeClient, log_in
-from fedjob_operator.adapters.kube.documents import PODS
-from fedjob_operator.adapters.kube.errors import ApiError
-from fedjob_operator.core.actions import ReadState
-from fedjob_operator.core.observed import PodRole
-from fedjob_operator.ports import CallError
+from fedjob_operator._adapters import http
+from fedjob_operator._adapters.http import HttpPrograms
+from fedjob_operator._adapters.kube import client as kube
+from fedjob_operator._adapters.kube.client import KubeClient, log_in
+from fedjob_operator._adapters.kube.documents import PODS
+from fedjob_operator._adapters.kube.errors import ApiError
+from fedjob_operator._core.state.actions import ReadState
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._ports import CallError
 from tests.integration.operator.http_api import kubeconfig
 from tests.support.builders import callee
 from tests.support.waiting import WAIT_SECONDS

@@ -9,11 +9,11 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 from aiohttp import web
 
-from fedjob_operator.adapters.kube import client as clients
-from fedjob_operator.adapters.kube.client import KubeClient, LoginError, log_in
-from fedjob_operator.adapters.kube.documents import JOBS, LEASES, PODS, SERVICES
-from fedjob_operator.adapters.kube.errors import ApiRefusedError, ApiUnavailableError
-from fedjob_operator.adapters.metrics import REQUESTS
+from fedjob_operator._adapters.kube import client as clients
+from fedjob_operator._adapters.kube.client import KubeClient, LoginError, log_in
+from fedjob_operator._adapters.kube.documents import JOBS, LEASES, PODS, SERVICES
+from fedjob_operator._adapters.kube.errors import ApiRefusedError, ApiUnavailableError
+from fedjob_operator._adapters.metrics import REQUESTS
 from tests.integration.operator.http_api import HttpApi, kubeconfig, serving
 from tests.support import virtual_time
 from tests.support.waiting import WAIT_SECONDS

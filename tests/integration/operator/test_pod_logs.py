@@ -6,12 +6,12 @@ from http import HTTPStatus
 
 import pytest
 
-from fedjob_operator.adapters.kube.client import log_in
-from fedjob_operator.adapters.kube.documents import JobKey
-from fedjob_operator.adapters.kube.pod_logs import read_log
-from fedjob_operator.api.status import MAX_LOG
-from fedjob_operator.ports import CallError
-from fedjob_protocol.threaded_server import Handler, ThreadedServer
+from fedjob_operator._adapters.kube.client import log_in
+from fedjob_operator._adapters.kube.documents import JobKey
+from fedjob_operator._adapters.kube.pod_logs import read_log
+from fedjob_operator._api.status import MAX_LOG
+from fedjob_operator._ports import CallError
+from fedjob_protocol._http.threaded_server import Handler, ThreadedServer
 from tests.support.builders import pod
 from tests.support.cluster.access import Access
 

@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from fedjob_operator.adapters.kube.client import log_in
+from fedjob_operator._adapters.kube.client import log_in
 from tests.integration.operator.http_api import kubeconfig
 from tests.support.certificates import make_certificate
 

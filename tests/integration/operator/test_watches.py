@@ -7,12 +7,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from fedjob_operator import driver
-from fedjob_operator.adapters.kube.client import log_in
-from fedjob_operator.driver import Watches
+from fedjob_operator import _driver as driver
+from fedjob_operator._adapters.kube.client import log_in
+from fedjob_operator._driver import Watches
 from tests.integration.operator.http_api import DEEP, JOBS, PODS, HttpApi, kubeconfig, serving
 from tests.support.waiting import WAIT_SECONDS, async_wait_until
-from tests.unit.controller.kube.pod_documents import pod
+from tests.unit.operator.adapters.kube.pod_documents import pod
 
 
 def job(name="mnist", version="5"):
@@ -158,7 +158,7 @@ async def test_without_its_crd_it_waits_until_that_is_applied(tmp_path, caplog):
 
 
 async def test_watches_wait_for_an_unreachable_server(tmp_path, caplog, monkeypatch):
-    monkeypatch.setattr("fedjob_operator.adapters.kube.client.DEADLINE_SECONDS", 0.1)
+    monkeypatch.setattr("fedjob_operator._adapters.kube.client.DEADLINE_SECONDS", 0.1)
     api = HttpApi()
     api.url = "http://127.0.0.1:1"
     with caplog.at_level(logging.WARNING, logger="fedjob_operator"):

@@ -14,9 +14,9 @@ from typing import Any, Final
 
 import psutil
 
+from fedjob_protocol._privacy.credentials import pod_environment
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME, checkpoint_name, state_name
 from fedjob_protocol.config import ONE_THREAD
-from fedjob_protocol.credentials import pod_environment
 from tests.faults.evidence import NEVER, Evidence, StatusSeen, interrupted, lines_of, logged_rounds, printed_weights
 from tests.support.faults.points import Fault, environment_of
 from tests.support.runs import FEDJOB, Folder, environment, is_gone, manifest, write_manifest

@@ -20,8 +20,8 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob_protocol import forkserver
-from fedjob_protocol.routes import model_path
+from fedjob_protocol._codes.routes import model_path
+from fedjob_protocol._runtime import forkserver
 
 FAULTS_VARIABLE: Final = "FEDJOB_TEST_FAULTS"
 """Environment variable with the faults as JSON."""
@@ -69,45 +69,45 @@ class Point:
 
 POINTS: Final[Mapping[str, Point]] = {
     # The operator, which is `fedjob run` on this machine
-    "status write": Point(OPERATOR, "fedjob_operator.adapters.local:JobFile.create"),
+    "status write": Point(OPERATOR, "fedjob_operator._adapters.local:JobFile.create"),
     "status fsync": Point(OPERATOR, "os:fsync"),
     "status rename": Point(OPERATOR, "pathlib:Path.replace"),
-    "call": Point(OPERATOR, "fedjob_operator.adapters.http:HttpPrograms.perform"),
-    "pod create": Point(OPERATOR, "fedjob_operator.adapters.local:LocalPods.create"),
-    "pod delete": Point(OPERATOR, "fedjob_operator.adapters.local:LocalPods.delete"),
+    "call": Point(OPERATOR, "fedjob_operator._adapters.http:HttpPrograms.perform"),
+    "pod create": Point(OPERATOR, "fedjob_operator._adapters.local:LocalPods.create"),
+    "pod delete": Point(OPERATOR, "fedjob_operator._adapters.local:LocalPods.delete"),
     # The aggregator
-    "open": Point(AGGREGATOR, "fedjob_aggregator.service:Service.open_round"),
-    "claim": Point(AGGREGATOR, "fedjob_aggregator.storage.checkpoints:CheckpointStore.claim"),
-    "receive": Point(AGGREGATOR, "fedjob_aggregator.service:Service.upload"),
-    "piece": Point(AGGREGATOR, "fedjob_aggregator.uploads:Reception.advance"),
-    "fold": Point(AGGREGATOR, "fedjob_aggregator.writer:Writer._add"),
-    "commit": Point(AGGREGATOR, "fedjob_aggregator.storage.checkpoints:CheckpointStore.commit"),
-    "checkpoint write": Point(AGGREGATOR, "fedjob_aggregator.storage.disk:write_all"),
-    "fsync": Point(AGGREGATOR, "fedjob_aggregator.storage.disk:Disk.sync"),
-    "rename": Point(AGGREGATOR, "fedjob_aggregator.storage.disk:Disk.rename"),
-    "remove": Point(AGGREGATOR, "fedjob_aggregator.storage.disk:Disk.remove"),
-    "log write": Point(AGGREGATOR, "fedjob_aggregator.storage.round_log:write_all"),
-    "ready": Point(AGGREGATOR, "fedjob_aggregator.service:Service.report_ready"),
-    "receive masked": Point(AGGREGATOR, "fedjob_aggregator.service:Service.upload_masked"),
-    "seeds": Point(AGGREGATOR, "fedjob_aggregator.service:Service.unmask"),
-    "unmask": Point(AGGREGATOR, "fedjob_aggregator.aggregation._totals:AttemptTotals.finalise"),
-    "next query": Point(AGGREGATOR, "fedjob_protocol.algorithms._step:RoundStep.next_query"),
+    "open": Point(AGGREGATOR, "fedjob_aggregator._service:Service.open_round"),
+    "claim": Point(AGGREGATOR, "fedjob_aggregator._storage.checkpoints:CheckpointStore.claim"),
+    "receive": Point(AGGREGATOR, "fedjob_aggregator._service:Service.upload"),
+    "piece": Point(AGGREGATOR, "fedjob_aggregator._uploads.reception:Reception.advance"),
+    "fold": Point(AGGREGATOR, "fedjob_aggregator._writer:Writer._add"),
+    "commit": Point(AGGREGATOR, "fedjob_aggregator._storage.checkpoints:CheckpointStore.commit"),
+    "checkpoint write": Point(AGGREGATOR, "fedjob_aggregator._storage.disk:write_all"),
+    "fsync": Point(AGGREGATOR, "fedjob_aggregator._storage.disk:Disk.sync"),
+    "rename": Point(AGGREGATOR, "fedjob_aggregator._storage.disk:Disk.rename"),
+    "remove": Point(AGGREGATOR, "fedjob_aggregator._storage.disk:Disk.remove"),
+    "log write": Point(AGGREGATOR, "fedjob_aggregator._storage.round_log:write_all"),
+    "ready": Point(AGGREGATOR, "fedjob_aggregator._service:Service.report_ready"),
+    "receive masked": Point(AGGREGATOR, "fedjob_aggregator._service:Service.upload_masked"),
+    "seeds": Point(AGGREGATOR, "fedjob_aggregator._service:Service.unmask"),
+    "unmask": Point(AGGREGATOR, "fedjob_aggregator._aggregation.totals:AttemptTotals.finalise"),
+    "next query": Point(AGGREGATOR, "fedjob_protocol._steps.step:RoundStep.next_query"),
     "answer": Point(AGGREGATOR, "starlette.responses:Response.__call__", flushes=True),
     # A client
-    "fetch": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.fetch"),
-    "survey": Point(CLIENT, "fedjob_client.tasks._answering_site:AnsweringSite.summary"),
-    "train": Point(CLIENT, "fedjob_client.tasks.training:train"),
-    "query": Point(CLIENT, "fedjob_protocol.algorithms._step:RoundStep.answer_query"),
-    "lane": Point(CLIENT, "fedjob_client.tasks._together:lane_of"),
-    "epoch": Point(CLIENT, "fedjob_client.local.training:TrainingProgress.on_epoch"),
-    "upload": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.upload", flushes=True),
-    "upload body": Point(CLIENT, "fedjob_client.tasks._session:UpdatePayload.write", flushes=True),
+    "fetch": Point(CLIENT, "fedjob_client._tasks.transfer.aggregator:Transfer.fetch"),
+    "survey": Point(CLIENT, "fedjob_client._tasks.answering_site:AnsweringSite.summary"),
+    "train": Point(CLIENT, "fedjob_client._tasks.training:train"),
+    "query": Point(CLIENT, "fedjob_protocol._steps.step:RoundStep.answer_query"),
+    "lane": Point(CLIENT, "fedjob_client._tasks.vectorized_round:lane_of"),
+    "epoch": Point(CLIENT, "fedjob_client._training.training:TrainingProgress.on_epoch"),
+    "upload": Point(CLIENT, "fedjob_client._tasks.transfer.aggregator:Transfer.upload", flushes=True),
+    "upload body": Point(CLIENT, "fedjob_client._tasks.transfer.session:UpdatePayload.write", flushes=True),
     # A party of secure sums
-    "announce": Point(CLIENT, "fedjob_client.secure.party:Party.ready"),
-    "report ready": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.report_ready", flushes=True),
-    "roster": Point(CLIENT, "fedjob_client.secure.party:Party.accept"),
-    "upload masked": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.upload_masked", flushes=True),
-    "reveal": Point(CLIENT, "fedjob_client.secure.party:Party.reveal"),
+    "announce": Point(CLIENT, "fedjob_client._secure.party:Party.ready"),
+    "report ready": Point(CLIENT, "fedjob_client._tasks.transfer.aggregator:Transfer.report_ready", flushes=True),
+    "roster": Point(CLIENT, "fedjob_client._secure.party:Party.accept"),
+    "upload masked": Point(CLIENT, "fedjob_client._tasks.transfer.aggregator:Transfer.upload_masked", flushes=True),
+    "reveal": Point(CLIENT, "fedjob_client._secure.party:Party.reveal"),
 }
 """Fault points by name. Every program also has ``start``, before its first line."""
 
@@ -159,7 +159,7 @@ JOB_KEY_BYTES: Final = 32
 
 def _prepare_operator(notes: Notes) -> None:
     """Patch the operator to log tokens, status versions and program exits."""
-    from fedjob_operator.adapters.local import JobFile  # noqa: PLC0415 - of the operator only
+    from fedjob_operator._adapters.local import JobFile  # noqa: PLC0415 - of the operator only
 
     make, create, settle = secrets.token_urlsafe, JobFile.create, forkserver.Forked.settle
 
@@ -188,7 +188,7 @@ def _prepare_operator(notes: Notes) -> None:
 
 def _note_seals(notes: Notes) -> None:
     """Patch a party to log each seal under which it gives its seed away."""
-    from fedjob_client.secure.party import Party  # noqa: PLC0415 - of clients only
+    from fedjob_client._secure.party import Party  # noqa: PLC0415 - of clients only
 
     reveal = Party.reveal
 
@@ -385,7 +385,7 @@ _SENDING: Final[set[asyncio.Task[None]]] = set()
 
 
 async def _refused(notes: Notes, what: str, sending: Awaitable[Any]) -> None:
-    from fedjob_client.tasks.transfer import TransferError  # noqa: PLC0415 - of clients only
+    from fedjob_client._tasks.transfer.aggregator import TransferError  # noqa: PLC0415 - of clients only
 
     try:
         await sending

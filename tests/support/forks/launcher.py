@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from fedjob_client.settings import prepare_environment
-from fedjob_protocol.forkserver import PR_SET_PDEATHSIG, PROGRAM_MODULES
+from fedjob_protocol._runtime.forkserver import PR_SET_PDEATHSIG, PROGRAM_MODULES
 from tests.support.forks.starts import Launcher, forking
 
 PRELOADED = (
@@ -28,17 +28,17 @@ PRELOADED = (
     "fedjob._cli.run",
     "fedjob._cli.init_tables",
     "fedjob._cli.study",
-    "fedjob_client.data.reading.delimited",
-    "fedjob_client.data.reading.parquet",
-    "fedjob_client.data.reading.workbook",
+    "fedjob_client._datasets.reading.delimited",
+    "fedjob_client._datasets.reading.parquet",
+    "fedjob_client._datasets.reading.workbook",
     "pandas",  # pyarrow imports it if it is installed
     "pyarrow.pandas_compat",
     "fedjob._cli.server",
     "fedjob._cli.serve",
     "fedjob._cli.federation",
     "fedjob._cli.handover",
-    "fedjob_client.tables.trainer",
-    "fedjob_operator.service",
+    "fedjob_client._tables.trainer",
+    "fedjob_operator._service",
     "uvicorn.loops.auto",
     "httptools",
     "rich.console",

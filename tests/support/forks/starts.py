@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from fedjob_protocol._environment import FIXED_HASH_SEED
+from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol.config import ONE_THREAD
 
 PR_SET_CHILD_SUBREAPER = 36

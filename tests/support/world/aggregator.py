@@ -20,13 +20,19 @@ from unittest.mock import patch
 
 import numpy as np
 
-from fedjob_aggregator import app, follower, service, uploads, writer
-from fedjob_aggregator.metrics import MetricsRecorder
-from fedjob_aggregator.replica import Replica
-from fedjob_aggregator.rounds.machine import Committed, Event, TaskReference
-from fedjob_aggregator.service import rounds
-from fedjob_aggregator.storage import checkpoints
-from fedjob_aggregator.storage.disk import Disk
+from fedjob_aggregator import _app as app
+from fedjob_aggregator import _service as service
+from fedjob_aggregator import _writer as writer
+from fedjob_aggregator._metrics import MetricsRecorder
+from fedjob_aggregator._replication import follower
+from fedjob_aggregator._replication.replica import Replica
+from fedjob_aggregator._rounds.machine import Committed, Event, TaskReference
+from fedjob_aggregator._service import rounds
+from fedjob_aggregator._storage import checkpoints
+from fedjob_aggregator._storage.disk import Disk
+from fedjob_aggregator._uploads import reception as uploads
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._numerics.tensors import decode, encode, sha256_of, xxh3_of
 from fedjob_protocol.aggregator_api import (
     CheckpointInfo,
     EvaluationReport,
@@ -40,8 +46,6 @@ from fedjob_protocol.aggregator_api import (
     RoundView,
     checkpoint_name,
 )
-from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.tensors import decode, encode, sha256_of, xxh3_of
 from tests.support.world.invariants import Fence, Invariants
 from tests.support.world.network import Network, Reply
 from tests.support.world.simulation import Faults, Simulation

@@ -4,18 +4,18 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from fedjob_aggregator.rounds.machine import TaskReference
-from fedjob_client.tasks.machine import Done, Event, Next, Task, TrainerFailed, TransferFailed, accept, advance
-from fedjob_protocol._step_api import ClientAnswer, StepTask, StepView
-from fedjob_protocol.aggregator_api import FailureReport, ModelReference
-from fedjob_protocol.client_api import (
+from fedjob_aggregator._rounds.machine import TaskReference
+from fedjob_client._tasks.machine import Done, Event, Next, Task, TrainerFailed, TransferFailed, accept, advance
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import (
     NON_FINITE_METRICS,
     EvaluationState,
     EvaluationView,
     TaskState,
 )
-from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.reasons import Reason
+from fedjob_protocol._steps.api import ClientAnswer, StepTask, StepView
+from fedjob_protocol.aggregator_api import FailureReport, ModelReference
 from tests.support.builders import info
 from tests.support.world.aggregator import SimulatedAggregator
 from tests.support.world.invariants import Fence

@@ -1,6 +1,6 @@
 """A cluster in memory, around the operator's real process: API server, nodes, and the programs of jobs.
 
-The operator runs as assembled by `fedjob_operator.service.serve`, with its HTTP adapters and aiohttp, on a
+The operator runs as assembled by `fedjob_operator._service.serve`, with its HTTP adapters and aiohttp, on a
 `tests.support.memory_network.MemoryLoop`. Three parts that need threads are replaced: watch events are delivered
 without kopf, and health and metrics are read without HTTP. Aggregators are real; clients use their task machine.
 """
@@ -17,19 +17,19 @@ from unittest.mock import MagicMock, patch
 
 from kubernetes.aio.client.configuration import Configuration
 
-from fedjob_operator import service
-from fedjob_operator.adapters.kube.client import Login
-from fedjob_operator.adapters.kube.documents import JOBS, PODS, Kind, label, meta, name_of, uid_of
-from fedjob_operator.adapters.kube.errors import ApiRefusedError
-from fedjob_operator.api.types import Document, entries
-from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
-from fedjob_operator.core.observed import PodRole
-from fedjob_operator.driver import Supervisor
-from fedjob_operator.service import OperatorSettings
-from fedjob_protocol._step_api import StepTask
+from fedjob_operator import _service as service
+from fedjob_operator._adapters.kube.client import Login
+from fedjob_operator._adapters.kube.documents import JOBS, PODS, Kind, label, meta, name_of, uid_of
+from fedjob_operator._adapters.kube.errors import ApiRefusedError
+from fedjob_operator._api.types import Document, entries
+from fedjob_operator._api.v1alpha1 import INDEX_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._driver import Supervisor
+from fedjob_operator._service import OperatorSettings
+from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, ReplacedClients, RoundSpec
-from fedjob_protocol.errors import Refusal
-from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT
 from tests.support.builders import JobBuilder
 from tests.support.memory_network import Answer, MemoryLoop, NetworkFaults, Request, Server
 from tests.support.virtual_time import now
@@ -38,7 +38,7 @@ from tests.support.world.clients import Behaviour, SimulatedClient, SimulatedEva
 from tests.support.world.invariants import Invariants, first_violation_raised
 from tests.support.world.network import Network
 from tests.support.world.simulation import Simulation, no_faults
-from tests.unit.controller.kube.fake_api import FakeApi
+from tests.unit.operator.adapters.kube.fake_api import FakeApi
 
 API_SERVER = ("10.96.0.1", 443)
 NAMESPACE = "lab"

@@ -4,14 +4,14 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core import actions
-from fedjob_operator.core.actions import Action, CreatePod, DeletePod
-from fedjob_operator.core.context import Platform
-from fedjob_operator.core.observed import PodCheck, PodView
-from fedjob_operator.ports import Answer, CallError, StatusConflictError, StoreUnavailableError
-from fedjob_operator.reconcile import Reconciler
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state import actions
+from fedjob_operator._core.state.actions import Action, CreatePod, DeletePod
+from fedjob_operator._core.state.context import Platform
+from fedjob_operator._core.state.observed import PodCheck, PodView
+from fedjob_operator._ports import Answer, CallError, StatusConflictError, StoreUnavailableError
+from fedjob_operator._reconcile import Reconciler
 from fedjob_protocol.aggregator_api import ReplacedClients
 from tests.support.world.network import Reply
 from tests.support.world.simulation import Faults

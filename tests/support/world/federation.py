@@ -15,20 +15,20 @@ from urllib.parse import parse_qs, urlsplit
 
 from starlette.datastructures import Headers
 
-from fedjob_client.program._approved_tasks import task_problems
-from fedjob_client.site._mandate import Mandate
-from fedjob_operator.adapters._hub import HttpHub
-from fedjob_operator.api.resolve import layout, sites_of
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.core import actions
-from fedjob_operator.core._federation.sites import site_indices, with_sites
-from fedjob_operator.ports import CallError
+from fedjob_client._policy.mandate import Mandate
+from fedjob_client._program.approved_tasks import task_problems
+from fedjob_operator._adapters.hub import HttpHub
+from fedjob_operator._api.resolve import layout, sites_of
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._core.state import actions
+from fedjob_operator._core.state.sites import site_indices, with_sites
+from fedjob_operator._ports import CallError
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._federation.admin_api import LEASE_SECONDS, Announcement, FederationView, HubAccess, JobView
-from fedjob_protocol._federation.analysis import Analysis
+from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import JobFile, JobState, Verdict
+from fedjob_protocol._privacy.credentials import IDENTITY_VARIABLE, identity_secret
 from fedjob_protocol.aggregator_api import Member, ReplacedClients
-from fedjob_protocol.credentials import IDENTITY_VARIABLE, identity_secret
-from fedjob_protocol.errors import ErrorCode, Refusal
 from tests.support.builders import EPOCH, digest_of
 from tests.support.world.http import Request, Response, Session
 from tests.support.world.invariants import require
@@ -52,7 +52,7 @@ class Site:
     message: str = ""
     is_connected: bool = True
     is_busy: bool = False
-    analysis: Analysis | None = None
+    analysis: JobScope | None = None
     """The one that its member runs."""
     member: WholeClient | None = None
     since: datetime = EPOCH
@@ -231,7 +231,7 @@ class FederationWorld(WholeWorld):
 
     # The agents
 
-    def follow(self, name: str, site: Site, analysis: Analysis | None) -> None:
+    def follow(self, name: str, site: Site, analysis: JobScope | None) -> None:
         """Stop the member of a site, and start one for this analysis."""
         if site.analysis == analysis:
             return

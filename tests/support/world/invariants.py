@@ -5,13 +5,13 @@ from contextlib import contextmanager
 
 import numpy as np
 
-from fedjob_aggregator.rounds.machine import Claim, Evaluate, Event, Open, ReportFailure
-from fedjob_operator.api.resolve import clients_per_round, over_select, traits
-from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import Action, OpenRound, StartTask
-from fedjob_operator.core.conditions import TERMINAL, TRANSITIONS
-from fedjob_operator.core.selection import select
+from fedjob_aggregator._rounds.machine import Claim, Evaluate, Event, Open, ReportFailure
+from fedjob_operator._api.resolve import clients_per_round, over_select, traits
+from fedjob_operator._api.status import CurrentRound, FederatedJobStatus
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.scheduling.selection import select
+from fedjob_operator._core.state.actions import Action, OpenRound, StartTask
+from fedjob_operator._core.state.conditions import TERMINAL, TRANSITIONS
 from fedjob_protocol.aggregator_api import RoundRecord
 
 SUSPENDED_SECONDS = 10.0

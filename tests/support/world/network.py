@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from fedjob_protocol.errors import Refusal
+from fedjob_protocol._codes.errors import Refusal
 from tests.support.world.simulation import Faults, Simulation
 
 Reply = Callable[[Any], None]

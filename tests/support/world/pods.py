@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any
 
-from fedjob_operator.core.actions import CreatePod, DeletePod
-from fedjob_operator.core.observed import Cause, PodPhase, PodRole, PodView
-from fedjob_protocol.reasons import Reason
+from fedjob_operator._core.state.actions import CreatePod, DeletePod
+from fedjob_operator._core.state.observed import Cause, PodPhase, PodRole, PodView
+from fedjob_protocol._codes.reasons import Reason
 from tests.support.world.network import Network
 from tests.support.world.simulation import Simulation
 

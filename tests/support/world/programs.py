@@ -16,18 +16,18 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
-from fedjob_aggregator.http.clients import clients_routes
-from fedjob_aggregator.http.v1 import v1_routes
+from fedjob_aggregator._http.clients import clients_routes
+from fedjob_aggregator._http.v1 import v1_routes
 from fedjob_client._lifecycle import loaded
-from fedjob_client.local import training
-from fedjob_client.program import _hosted
-from fedjob_client.program.routes import job_router
-from fedjob_client.program.service import Service, load_job
+from fedjob_client._program import hosted
+from fedjob_client._program.routes import job_router
+from fedjob_client._program.service import Service, load_job
+from fedjob_client._tasks import runner, trainer_thread, turns
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._training import training
 from fedjob_client.settings import Settings
-from fedjob_client.tasks import _runner, _turns, trainer_thread
-from fedjob_client.tasks.metrics import MetricsRecorder
+from fedjob_protocol._http.application import Application
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.http_application import Application
 from tests.support.world.aggregator import SimulatedAggregator, VirtualThread
 from tests.support.world.http import Request, Response, Session, respond
 from tests.support.world.network import Network, Reply
@@ -96,7 +96,7 @@ class WholeClient:
         self._simulation, self._folder, self._secrecy = simulation, folder, secrecy
         self._threads: list[VirtualThread] = []
         settings = Settings(state_dir=folder, config=config)
-        job = _hosted.LoadedHost(config, settings) if config.hosts else load_job(config, settings)
+        job = hosted.LoadedHost(config, settings) if config.hosts else load_job(config, settings)
         with patch.object(trainer_thread, "ThreadPoolExecutor", lambda *_, **__: self.new_thread()):
             self.service = Service(settings, job, Session(network, self._sending), _shared_metrics())
         self._threads[0].longest_seconds = TURN_SECONDS
@@ -158,7 +158,7 @@ def client_edges() -> Iterator[None]:
     """Give all clients virtual time and threads, and undo what they set for their process."""
     clock = SimpleNamespace(monotonic=lambda: asyncio.get_running_loop().time())
     with ExitStack() as stack:
-        for module in (_hosted, _runner, _turns):
+        for module in (hosted, runner, turns):
             stack.enter_context(patch.object(module, "time", clock))
         stack.enter_context(patch.object(asyncio, "to_thread", _to_thread))
         stack.enter_context(patch.object(loaded, "gc"))  # a collection takes as long as a schedule

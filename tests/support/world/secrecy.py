@@ -8,13 +8,13 @@ from pathlib import Path
 
 import numpy as np
 
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_protocol import routes
-from fedjob_protocol._step_api import StepView
-from fedjob_protocol.privacy.masked_arrays import masked_array
-from fedjob_protocol.privacy.masks import removal, with_wide_masks
-from fedjob_protocol.privacy.party_api import PartyView, ReadyWithReports, RevealTask
-from fedjob_protocol.privacy.secure_api import Purpose, SumName
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_protocol._codes import routes
+from fedjob_protocol._messages.party_api import PartyView, ReadyWithReports, RevealTask
+from fedjob_protocol._privacy.masked_arrays import masked_array
+from fedjob_protocol._privacy.masks import removal, with_wide_masks
+from fedjob_protocol._privacy.secure_api import Purpose, SumName
+from fedjob_protocol._steps.api import StepView
 from tests.support.world.http import Request, Response
 from tests.support.world.invariants import require
 

@@ -10,15 +10,15 @@ from functools import partial
 from typing import Any
 from unittest.mock import patch
 
-from fedjob_client.tasks import _work
-from fedjob_client.tasks.training import train_for
-from fedjob_operator.adapters.http import HttpPrograms
-from fedjob_operator.api.resolve import is_secure, layout
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.build.config import client_config
-from fedjob_operator.core.clients import hosted_clients, pod_index
-from fedjob_operator.core.observed import PodRole
-from fedjob_protocol.credentials import IDENTITY_VARIABLE, identity_secret
+from fedjob_client._tasks import work
+from fedjob_client._tasks.training import train_for
+from fedjob_operator._adapters.http import HttpPrograms
+from fedjob_operator._api.resolve import is_secure, layout
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._build.config import client_config
+from fedjob_operator._core.state.clients import hosted_clients, pod_index
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._privacy.credentials import IDENTITY_VARIABLE, identity_secret
 from tests.support.world.aggregator import Volume
 from tests.support.world.http import Session
 from tests.support.world.programs import WholeAggregator, WholeClient, client_edges, owned_task
@@ -63,7 +63,7 @@ class WholeWorld(World):
         with (
             client_edges(),
             patch.object(os, "fsync", self.secrecy.synced),
-            patch.object(_work, "train_for", self._train),
+            patch.object(work, "train_for", self._train),
             patch.object(logging.root, "handlers", [*logging.root.handlers, handler]),
         ):
             return super().run()

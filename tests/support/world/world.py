@@ -8,23 +8,23 @@ from random import Random
 from typing import Any
 from unittest.mock import patch
 
-from fedjob_aggregator.rounds import machine as round_machine
-from fedjob_aggregator.service import rounds as service
-from fedjob_operator import reconcile
-from fedjob_operator.api.resolve import has_on_demand_pods
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import ConditionType, Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.clients import needs_evaluator
-from fedjob_operator.core.context import LOCAL, Platform, Step
-from fedjob_operator.core.decide import decide
-from fedjob_operator.core.inventory import leading_index
-from fedjob_operator.core.leadership import replica_name
-from fedjob_operator.core.observed import PodRole
-from fedjob_operator.ports import Hub, Programs
+from fedjob_aggregator._rounds import machine as round_machine
+from fedjob_aggregator._service import rounds as service
+from fedjob_operator import _reconcile as reconcile
+from fedjob_operator._api.resolve import has_on_demand_pods
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.types import ConditionType, Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.decide import decide
+from fedjob_operator._core.scheduling.leadership import replica_name
+from fedjob_operator._core.state.clients import needs_evaluator
+from fedjob_operator._core.state.context import LOCAL, Platform, Step
+from fedjob_operator._core.state.inventory import leading_index
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._ports import Hub, Programs
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._privacy.secure_api import SumName
 from fedjob_protocol.aggregator_api import RoundRecord
-from fedjob_protocol.privacy.secure_api import SumName
-from fedjob_protocol.reasons import Reason
 from tests.support.virtual_time import run
 from tests.support.world.aggregator import SimulatedAggregator, Volume, simulated_edges
 from tests.support.world.clients import Behaviour, SimulatedClient, SimulatedEvaluator

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from fedjob_aggregator.rounds.machine import (
+from fedjob_aggregator._rounds.machine import (
     Claim,
     Committed,
     DeadlinePassed,
@@ -22,7 +22,8 @@ from fedjob_aggregator.rounds.machine import (
     WriteCheckpoint,
     step,
 )
-from fedjob_aggregator.rounds.views import make_record
+from fedjob_aggregator._rounds.views import make_record
+from fedjob_protocol._privacy.secure_api import Ready, ReadyReport
 from fedjob_protocol.aggregator_api import (
     CheckpointInfo,
     Contribution,
@@ -33,7 +34,6 @@ from fedjob_protocol.aggregator_api import (
     RefusedUpdate,
     RoundSpec,
 )
-from fedjob_protocol.privacy.secure_api import Ready, ReadyReport
 
 JOB, BOOT = "job-uid", "boot"
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)

@@ -9,11 +9,11 @@ import aiohttp
 import numpy as np
 from uvicorn.server import ServerState
 
-from fedjob_aggregator.app import Settings, create_app, create_service
-from fedjob_aggregator.http.server import AggregatorProtocol
-from fedjob_protocol.http_server import server_config
-from fedjob_protocol.process import base_url, listen
-from fedjob_protocol.tensors import encode, xxh3_of
+from fedjob_aggregator._app import Settings, create_app, create_service
+from fedjob_aggregator._http.server import AggregatorProtocol
+from fedjob_protocol._http.server import server_config
+from fedjob_protocol._numerics.tensors import encode, xxh3_of
+from fedjob_protocol._runtime.process import base_url, listen
 
 JOB = "job-uid"
 KEY = "the aggregators' key"

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from fedjob_aggregator.members.groups import open_group
-from fedjob_aggregator.members.registry import Registrations
-from fedjob_aggregator.sessions import TrainingDesk
-from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.registration import RegisterRequest, SessionReport, SessionState, TrainingRequest
+from fedjob_aggregator._members.groups import open_group
+from fedjob_aggregator._members.registry import Registrations
+from fedjob_aggregator._sessions import TrainingDesk
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._messages.registration import RegisterRequest, SessionReport, SessionState, TrainingRequest
 from tests.support.builders import at
 
 IDLE = SessionReport(state=SessionState.IDLE, session=4)
@@ -42,8 +42,8 @@ async def test_a_request_is_acknowledged_once_the_server_accepts_it(desk):
 
 
 async def test_no_request_is_accepted_without_a_server(desk, monkeypatch):
-    monkeypatch.setattr("fedjob_aggregator.sessions.FIRST_SECONDS", 0.01)
-    monkeypatch.setattr("fedjob_aggregator.sessions.TAKE_SECONDS", 0.01)
+    monkeypatch.setattr("fedjob_aggregator._sessions.FIRST_SECONDS", 0.01)
+    monkeypatch.setattr("fedjob_aggregator._sessions.TAKE_SECONDS", 0.01)
     assert "this server cannot train" in (await refused(desk)).detail
     await desk.exchange(IDLE, 0)
     assert "did not accept the session" in (await refused(desk)).detail

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from fedjob_client.local.training import trained
+from fedjob_client._training.training import trained
 from fedjob_client.randomness import seed_training
 from fedjob_client.trainer import TrainConfig
 

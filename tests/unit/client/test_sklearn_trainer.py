@@ -9,11 +9,11 @@ from sklearn.linear_model import LogisticRegression, Perceptron, SGDClassifier, 
 from sklearn.naive_bayes import GaussianNB
 from sklearn.neural_network import MLPClassifier
 
+from fedjob_client._program.service import load_job
+from fedjob_client._tasks.training import check_support
 from fedjob_client.errors import TrainerError
-from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.sklearn import SklearnTrainer
-from fedjob_client.tasks.training import check_support
 from fedjob_client.trainer import EvalConfig, TrainConfig
 from fedjob_protocol.config import Role
 from tests.unit.client.builders import a_classification, a_config, a_context, a_regression

@@ -7,10 +7,10 @@ from fedjob_client.errors import SettingsError
 from fedjob_client.testing import simulate
 from fedjob_client.trainer import Update
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_protocol.strategies.fedavg import FedAvg, FedAvgM
-from fedjob_protocol.strategies.krum import Krum
-from fedjob_protocol.strategies.newton import Newton
-from fedjob_protocol.strategies.trimmed_mean import Median
+from fedjob_protocol.strategies._fedavg import FedAvg, FedAvgM
+from fedjob_protocol.strategies._krum import Krum
+from fedjob_protocol.strategies._newton import Newton
+from fedjob_protocol.strategies._trimmed_mean import Median
 from tests.support.analyses import Survival
 from tests.support.cohorts import cohorts
 

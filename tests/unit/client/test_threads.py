@@ -2,7 +2,8 @@
 
 import pytest
 
-from fedjob_client import command, settings
+from fedjob_client import _command as command
+from fedjob_client import settings
 from fedjob_protocol.config import ClientConfig
 
 

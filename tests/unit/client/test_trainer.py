@@ -7,12 +7,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from safetensors.numpy import load as load_safetensors
 
+from fedjob_client._training.encoding import encode_update
+from fedjob_client._training.training import check_examples, checked_params, delta_of, finite_metrics
 from fedjob_client.errors import DataError, NonFiniteError, TrainerError, one_line
-from fedjob_client.local.encoding import encode_update
-from fedjob_client.local.training import check_examples, checked_params, delta_of, finite_metrics
 from fedjob_client.trainer import Update, load_trainer, make_trainer
+from fedjob_protocol._numerics.tensors import xxh3_of
 from fedjob_protocol.aggregator_api import TrainingReport
-from fedjob_protocol.tensors import xxh3_of
 from tests.unit.client.builders import a_context
 
 # Loading

@@ -8,9 +8,9 @@ import pytest
 from packaging.markers import Marker
 from packaging.version import Version
 
-from fedjob_operator.build.pods import DATA_FOLDER
-from fedjob_operator.service import HEALTH_PORT
-from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT, MEMBER_PORT, METRICS_PORT
+from fedjob_operator._build.pods import DATA_FOLDER
+from fedjob_operator._service import HEALTH_PORT
+from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT, MEMBER_PORT, METRICS_PORT
 from tests.support.repository import ROOT
 
 FILES = {

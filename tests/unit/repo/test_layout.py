@@ -11,7 +11,7 @@ from tests.support.repository import DISTRIBUTIONS, ROOT, files
 
 PYTHON = [path for path in files() if path.suffix == ".py"]
 OWN_SUITE = Path("examples/13-own-analysis")
-"""A user's package with its test, which tests/integration/test_analyses.py runs in a pytest of its own."""
+"""A user's package with its test, which tests/integration/rounds/test_analyses.py runs in a pytest of its own."""
 TESTS = [path for path in PYTHON if path.name.startswith(("test_", "conftest")) and path.parent != OWN_SUITE]
 
 

@@ -10,7 +10,7 @@ import pytest
 from tests.support.repository import DISTRIBUTIONS
 from tests.unit.repo.test_requirements import project
 
-SERVERS = "fedjob_protocol.http_server and fedjob_aggregator.http.server"
+SERVERS = "fedjob_protocol._http.server and fedjob_aggregator._http.server"
 HTTPTOOLS = "uvicorn.protocols.http.httptools_impl"
 USES = [
     (SERVERS, f"{HTTPTOOLS}:HttpToolsProtocol", "connections cycle expect_100_continue flow headers loop parser scope"),
@@ -19,10 +19,10 @@ USES = [
     (SERVERS, f"{HTTPTOOLS}:RequestResponseCycle", "body disconnected keep_alive message_event more_body"),
     (SERVERS, f"{HTTPTOOLS}:RequestResponseCycle", "response_complete waiting_for_100_continue"),
     (SERVERS, "uvicorn:Server", "capture_signals lifespan server_state servers shutdown startup"),
-    ("fedjob_client.tasks._session", "aiohttp:ClientRequest", "update_expect_continue _continue loop"),
-    ("fedjob_client.tasks._session", "aiohttp:Payload", "_autoclose _size _value"),
-    ("fedjob_client.cuda.kernels", "numba.cuda.simulator.kernelapi:FakeCUDAShared", "array _allocations"),
-    ("fedjob_operator.adapters.kube._login.sessions", "aiohttp:ClientRequest", "_ssl update_proxy"),
+    ("fedjob_client._tasks.transfer.session", "aiohttp:ClientRequest", "update_expect_continue _continue loop"),
+    ("fedjob_client._tasks.transfer.session", "aiohttp:Payload", "_autoclose _size _value"),
+    ("fedjob_client._cuda.kernels", "numba.cuda.simulator.kernelapi:FakeCUDAShared", "array _allocations"),
+    ("fedjob_operator._adapters.kube.login.sessions", "aiohttp:ClientRequest", "_ssl update_proxy"),
     ("fedjob._results.tracking", "tensorboardX:record_writer", "register_writer_factory"),
 ]
 
@@ -35,7 +35,7 @@ def test_a_private_class_has_the_members_that_we_use(user, name, members):
 
 
 def test_pickle_has_an_unpickler_in_python():
-    assert inspect.isfunction(pickle._Unpickler.load), "adapt fedjob_client.data.cifar10"
+    assert inspect.isfunction(pickle._Unpickler.load), "adapt fedjob_client._datasets.cifar10"
 
 
 @pytest.mark.parametrize("library", sorted({re.split(r"[.:]", name)[0].lower() for _, name, _ in USES}))

@@ -11,7 +11,7 @@ from hatchling.builders.wheel import WheelBuilder
 from packaging.requirements import Requirement
 from packaging.version import Version
 
-from fedjob_protocol.routes import __version__
+from fedjob_protocol._codes.routes import __version__
 from tests.support.repository import DISTRIBUTIONS, ROOT, files
 
 RUN, DEV, ADAPTERS = "requirements/run.txt", "requirements/dev.txt", "requirements/adapters.txt"

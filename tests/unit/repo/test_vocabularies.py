@@ -2,11 +2,11 @@
 
 import pytest
 
-from fedjob_aggregator.aggregation.strategy_loader import load
+from fedjob_aggregator._aggregation.strategy_loader import load
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._registry.builtin import DATA_SETS, MODELS, STRATEGIES, TRAITS, implementation
 from fedjob_protocol.aggregator_api import StrategySettings, checkpoint_name
-from fedjob_protocol.builtin import DATA_SETS, MODELS, STRATEGIES, TRAITS, implementation
 from fedjob_protocol.declaration import DECLARATION, ComparingParameters, MeanParameters
-from fedjob_protocol.reasons import Reason
 from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy
 
 

@@ -11,12 +11,12 @@ from fedjob._local.folder import RunFolder
 from fedjob._results.description import describe_source, facts
 from fedjob._results.progress import rounded
 from fedjob._results.source import Source
-from fedjob_operator.api.resolve import has_formula
-from fedjob_operator.api.rules import local_notes
-from fedjob_operator.api.types import Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.conditions import TERMINAL
-from fedjob_protocol.errors import shortened
+from fedjob_operator._api.resolve import has_formula
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.conditions import TERMINAL
+from fedjob_operator._validation.rules import local_notes
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol.wire import printable
 
 MAX_ROWS: Final = 40

@@ -14,7 +14,6 @@ from fedjob._api.run import Run
 from fedjob._engine.submitted import check_federation, hand_over
 from fedjob._errors import FedjobError, UsageError
 from fedjob._federation.draft import draft_for
-from fedjob._federation.examples import TuningRequest, draft_examples
 from fedjob._federation.hub import running_hub
 from fedjob._federation.invitations import write_invitations
 from fedjob._federation.overview import column_rows, job_lines, site_rows, term_lines
@@ -24,6 +23,7 @@ from fedjob._manifest.tables import Request
 from fedjob._observer import observer, warn
 from fedjob_protocol._federation.admin_api import FederationView
 from fedjob_protocol._federation.catalogue import Catalogue
+from fedjob_workloads._finetuning.catalogue_draft import TuningRequest, draft_examples
 
 
 class Federation:

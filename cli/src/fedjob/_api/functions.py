@@ -13,7 +13,7 @@ from fedjob._local import downloads
 from fedjob._local.folder import RunFolder, all_runs
 from fedjob._local.locations import local_path
 from fedjob._results.source import results_of, source_of
-from fedjob_operator.adapters.kube.documents import JOBS
+from fedjob_operator._adapters.kube.documents import JOBS
 
 
 def open(target: StrPath, **where: Unpack[ClusterArguments]) -> Run:

@@ -28,7 +28,6 @@ from fedjob._local.code import Code
 from fedjob._local.locations import local_path, location, without_slash
 from fedjob._manifest.baseline import with_baseline
 from fedjob._manifest.checks import check_here, home_of, own_modules
-from fedjob._manifest.examples import ExamplesRequest, draft_examples
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.privacy_warnings import privacy_warnings
@@ -39,19 +38,20 @@ from fedjob._manifest.traits import probed, with_traits
 from fedjob._manifest.trial import run_trial, validated
 from fedjob._manifest.writing import manifest_text
 from fedjob._observer import inform, warn
-from fedjob._results.forecast import Forecast, forecast, tell
 from fedjob._results.partition import class_count, count_readable, draw, padded
+from fedjob._results.privacy_forecast import Forecast, forecast, tell
 from fedjob._results.source import source_of
 from fedjob._results.survey import findings, survey_rows
-from fedjob_operator.api.problems import Problem, field_names
-from fedjob_operator.api.resolve import algorithm_name, federation_of, lacks_sites, num_clients, study_parameters
-from fedjob_operator.api.spec import FederatedJobSpec
-from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
-from fedjob_protocol._study.parameters import StudyParameters
-from fedjob_protocol.algorithms._references import traits_line
-from fedjob_protocol.builtin import DATA_SETS
-from fedjob_protocol.client_api import Survey
-from fedjob_protocol.tables.summary import IMAGES, TABLE, TEXTS, TableSurvey
+from fedjob_operator._api.problems import Problem, field_names
+from fedjob_operator._api.resolve import algorithm_name, federation_of, lacks_sites, num_clients, study_parameters
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
+from fedjob_protocol._messages.client_api import Survey
+from fedjob_protocol._registry.builtin import DATA_SETS
+from fedjob_protocol._registry.references import traits_line
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS, TableSurvey
+from fedjob_workloads._finetuning.draft import ExamplesRequest, draft_examples
 
 UNCHECKED_CATALOGUE: Final = "the catalogue was not checked"
 _REPLICAS: Final = "spec.clientGroups[0].replicas"

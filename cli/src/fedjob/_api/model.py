@@ -20,13 +20,13 @@ from fedjob._results.adapter import adapter_bytes, is_adapter_file, write_config
 from fedjob._results.card import card_inputs, model_card, own_card
 from fedjob._results.models import as_tensors, check_has_model, choose_round, read_model, restored, write_model
 from fedjob._results.own_model import read_own_model, wanted_model
-from fedjob._results.pretrained import PRETRAINED, write_pretrained
 from fedjob._results.source import Source
-from fedjob._results.trees import xgboost_file
-from fedjob_operator.api._examples import pretrained_settings
-from fedjob_protocol._own_model import OwnModel
-from fedjob_protocol._xgboost import XGBOOST
-from fedjob_protocol.tensors import decode, sha256_of
+from fedjob_operator._api.examples import pretrained_settings
+from fedjob_protocol._numerics.tensors import decode, sha256_of
+from fedjob_protocol._storage.own_model import OwnModel
+from fedjob_workloads._finetuning.export import PRETRAINED, write_pretrained
+from fedjob_workloads._trees.export import xgboost_file
+from fedjob_workloads._trees.xgboost_format import XGBOOST
 
 FORMATS: Final = {".safetensors": "safetensors", ".npz": "npz", ".pt": "pt", ".pth": "pt"}
 

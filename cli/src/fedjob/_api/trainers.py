@@ -11,8 +11,8 @@ from types import ModuleType
 from fedjob._api.cells import MAIN, module_source, refusal
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
+from fedjob_protocol._registry.builtin import BUILT_IN, STRATEGIES
 from fedjob_protocol.algorithms import Algorithm
-from fedjob_protocol.builtin import BUILT_IN, STRATEGIES
 from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy
 
 

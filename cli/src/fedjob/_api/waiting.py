@@ -18,9 +18,9 @@ from fedjob._observer import warn
 from fedjob._results.description import describe_source
 from fedjob._results.failure import failure_of
 from fedjob._results.source import Source, passive
-from fedjob_operator.api.types import Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.conditions import TERMINAL
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.conditions import TERMINAL
 from fedjob_protocol.aggregator_api import RoundRecord
 
 LOOK_SECONDS: Final = 0.25

@@ -12,7 +12,7 @@ from fedjob._engine.hosting import hosting_here
 from fedjob._errors import ManifestError
 from fedjob._manifest.checks import home_of
 from fedjob._manifest.trial import TRIAL, trial_settings
-from fedjob_protocol.system import replace_process
+from fedjob_protocol._runtime.system import replace_process
 
 
 def validate(file: Path, overrides: tuple[str, ...], cluster: Cluster | None = None) -> None:

@@ -15,8 +15,8 @@ from fedjob._federation.submission import submit_job
 from fedjob._local.code import Code
 from fedjob._manifest.checks import home_of
 from fedjob._manifest.reading import load_manifest
-from fedjob_operator.adapters.kube.documents import JOBS
-from fedjob_operator.api.types import Document
+from fedjob_operator._adapters.kube.documents import JOBS
+from fedjob_operator._api.types import Document
 
 AS_TABLE: Final = "application/json;as=Table;v=v1;g=meta.k8s.io"
 """Media type for the columns of ``kubectl get``."""

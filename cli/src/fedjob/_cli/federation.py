@@ -14,8 +14,8 @@ from fedjob._cluster.client import Cluster
 from fedjob._federation.hub import running_hub
 from fedjob._federation.invitations import JOINED, write_invitations
 from fedjob._federation.overview import MAX_NAMED, column_rows, job_lines, next_steps, site_rows, term_lines
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.privacy.settings import MIN_PARTIES
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol.wire import printable
 
 

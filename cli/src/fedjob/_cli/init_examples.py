@@ -11,14 +11,14 @@ from fedjob._cli.new_manifest import check_new_manifest, write_manifest
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError
-from fedjob._federation import examples as of_federation
 from fedjob._federation.hub import running_hub
 from fedjob._local.folder import choose
 from fedjob._manifest.baseline import baseline_comment, with_baseline
-from fedjob._manifest.examples import ExamplesRequest, draft_examples
 from fedjob._manifest.writing import manifest_text
 from fedjob._results.survey import contents, findings
-from fedjob_protocol.tables.summary import IMAGES, TEXTS
+from fedjob_protocol._tables.summary import IMAGES, TEXTS
+from fedjob_workloads._finetuning import catalogue_draft as of_federation
+from fedjob_workloads._finetuning.draft import ExamplesRequest, draft_examples
 
 _COLUMNS: Final = ("text", "label", "group")
 _ALLOWED: Final = (

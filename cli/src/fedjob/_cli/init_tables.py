@@ -22,7 +22,7 @@ from fedjob._manifest.baseline import baseline_comment, with_baseline
 from fedjob._manifest.tables import Request, draft, site_of
 from fedjob._manifest.writing import manifest_text
 from fedjob._results.survey import contents, findings
-from fedjob_protocol.yaml_files import YamlError, read_documents
+from fedjob_protocol._storage.yaml_files import YamlError, read_documents
 
 _OF_STUDY: Final = ("formula", "subset", "by", "robust", "site_estimates", "time_grid")
 _OF_DATA: Final = ("label", "time", "event", "positive", "columns", "ignore", "categorical", "group")

@@ -10,8 +10,8 @@ from pathlib import Path
 from fedjob._cli.output import answer
 from fedjob._errors import ProgramError, UsageError
 from fedjob._local.processes import HOST, Program
-from fedjob_protocol.process import CannotListenError, listen
-from fedjob_protocol.system import STOP_SIGNALS
+from fedjob_protocol._runtime.process import CannotListenError, listen
+from fedjob_protocol._runtime.system import STOP_SIGNALS
 
 LOOK_SECONDS = 0.5
 

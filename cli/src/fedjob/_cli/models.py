@@ -9,12 +9,12 @@ from fedjob._cli.output import answer, say, wants_json
 from fedjob._local.locations import Location
 from fedjob._results.adapter import WEIGHTS
 from fedjob._results.models import best_round, check_has_model, choose_round, read_model
-from fedjob._results.pretrained import CARD, PRETRAINED
 from fedjob._results.source import Source
-from fedjob._results.trees import forest_summary
 from fedjob._results.verification import verification
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import PARENT_KEY, STATE_KEY, state_name
+from fedjob_workloads._finetuning.export import CARD, PRETRAINED
+from fedjob_workloads._trees.export import forest_summary
 
 
 def show_model(source: Source) -> None:

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Final
 
 from fedjob._errors import UsageError, file_errors
-from fedjob_operator.api.v1alpha1 import KIND
+from fedjob_operator._api.v1alpha1 import KIND
 
 _HEAD_BYTES: Final = 1 << 20
 

@@ -12,7 +12,7 @@ from fedjob._api.job import Job
 from fedjob._cli.output import answer
 from fedjob._cli.tables import table_of
 from fedjob._results.partition import MAX_COLUMNS, class_count, label_distance, padded
-from fedjob_protocol.client_api import ClientShare, Survey
+from fedjob_protocol._messages.client_api import ClientShare, Survey
 
 MAX_ROWS: Final = 100
 SAMPLED_ROWS: Final = 21

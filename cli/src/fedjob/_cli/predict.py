@@ -15,8 +15,8 @@ from fedjob._local.folder import RunFolder
 from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import LOG_HAZARD_RATIO, prediction
 from fedjob._results.source import Source, results_of
-from fedjob_operator.api.resolve import has_trees
-from fedjob_protocol._prediction_table import prediction_table, write_csv
+from fedjob_operator._api.resolve import has_trees
+from fedjob_protocol._storage.prediction_table import prediction_table, write_csv
 from fedjob_protocol.wire import printable
 
 TITLE_LENGTH: Final = 80

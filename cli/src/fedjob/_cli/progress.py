@@ -19,11 +19,11 @@ from fedjob._results.progress import (
     seconds_left,
     slow_round,
 )
-from fedjob_operator.api.resolve import has_formula
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_protocol.process import utc_now
+from fedjob_operator._api.resolve import has_formula
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.wire import printable
 
 NARROW: Final = 100

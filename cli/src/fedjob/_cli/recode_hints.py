@@ -5,7 +5,7 @@ import shlex
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
-from fedjob_protocol.tables._warnings import CHECK_UNIT, RECODE
+from fedjob_protocol._survey.warnings import CHECK_UNIT, RECODE
 
 _SUBJECT: Final = re.compile(r"""(?:(?P<sites>[^:'"]+): )?.*?(?:column|label) (['"])(?P<column>.+?)\2""")
 _REPEAT: Final = (

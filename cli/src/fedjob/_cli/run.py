@@ -31,13 +31,13 @@ from fedjob._manifest.flower import app_document
 from fedjob._manifest.reading import check_document, load_manifest
 from fedjob._manifest.traits import with_traits
 from fedjob._observer import observed_by
-from fedjob_operator.adapters.local import leader_folder
-from fedjob_operator.api.resolve import has_trees, traits
-from fedjob_operator.api.types import Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.reconcile import OnChange
-from fedjob_protocol.forkserver import ForkServer
-from fedjob_protocol.process import host_and_port
+from fedjob_operator._adapters.local import leader_folder
+from fedjob_operator._api.resolve import has_trees, traits
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._reconcile import OnChange
+from fedjob_protocol._runtime.forkserver import ForkServer
+from fedjob_protocol._runtime.process import host_and_port
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

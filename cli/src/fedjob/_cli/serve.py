@@ -14,7 +14,7 @@ from fedjob._federation.hub_process import HubOptions, HubProcess
 from fedjob._federation.overview import changes, next_steps
 from fedjob._page.federation import FederationPage
 from fedjob_protocol._federation.admin_api import FederationView
-from fedjob_protocol.process import utc_now
+from fedjob_protocol._runtime.process import utc_now
 
 TICK_SECONDS: Final = 0.2
 VIEW_SECONDS: Final = 1.0

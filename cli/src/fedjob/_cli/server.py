@@ -4,7 +4,7 @@ from fedjob._cli.output import answer, say
 from fedjob._cli.signals import interruptible
 from fedjob._engine.server import open_server
 from fedjob._engine.sessions import DEFAULT_FOLDER, ServerOptions
-from fedjob_protocol.forkserver import ForkServer
+from fedjob_protocol._runtime.forkserver import ForkServer
 
 
 def run_server(options: ServerOptions, forks: ForkServer) -> None:

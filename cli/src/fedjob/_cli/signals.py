@@ -6,7 +6,7 @@ import signal
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
-from fedjob_protocol.system import IS_UNIX, STOP_SIGNALS
+from fedjob_protocol._runtime.system import IS_UNIX, STOP_SIGNALS
 
 Result = TypeVar("Result")
 

@@ -11,21 +11,21 @@ from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._results.algorithm_results import final_results
 from fedjob._results.loading import loading_lines
 from fedjob._results.models import best_round
+from fedjob._results.report import read_study
 from fedjob._results.source import Source
-from fedjob._results.study import read_study
+from fedjob_operator._adapters.local import leader_folder, trainer_libraries
+from fedjob_operator._api.examples import job_traits
+from fedjob_operator._api.resolve import has_formula
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.diagnostics.local_baseline import baseline_line
+from fedjob_operator._core.state.clients import needs_evaluator
+from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.privacy import privacy_line
 from fedjob_operator._report.results import estimate_lines, result_lines
-from fedjob_operator.adapters.local import leader_folder, trainer_libraries
-from fedjob_operator.api._examples import job_traits
-from fedjob_operator.api.resolve import has_formula
-from fedjob_operator.api.types import Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core._baseline import baseline_line
-from fedjob_operator.core.clients import needs_evaluator
-from fedjob_operator.core.stopping import resulting_model
-from fedjob_protocol._models import model_traits
-from fedjob_protocol.tables.summary import Outcome
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._tables.summary import Outcome
 
 
 def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str]:

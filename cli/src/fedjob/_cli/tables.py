@@ -15,13 +15,13 @@ from fedjob._errors import FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.fields import fields_of
 from fedjob._results.progress import rounded
+from fedjob_operator._api.resolve import rounds_text
+from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._report.privacy import epsilon_text
-from fedjob_operator.api.resolve import rounds_text
-from fedjob_operator.api.types import dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.conditions import is_finished
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol.aggregator_api import RoundRecord
-from fedjob_protocol.errors import shortened
 
 MAX_NAMED = 10
 """Limit of the clients that a row names for each verdict."""

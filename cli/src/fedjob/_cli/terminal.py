@@ -13,7 +13,7 @@ from fedjob._cli.output import say
 from fedjob._observer import Observer, OnBytes
 
 if TYPE_CHECKING:
-    from fedjob_operator.reconcile import OnChange
+    from fedjob_operator._reconcile import OnChange
 
 QUIET_SECONDS: Final = 2.0
 """Time after which a command shows what it waits for."""

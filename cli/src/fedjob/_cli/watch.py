@@ -8,11 +8,11 @@ from fedjob._cli.summary import study_lines
 from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_FAILED, FedjobError, JobStoppedError
 from fedjob._results.source import Source, source_of
+from fedjob_operator._api.resolve import has_formula
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.types import Phase
+from fedjob_operator._core.state.conditions import TERMINAL
 from fedjob_operator._report.privacy import privacy_line
-from fedjob_operator.api.resolve import has_formula
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import Phase
-from fedjob_operator.core.conditions import TERMINAL
 
 
 def watch(target: str, cluster: Cluster | None) -> int:

@@ -17,13 +17,13 @@ from typing_extensions import override
 from fedjob._errors import ClusterError
 from fedjob._local.http import error_detail
 from fedjob._observer import warn
-from fedjob_operator.adapters.kube.documents import FEDERATIONS, JOBS, PODS, Kind
-from fedjob_operator.api.problems import path_of
-from fedjob_operator.api.types import Document
-from fedjob_operator.api.v1alpha1 import (
+from fedjob_operator._adapters.kube.documents import FEDERATIONS, JOBS, PODS, Kind
+from fedjob_operator._api.problems import path_of
+from fedjob_operator._api.types import Document
+from fedjob_operator._api.v1alpha1 import (
     FederatedJob,
 )
-from fedjob_protocol.routes import __version__
+from fedjob_protocol._codes.routes import __version__
 
 if TYPE_CHECKING:
     from fedjob._cluster.login import Login

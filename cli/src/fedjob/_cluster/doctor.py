@@ -14,15 +14,15 @@ from fedjob._cluster.client import ASK_FOR_IT, NO_PERMISSION, RESOURCE, UNREACHA
 from fedjob._cluster.federation import named_federations, parse_federation
 from fedjob._cluster.operators import OURS, deployments, find_operators, visible
 from fedjob._errors import EXIT_FAILED, FedjobError
-from fedjob_operator.adapters.kube.documents import FEDERATIONS, JOBS, PODS
-from fedjob_operator.api._federation_resource import FEDERATION_RESOURCE
-from fedjob_operator.api.types import Document
-from fedjob_operator.api.v1alpha1 import API_VERSION, JOB_LABEL, KIND
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.process import utc_now
-from fedjob_protocol.reasons import Reason
-from fedjob_protocol.routes import PROTOCOL_VERSION, __version__
-from fedjob_protocol.stored import FORMAT
+from fedjob_operator._adapters.kube.documents import FEDERATIONS, JOBS, PODS
+from fedjob_operator._api.federation_resource import FEDERATION_RESOURCE
+from fedjob_operator._api.types import Document
+from fedjob_operator._api.v1alpha1 import API_VERSION, JOB_LABEL, KIND
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
+from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol._storage.job_folder import FORMAT
 
 OLD_LEASE: Final = timedelta(seconds=30)
 """Time without a renewal after which no operator is running."""

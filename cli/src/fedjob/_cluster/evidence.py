@@ -9,9 +9,9 @@ from fedjob._cluster.job import ClusterJob
 from fedjob._cluster.logs import container_log, main_container, saved_log, shown_containers
 from fedjob._errors import FedjobError
 from fedjob._local.logs import LogLine, ProgramFilter
-from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
-from fedjob_operator.core.conditions import is_finished
-from fedjob_protocol.process import utc_now
+from fedjob_operator._api.v1alpha1 import JOB_UID_LABEL, FederatedJob
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.wire import printable
 
 LINES: Final = 10

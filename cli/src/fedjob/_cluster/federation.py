@@ -10,14 +10,14 @@ from pydantic import ValidationError
 from fedjob._cluster.client import Cluster
 from fedjob._errors import ClusterError
 from fedjob._observer import observer, warn
-from fedjob_operator.adapters.kube.documents import FEDERATIONS, PODS, SECRETS
-from fedjob_operator.api._federation_resource import ACCEPTED, Federation, HubReason, HubStatus
-from fedjob_operator.api.privacy_rules import LAST_APPLIED_ANNOTATION
-from fedjob_operator.api.problems import path_of
-from fedjob_operator.api.types import ConditionStatus, Document, as_object, entries
+from fedjob_operator._adapters.kube.documents import FEDERATIONS, PODS, SECRETS
+from fedjob_operator._api.federation_resource import ACCEPTED, Federation, HubReason, HubStatus
+from fedjob_operator._api.problems import path_of
+from fedjob_operator._api.types import ConditionStatus, Document, as_object, entries
+from fedjob_operator._validation.privacy import LAST_APPLIED_ANNOTATION
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
 from fedjob_protocol._federation.routes import ADMIN_PORT
-from fedjob_protocol.reasons import Reason
-from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
 
 START_SECONDS: Final = 180.0
 """Timeout for a hub that is starting, or waits for a volume or a node."""

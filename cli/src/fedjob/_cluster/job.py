@@ -18,22 +18,22 @@ from fedjob._cluster.client import UNREACHABLE, Cluster, parse_job, parsed
 from fedjob._errors import ClusterError, FedjobError
 from fedjob._local.http import ANSWER_SECONDS, BLOCK_BYTES
 from fedjob._observer import OnBytes, observer, warn
-from fedjob_operator.adapters.kube.documents import CLAIMS, EVENTS, JOBS, PODS, SECRETS
-from fedjob_operator.api.types import ConditionType, Document
-from fedjob_operator.api.v1alpha1 import (
+from fedjob_operator._adapters.kube.documents import CLAIMS, EVENTS, JOBS, PODS, SECRETS
+from fedjob_operator._api.types import ConditionType, Document
+from fedjob_operator._api.v1alpha1 import (
     JOB_UID_LABEL,
     READER_SECRET_ANNOTATION,
     ROLE_LABEL,
     TLS_LABEL,
     FederatedJob,
 )
-from fedjob_operator.core.conditions import is_finished
-from fedjob_operator.core.finished import SERVE_UNTIL
-from fedjob_operator.core.observed import PodRole
-from fedjob_protocol import routes
+from fedjob_operator._core.lifecycle.finished import SERVE_UNTIL
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.aggregator_api import LoggedFailure, LoggedFailures, RoundLog, RoundRecord
-from fedjob_protocol.process import utc_now
-from fedjob_protocol.reasons import Reason
 
 SERVED: Final = timedelta(minutes=10)
 """Time for which a finished job runs its aggregator again."""

@@ -8,12 +8,12 @@ from fedjob._cluster.client import Cluster
 from fedjob._cluster.job import START_SECONDS, ClusterJob
 from fedjob._errors import ClusterError, ResultError, UsageError
 from fedjob._observer import observer
-from fedjob_operator.adapters.kube.documents import CLAIMS, JOBS
-from fedjob_operator.api.types import MAX_ROUNDS, Document, dump
-from fedjob_operator.api.v1alpha1 import API_VERSION, JOB_LABEL, KIND
-from fedjob_operator.api.volumes import VolumeRecord, holder_of, record_of
-from fedjob_operator.core.conditions import is_finished
-from fedjob_protocol.reasons import Reason
+from fedjob_operator._adapters.kube.documents import CLAIMS, JOBS
+from fedjob_operator._api.types import MAX_ROUNDS, Document, dump
+from fedjob_operator._api.v1alpha1 import API_VERSION, JOB_LABEL, KIND
+from fedjob_operator._api.volumes import VolumeRecord, holder_of, record_of
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_protocol._codes.reasons import Reason
 
 PREFIXES: Final = ("pvc/", "persistentvolumeclaim/")
 READER_SECONDS: Final = 3600

@@ -10,10 +10,10 @@ import urllib3
 
 from fedjob._errors import ClusterError
 from fedjob._observer import observer
-from fedjob_operator.adapters.kube._login.authenticator import Authenticator
-from fedjob_operator.adapters.kube._login.kubeconfig import SERVICE_ACCOUNT, find_profile
-from fedjob_operator.adapters.kube._login.pools import open_pool
-from fedjob_operator.adapters.kube.errors import LoginError
+from fedjob_operator._adapters.kube.errors import LoginError
+from fedjob_operator._adapters.kube.login.authenticator import Authenticator
+from fedjob_operator._adapters.kube.login.kubeconfig import SERVICE_ACCOUNT, find_profile
+from fedjob_operator._adapters.kube.login.pools import open_pool
 
 MAX_CONNECTIONS: Final = 256
 """Each followed log holds one."""

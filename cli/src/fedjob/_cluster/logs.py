@@ -13,15 +13,15 @@ from fedjob._cluster.saved_logs import read_saved, saved_lines, why_no_log
 from fedjob._errors import ClusterError, FedjobError
 from fedjob._local.logs import LOOK_SECONDS, LogLine, ProgramFilter
 from fedjob._observer import observed_thread, warn
-from fedjob_operator.adapters.kube.documents import PODS
-from fedjob_operator.adapters.kube.pod_view import pod_uid
-from fedjob_operator.api.resolve import has_on_demand_pods
-from fedjob_operator.api.status import EndedPod, FederatedJobStatus
-from fedjob_operator.api.types import Document, Phase
-from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, ROLE_LABEL, FederatedJob
-from fedjob_operator.core.clients import pod_name
-from fedjob_operator.core.conditions import is_finished
-from fedjob_operator.core.observed import PodRole
+from fedjob_operator._adapters.kube.documents import PODS
+from fedjob_operator._adapters.kube.pod_view import pod_uid
+from fedjob_operator._api.resolve import has_on_demand_pods
+from fedjob_operator._api.status import EndedPod, FederatedJobStatus
+from fedjob_operator._api.types import Document, Phase
+from fedjob_operator._api.v1alpha1 import JOB_UID_LABEL, ROLE_LABEL, FederatedJob
+from fedjob_operator._core.state.clients import pod_name
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol.aggregator_api import LoggedFailure
 
 DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"

@@ -7,8 +7,8 @@ from typing import Final
 
 from fedjob._cluster.client import Cluster
 from fedjob._errors import ClusterError
-from fedjob_operator.adapters.kube.documents import DEPLOYMENTS, LEASES, PODS, Kind
-from fedjob_operator.api.types import Document
+from fedjob_operator._adapters.kube.documents import DEPLOYMENTS, LEASES, PODS, Kind
+from fedjob_operator._api.types import Document
 
 LEASE: Final = "fedjob-operator"
 OURS: Final = "app.kubernetes.io/part-of=fedjob"

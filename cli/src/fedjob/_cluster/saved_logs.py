@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from fedjob._cluster.job import ClusterJob
 from fedjob._local.logs import LogLine, ProgramFilter
 from fedjob._observer import warn
-from fedjob_operator.adapters.kube.documents import SECRETS
-from fedjob_operator.api._saved_logs import SECRET_TYPE, SavedLog, unpacked
-from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
-from fedjob_operator.core.clients import client_group, needs_evaluator
-from fedjob_operator.core.conditions import is_finished
-from fedjob_operator.core.observed import PodRole
+from fedjob_operator._adapters.kube.documents import SECRETS
+from fedjob_operator._api.saved_logs import SECRET_TYPE, SavedLog, unpacked
+from fedjob_operator._api.v1alpha1 import JOB_UID_LABEL, FederatedJob
+from fedjob_operator._core.state.clients import client_group, needs_evaluator
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.state.observed import PodRole
 
 
 def read_saved(source: ClusterJob, job: FederatedJob, which: ProgramFilter) -> list[SavedLog]:

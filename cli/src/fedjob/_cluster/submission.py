@@ -19,17 +19,17 @@ from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.traits import probed
 from fedjob._observer import inform, observer, option, warn
-from fedjob_operator.adapters.kube.documents import JOBS
-from fedjob_operator.api._examples import job_traits
-from fedjob_operator.api.privacy_rules import LAST_APPLIED_ANNOTATION
-from fedjob_operator.api.resolve import federation_of, has_formula
-from fedjob_operator.api.rules import unsupported_on_cluster
-from fedjob_operator.api.types import Document, Phase, as_object, dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.api.volumes import CLAIM_ANNOTATION, START_ANEW
-from fedjob_operator.core.finished import resume_point
-from fedjob_operator.core.stopping import better_model
-from fedjob_protocol.group_data import effective_data
+from fedjob_operator._adapters.kube.documents import JOBS
+from fedjob_operator._api.examples import job_traits
+from fedjob_operator._api.resolve import federation_of, has_formula
+from fedjob_operator._api.types import Document, Phase, as_object, dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._api.volumes import CLAIM_ANNOTATION, START_ANEW
+from fedjob_operator._core.lifecycle.finished import resume_point
+from fedjob_operator._core.steps.stopping import better_model
+from fedjob_operator._validation.privacy import LAST_APPLIED_ANNOTATION
+from fedjob_operator._validation.rules import unsupported_on_cluster
+from fedjob_protocol._messages.group_data import effective_data
 
 MAX_BASE: Final = 35
 """Characters of a failed job's name that the new job's name keeps; a name has at most 40."""

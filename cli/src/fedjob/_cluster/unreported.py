@@ -8,13 +8,13 @@ from typing import Final
 
 from fedjob._cluster.job import ClusterJob
 from fedjob._errors import FedjobError
-from fedjob_operator.adapters.kube.documents import CLAIMS
-from fedjob_operator.adapters.kube.pod_view import view
-from fedjob_operator.api.types import Document, Phase
-from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
-from fedjob_operator.core.clients import hosted_clients, pod_title
-from fedjob_operator.core.observed import PodPhase, PodRole
-from fedjob_protocol.reasons import Reason
+from fedjob_operator._adapters.kube.documents import CLAIMS
+from fedjob_operator._adapters.kube.pod_view import view
+from fedjob_operator._api.types import Document, Phase
+from fedjob_operator._api.v1alpha1 import JOB_UID_LABEL, FederatedJob
+from fedjob_operator._core.state.clients import hosted_clients, pod_title
+from fedjob_operator._core.state.observed import PodPhase, PodRole
+from fedjob_protocol._codes.reasons import Reason
 
 SCHEDULED_WITHIN: Final = timedelta(seconds=20)
 

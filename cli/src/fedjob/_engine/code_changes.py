@@ -10,9 +10,9 @@ from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._manifest.checks import own_modules
 from fedjob._observer import warn
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.conditions import is_finished
-from fedjob_protocol.algorithms._references import module_of
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_protocol._registry.references import module_of
 
 DIGEST_ANNOTATION: Final = "fedjob.dev/code-digest"
 

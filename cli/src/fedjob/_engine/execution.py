@@ -28,14 +28,14 @@ from fedjob._manifest.traits import with_traits
 from fedjob._observer import inform, observer, option, warn
 from fedjob._page.serve import PageServer
 from fedjob._results.tracking import Tracking, check_trackers, trackers_of
-from fedjob_operator.adapters.local import LocalSettings
-from fedjob_operator.api.resolve import federation_of
-from fedjob_operator.api.rules import local_notes
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.clients import has_external
-from fedjob_operator.reconcile import OnChange
-from fedjob_protocol.forkserver import ForkServer
-from fedjob_protocol.system import retry_while_busy
+from fedjob_operator._adapters.local import LocalSettings
+from fedjob_operator._api.resolve import federation_of
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import has_external
+from fedjob_operator._reconcile import OnChange
+from fedjob_operator._validation.rules import local_notes
+from fedjob_protocol._runtime.forkserver import ForkServer
+from fedjob_protocol._runtime.system import retry_while_busy
 
 MAX_CLAIMS: Final = 100
 """Attempts to get a new folder while other runs of the job start."""

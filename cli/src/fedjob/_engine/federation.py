@@ -19,16 +19,16 @@ from fedjob._federation.hub import running_hub
 from fedjob._local.code import Code
 from fedjob._local.folder import RunFolder
 from fedjob._observer import option, warn
-from fedjob_operator.adapters._hub import CallError, HttpHub
-from fedjob_operator.adapters.local import LocalSettings
-from fedjob_operator.api.resolve import federation_of, has_tls
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_protocol._durable import write_durably
+from fedjob_operator._adapters.hub import CallError, HttpHub
+from fedjob_operator._adapters.local import LocalSettings
+from fedjob_operator._api.resolve import federation_of, has_tls
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.admin_api import HubAccess
-from fedjob_protocol.code_archive import digest_of, unpack
-from fedjob_protocol.code_settings import ARCHIVE_KEY
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.process import CannotListenError, check_reach
+from fedjob_protocol._runtime.process import CannotListenError, check_reach
+from fedjob_protocol._storage.durable import write_durably
+from fedjob_protocol._user_code.archive import digest_of, unpack
+from fedjob_protocol._user_code.settings import ARCHIVE_KEY
 
 SENT_FOLDER: Final = "sent-code"
 """Subfolder of a run with the archive for its sites, and with its content in ``files``."""

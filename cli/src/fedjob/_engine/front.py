@@ -9,13 +9,13 @@ from fedjob._local.folder import RunFolder
 from fedjob._local.http import request
 from fedjob._local.processes import last_line
 from fedjob._observer import warn
-from fedjob_operator.adapters.local import LocalPods
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import CreatePod
-from fedjob_operator.core.observed import PodPhase, PodRole
-from fedjob_protocol import routes
-from fedjob_protocol.credentials import credential, pod_holder
-from fedjob_protocol.registration import SessionInstruction, SessionReport
+from fedjob_operator._adapters.local import LocalPods
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.actions import CreatePod
+from fedjob_operator._core.state.observed import PodPhase, PodRole
+from fedjob_protocol._codes import routes
+from fedjob_protocol._messages.registration import SessionInstruction, SessionReport
+from fedjob_protocol._privacy.credentials import credential, pod_holder
 
 
 async def keep_aggregator(pods: LocalPods, template: FederatedJob, folder: RunFolder) -> NoReturn:

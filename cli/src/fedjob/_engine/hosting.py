@@ -6,7 +6,7 @@ from fedjob._engine.packing import choose_here
 from fedjob._engine.preloading import libraries_of
 from fedjob._local.machine import this_machine
 from fedjob._manifest.trial import Hosting
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.v1alpha1 import FederatedJob
 
 
 def hosting_here(job: FederatedJob, import_path: str, home: Path) -> Hosting:

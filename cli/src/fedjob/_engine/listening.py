@@ -9,8 +9,8 @@ from pathlib import Path
 from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
 from fedjob._errors import ManifestError, UsageError
 from fedjob._observer import option
-from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import (
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import (
     built_in_model,
     client_privacy,
     federation_of,
@@ -18,14 +18,14 @@ from fedjob_operator.api.resolve import (
     strategy_settings,
     traits,
 )
-from fedjob_operator.api.spec import External
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_protocol.algorithms._declared import study_of
-from fedjob_protocol.builtin import DATA_SETS, STRATEGIES
+from fedjob_operator._api.spec import External
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._messages.registration import MEMBER_TOKENS_VARIABLE, REGISTRATION_TOKEN_VARIABLE
+from fedjob_protocol._registry.algorithm_traits import study_of
+from fedjob_protocol._registry.builtin import DATA_SETS, STRATEGIES
+from fedjob_protocol._runtime.process import INSECURE_VARIABLE, CannotListenError, base_url, check_reach, listen
+from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.process import INSECURE_VARIABLE, CannotListenError, base_url, check_reach, listen
-from fedjob_protocol.registration import MEMBER_TOKENS_VARIABLE, REGISTRATION_TOKEN_VARIABLE
-from fedjob_protocol.tables.summary import IMAGES, TEXTS
 
 
 def check_registration(host: str, groups: Sequence[External] = (), environment: Mapping[str, str] = os.environ) -> None:

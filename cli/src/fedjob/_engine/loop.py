@@ -11,14 +11,14 @@ import aiohttp
 from fedjob._engine.federation import HubLink
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RUNS, RunFolder
-from fedjob_operator.adapters.http import HttpPrograms
-from fedjob_operator.adapters.local import JobFile, LocalPods, LocalSettings
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.context import LOCAL
-from fedjob_operator.core.observed import Direction, Observed
-from fedjob_operator.reconcile import OnChange, Reconciler
-from fedjob_protocol.concurrency import background
-from fedjob_protocol.process import utc_now
+from fedjob_operator._adapters.http import HttpPrograms
+from fedjob_operator._adapters.local import JobFile, LocalPods, LocalSettings
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.context import LOCAL
+from fedjob_operator._core.state.observed import Direction, Observed
+from fedjob_operator._reconcile import OnChange, Reconciler
+from fedjob_protocol._runtime.concurrency import background
+from fedjob_protocol._runtime.process import utc_now
 
 
 class Directing(Protocol):

@@ -7,22 +7,22 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from fedjob._engine.needs import measured_needs, process_bytes
+from fedjob._engine.client_memory import measured_needs, process_bytes
 from fedjob._engine.preloading import built_in_libraries, libraries_of
 from fedjob._errors import ManifestError
 from fedjob._local.machine import Machine, this_machine
 from fedjob._observer import inform, observer, warn
-from fedjob_operator.api.privacy_rules import largest_sum, party_sizes
-from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import clients_per_round, group_size, has_on_demand_pods, over_select
-from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.clients import clients_per_pod
-from fedjob_operator.core.conditions import is_finished
-from fedjob_protocol._gpu_driver import may_have_gpus
-from fedjob_protocol._needs import CONTEXT_BYTES, Need
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import clients_per_round, group_size, has_on_demand_pods, over_select
+from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import clients_per_pod
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._validation.privacy import largest_sum, party_sizes
+from fedjob_protocol._messages.memory_probe import CONTEXT_BYTES, Need
+from fedjob_protocol._privacy.settings import MAX_PARTIES, secure_aggregation
+from fedjob_protocol._runtime.gpu_driver import may_have_gpus
 from fedjob_protocol.config import Device
-from fedjob_protocol.privacy.settings import MAX_PARTIES, secure_aggregation
 
 MAX_UNPACKED: Final = 32
 """Largest job in which each client with a built-in trainer has a process."""

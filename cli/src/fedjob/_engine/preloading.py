@@ -4,17 +4,17 @@ import os
 from pathlib import Path
 from typing import Final
 
-from fedjob_operator.adapters.local import trainer_libraries
-from fedjob_operator.api.resolve import built_in_model
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.clients import needs_evaluator
-from fedjob_protocol._trees.parameters import BOOSTING
-from fedjob_protocol.forkserver import ForkServer
-from fedjob_protocol.tables.summary import IMAGES
+from fedjob_operator._adapters.local import trainer_libraries
+from fedjob_operator._api.resolve import built_in_model
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import needs_evaluator
+from fedjob_protocol._runtime.forkserver import ForkServer
+from fedjob_protocol._tables.summary import IMAGES
+from fedjob_workloads._trees.parameters import BOOSTING
 
 GPU_DEVICES: Final = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd")
 """Of NVIDIA's driver, of WSL, and of ROCm."""
-OF_TREES: Final = ("fedjob_protocol._trees.preloaded", "fedjob_client.data.reading.formats", "pandas")
+OF_TREES: Final = ("fedjob_workloads._trees.boosting.preloaded", "fedjob_client._datasets.reading.formats", "pandas")
 """If pandas is installed, pyarrow imports it when it converts a column."""
 
 

@@ -9,17 +9,17 @@ from fedjob._local.code import CODE_FOLDER_ANNOTATION, MODULES_FOLDER
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._local.resumable import check_resumable
 from fedjob._observer import observer
+from fedjob_operator._adapters.local import JobFile
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.lifecycle.acceptance import layout_problems
+from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._report.privacy import CERTIFICATE_ANNOTATION
-from fedjob_operator.adapters.local import JobFile
-from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.rules import immutable_changes
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.acceptance import layout_problems
-from fedjob_operator.core.conditions import is_finished
-from fedjob_protocol.algorithms._references import module_of
-from fedjob_protocol.process import utc_now
+from fedjob_operator._validation.rules import immutable_changes
+from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._runtime.process import utc_now
 
 
 def with_certificate(job: FederatedJob, *, has_one: bool) -> FederatedJob:

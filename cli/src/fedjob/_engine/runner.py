@@ -11,8 +11,8 @@ from fedjob._engine.loop import loop_factory
 from fedjob._errors import JobStoppedError, ProgramError
 from fedjob._local.folder import RunFolder
 from fedjob._observer import observed_thread, observer
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_protocol.forkserver import ForkServer
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._runtime.forkserver import ForkServer
 
 WAKE_SECONDS: Final = 0.2
 """Longest single wait. Some systems deliver an interrupt only between two."""

@@ -8,7 +8,7 @@ from typing import Final
 from fedjob._errors import UsageError
 
 INSECURE_VARIABLE = "FEDJOB_INSECURE"
-"""As in `fedjob_protocol.process`, whose import would slow down `fedjob --help`."""
+"""As in `fedjob_protocol._runtime.process`, whose import would slow down `fedjob --help`."""
 TLS_CERT_VARIABLE: Final = "FEDJOB_TLS_CERT"
 TLS_KEY_VARIABLE: Final = "FEDJOB_TLS_KEY"
 

@@ -45,20 +45,16 @@ from fedjob._local.http import request
 from fedjob._local.processes import start_predictor
 from fedjob._manifest.reading import with_layout
 from fedjob._observer import inform, observer, warn
-from fedjob_operator.adapters.local import LocalPods, LocalSettings, leader_folder
-from fedjob_operator.api.resolve import min_clients, num_clients
-from fedjob_operator.api.rules import spec_problems, training_problems
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.config import server_config
-from fedjob_operator.core.clients import external_groups
-from fedjob_protocol import routes
-from fedjob_protocol._long_variables import as_variables
-from fedjob_protocol.concurrency import background, wait_while
-from fedjob_protocol.forkserver import ForkServer
-from fedjob_protocol.process import utc_now
-from fedjob_protocol.reasons import NO_QUORUM
-from fedjob_protocol.registration import (
+from fedjob_operator._adapters.local import LocalPods, LocalSettings, leader_folder
+from fedjob_operator._api.resolve import min_clients, num_clients
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import server_config
+from fedjob_operator._core.state.clients import external_groups
+from fedjob_operator._validation.rules import spec_problems, training_problems
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.reasons import NO_QUORUM
+from fedjob_protocol._messages.registration import (
     EXTERNAL_GROUPS_VARIABLE,
     MAX_HISTORY,
     MEMBER_TOKENS_VARIABLE,
@@ -69,7 +65,11 @@ from fedjob_protocol.registration import (
     TrainingRequest,
     members_variable,
 )
-from fedjob_protocol.system import IS_UNIX
+from fedjob_protocol._runtime.concurrency import background, wait_while
+from fedjob_protocol._runtime.forkserver import ForkServer
+from fedjob_protocol._runtime.long_variables import as_variables
+from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol._runtime.system import IS_UNIX
 
 WAIT_SECONDS: Final = 20.0
 """Longest time that a request for the next session waits."""

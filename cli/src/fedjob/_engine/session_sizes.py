@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
-from fedjob_operator.api import resolve
-from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_operator._api import resolve
+from fedjob_operator._api.spec import FederatedJobSpec
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,19 +20,19 @@ from fedjob._manifest.checks import flower_notes, home_of, problems_here
 from fedjob._manifest.reading import load_manifest
 from fedjob._manifest.traits import with_traits
 from fedjob._observer import inform
-from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import clients_per_round, federation_of, over_select
-from fedjob_operator.api.rules import local_notes, spec_problems
-from fedjob_operator.api.spec import External
-from fedjob_operator.api.types import Phase, dump
-from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
-from fedjob_operator.core.conditions import TERMINAL
-from fedjob_protocol.process import utc_now
-from fedjob_protocol.registration import (
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import clients_per_round, federation_of, over_select
+from fedjob_operator._api.spec import External
+from fedjob_operator._api.types import Phase, dump
+from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
+from fedjob_operator._core.state.conditions import TERMINAL
+from fedjob_operator._validation.rules import local_notes, spec_problems
+from fedjob_protocol._messages.registration import (
     REGISTRATION_TOKEN_VARIABLE,
     SessionSummary,
     TrainingRequest,
 )
+from fedjob_protocol._runtime.process import utc_now
 
 DEFAULT_FOLDER: Final = Path("runs/server")
 _DEFAULT: Final[dict[str, Any]] = {

@@ -19,9 +19,9 @@ from fedjob._federation.hub import POLL_SECONDS, START_SECONDS
 from fedjob._local.code import Code
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._observer import Observer, inform, observed_by, observer, warn
-from fedjob_operator.api.resolve import federation_of
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_protocol._durable import write_durably
+from fedjob_operator._api.resolve import federation_of
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.wire import Answer
 
 

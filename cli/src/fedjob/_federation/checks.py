@@ -7,23 +7,23 @@ from fedjob._cluster.code.packing import site_modules
 from fedjob._cluster.code.selection import module_paths
 from fedjob._errors import ManifestError
 from fedjob._federation.column_checks import Findings, column_errors, column_warnings, lacking_declarations
-from fedjob._federation.example_checks import example_errors, example_warnings
 from fedjob._federation.overview import MAX_NAMED, by_finding
 from fedjob._federation.policy_checks import refusals, roster_refusal, sum_refusals
 from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document, with_layout
 from fedjob._observer import inform, warn
-from fedjob_operator.api.privacy_rules import privacy_problems
-from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import federation_group, federation_of, is_secure, min_sites, sites_of
-from fedjob_operator.api.rules import builtin_problems
-from fedjob_operator.api.types import dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.config import client_config
-from fedjob_operator.core.observed import PodRole
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import federation_group, federation_of, is_secure, min_sites, sites_of
+from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import client_config
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._validation.privacy import privacy_problems
+from fedjob_operator._validation.rules import builtin_problems
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import SiteOffer
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.privacy.settings import MIN_PARTIES
+from fedjob_protocol._privacy.settings import MIN_PARTIES
+from fedjob_workloads._finetuning.catalogue_checks import example_errors, example_warnings
 
 Offers: TypeAlias = Mapping[str, SiteOffer | None]
 """Of all sites of a federation; ``None`` for one that has yet to join."""

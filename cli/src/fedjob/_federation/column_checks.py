@@ -7,13 +7,13 @@ from collections.abc import Iterator, Mapping
 from typing import Final, TypeAlias
 
 from fedjob._federation.offered_values import Parts, has_words, name_of, spellings, stated_factors, united
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.units import listed_keys, offered_columns, other_units, used_columns
-from fedjob_protocol.algorithms._declared import study_of
+from fedjob_protocol._registry.algorithm_traits import study_of
+from fedjob_protocol._tables.keys import is_number, key_among, name_key, near_names
+from fedjob_protocol._tables.summary import UNUSABLE, Kind
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables._keys import is_number, key_among, name_key, near_names
-from fedjob_protocol.tables.summary import UNUSABLE, Kind
 
 Findings: TypeAlias = Iterator[tuple[str, str]]
 _RECODE: Final = "ask the site to recode it in its policy's offer"

@@ -18,20 +18,20 @@ from fedjob._manifest.tables import (
     label_document,
     stated_model,
 )
-from fedjob._manifest.trees import state_values, stopping_notes
 from fedjob._observer import option
-from fedjob_operator.api.resolve import has_trees, is_secure, study_parameters, traits
-from fedjob_operator.api.rules import builtin_problems
+from fedjob_operator._api.resolve import has_trees, is_secure, study_parameters, traits
+from fedjob_operator._validation.rules import builtin_problems
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.units import OUTCOME, Columns, listed_keys, offered_columns, used_columns
 from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._models import model_traits
-from fedjob_protocol._study.outcome import outcome_of
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.privacy.settings import MIN_PARTIES
-from fedjob_protocol.tables._keys import is_number, key_among, name_key, near_names, value_key
-from fedjob_protocol.tables._open_label import UNSTATED, are_classes
-from fedjob_protocol.tables.columns import in_order
-from fedjob_protocol.tables.summary import IMAGES, NO, TABLE, TEXTS, UNUSABLE, YES, Outcome
+from fedjob_protocol._privacy.settings import MIN_PARTIES
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._survey.open_label import UNSTATED, are_classes
+from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.keys import is_number, key_among, name_key, near_names, value_key
+from fedjob_protocol._tables.summary import IMAGES, NO, TABLE, TEXTS, UNUSABLE, YES, Outcome
+from fedjob_workloads._studies.design.outcome import outcome_of
+from fedjob_workloads._trees.draft import state_values, stopping_notes
 
 
 @dataclass(frozen=True, slots=True)

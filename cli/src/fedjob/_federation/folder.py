@@ -11,7 +11,7 @@ from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._observer import option
 from fedjob_protocol._federation.admin_api import ACCESS_FILE, HubAccess
 from fedjob_protocol._federation.names import Label
-from fedjob_protocol.system import retry_while_busy
+from fedjob_protocol._runtime.system import retry_while_busy
 
 PARENT: Final = "federations"
 PARENT_VARIABLE: Final = "FEDJOB_FEDERATIONS"

@@ -15,12 +15,12 @@ from fedjob._errors import FedjobError, ProgramError, UsageError
 from fedjob._federation.folder import NO_HUB, FederationFolder, check_name, find_folder
 from fedjob._local.http import error_detail
 from fedjob._observer import observer
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
 from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.admin_api import FederationView
 from fedjob_protocol._federation.catalogue import Catalogue, SiteOffer
 from fedjob_protocol._federation.site_api import Invitation
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
 
 ANSWER_SECONDS: Final = 30.0
 LAUNCH_SECONDS: Final = 4.0

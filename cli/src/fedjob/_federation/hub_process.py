@@ -16,9 +16,9 @@ from fedjob._errors import EXIT_USAGE, FedjobError, ProgramError, UsageError, fi
 from fedjob._federation.folder import FederationFolder, candidates, find_folder
 from fedjob._local.processes import Program, last_line
 from fedjob._observer import inform, warn
-from fedjob_protocol._durable import write_durably
-from fedjob_protocol.errors import backoff_seconds
-from fedjob_protocol.system import IS_UNIX
+from fedjob_protocol._codes.errors import backoff_seconds
+from fedjob_protocol._runtime.system import IS_UNIX
+from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.wire import Message
 
 LOCK_SECONDS: Final = 1.0

@@ -13,12 +13,12 @@ from fedjob._errors import EXIT_USAGE, StorageError, UsageError, file_errors
 from fedjob._federation.folder import check_name
 from fedjob._federation.hub import Hub
 from fedjob._observer import option
-from fedjob_protocol._durable import write_durably
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.admin_api import FederationView, SiteState
 from fedjob_protocol._federation.jobs import JobState
 from fedjob_protocol._federation.names import MAX_SITES
 from fedjob_protocol._federation.site_api import Invitation
-from fedjob_protocol.errors import shortened
+from fedjob_protocol._storage.durable import write_durably
 
 JOINED: Final = frozenset({SiteState.CONNECTED, SiteState.ABSENT})
 

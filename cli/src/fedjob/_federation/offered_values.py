@@ -5,11 +5,11 @@ from typing import TypeAlias
 
 from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.units import listed_keys
-from fedjob_protocol._study.parameters import Selection
+from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.keys import is_number, name_key, short_answers, value_key
+from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.tables._keys import is_number, name_key, short_answers, value_key
-from fedjob_protocol.tables.columns import in_order
-from fedjob_protocol.tables.summary import Kind
 
 Parts: TypeAlias = Mapping[str, OfferedColumn]
 """By the sites that offer the column."""

@@ -3,13 +3,13 @@
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.admin_api import FederationView, SiteState
 from fedjob_protocol._federation.catalogue import Catalogue, OfferedColumn, OfferedDataSet, SiteOffer
 from fedjob_protocol._federation.jobs import JobState, Verdict
 from fedjob_protocol._federation.obstacles import obstacle_of
 from fedjob_protocol._federation.units import offered_columns
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables.summary import IMAGES, TEXTS
+from fedjob_protocol._tables.summary import IMAGES, TEXTS
 
 MAX_NAMED: Final = 12
 _STATES: Final = {

@@ -3,9 +3,8 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from fedjob._federation.example_checks import example_refusals
 from fedjob._federation.offered_values import has_words, spellings
-from fedjob_operator.api.resolve import (
+from fedjob_operator._api.resolve import (
     has_trees,
     is_secure,
     min_reports,
@@ -13,18 +12,19 @@ from fedjob_operator.api.resolve import (
     study_parameters,
     update_weighting,
 )
-from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
 from fedjob_protocol._formula.tree import SITE
-from fedjob_protocol._models import model_traits
-from fedjob_protocol._study.parameters import COX, StudyParameters
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._schemas.study_parameters import COX, StudyParameters
+from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol._tables.summary import NO, YES, Kind, Outcome
 from fedjob_protocol.aggregator_api import Weighting
-from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.privacy.settings import PrivacyUnit, differential
-from fedjob_protocol.tables._keys import name_key
-from fedjob_protocol.tables.summary import NO, YES, Kind, Outcome
+from fedjob_workloads._finetuning.catalogue_checks import example_refusals
 
 CHANGING_ROSTER: Final = "ChangingRoster"
 UNEQUAL_WEIGHTS: Final = "UnequalWeights"

@@ -8,7 +8,7 @@ from fedjob._federation.folder import FederationFolder, find_folder
 from fedjob._federation.hub import LocalHub
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._observer import warn
-from fedjob_operator.api.resolve import federation_of
+from fedjob_operator._api.resolve import federation_of
 from fedjob_protocol._federation.routes import JOB_PATH
 
 

@@ -11,9 +11,9 @@ from fedjob._federation.hub import find_hub
 from fedjob._local.code import Code
 from fedjob._manifest.traits import probed
 from fedjob._observer import option, warn
-from fedjob_operator.api.resolve import federation_of
-from fedjob_operator.api.types import Document
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.resolve import federation_of
+from fedjob_operator._api.types import Document
+from fedjob_operator._api.v1alpha1 import FederatedJob
 
 
 def submit_job(cluster: Cluster, job: FederatedJob, code: Code, options: SubmitOptions) -> Document:

@@ -1,6 +1,6 @@
 """Run the `ServerApp` of a Flower app beside the engine.
 
-The app has a process of its own (`fedjob_client.flower.server_app`). It sends requests, and waits for each answer:
+The app has a process of its own (`fedjob_client.flower._server_app`). It sends requests, and waits for each answer:
 
 - ``project``: the app's name and spec. The answer has the folder, the seeds and the number of clients.
 - ``initial``: the server's metrics of the initial model.

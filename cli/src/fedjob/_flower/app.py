@@ -27,15 +27,15 @@ from fedjob._manifest.reading import check_document
 from fedjob._observer import inform, observer, warn
 from fedjob._results.progress import rounded
 from fedjob._results.tracking import check_trackers
-from fedjob_operator.adapters.local import LocalSettings, trainer_libraries
-from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import num_clients
-from fedjob_operator.api.rules import immutable_changes
-from fedjob_operator.api.types import Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.selection import init_seed
-from fedjob_protocol.forkserver import ForkServer
-from fedjob_protocol.system import FLOWER_NEEDS_FORK, IS_UNIX
+from fedjob_operator._adapters.local import LocalSettings, trainer_libraries
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import num_clients
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.scheduling.selection import init_seed
+from fedjob_operator._validation.rules import immutable_changes
+from fedjob_protocol._runtime.forkserver import ForkServer
+from fedjob_protocol._runtime.system import FLOWER_NEEDS_FORK, IS_UNIX
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

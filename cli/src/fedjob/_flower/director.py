@@ -9,15 +9,15 @@ from typing import Any, TypeVar
 from fedjob._engine.loop import execute
 from fedjob._flower.process import AppError, Request, ServerProcess
 from fedjob._local.folder import RunFolder
-from fedjob_operator.adapters.local import LocalSettings
-from fedjob_operator.api.types import Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.observed import Direction, Observed
-from fedjob_operator.reconcile import OnChange
+from fedjob_operator._adapters.local import LocalSettings
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.observed import Direction, Observed
+from fedjob_operator._reconcile import OnChange
+from fedjob_protocol._messages.client_api import EvaluationState, EvaluationView
+from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._runtime.concurrency import background
 from fedjob_protocol.aggregator_api import RoundRecord
-from fedjob_protocol.builtin import STRATEGIES
-from fedjob_protocol.client_api import EvaluationState, EvaluationView
-from fedjob_protocol.concurrency import background
 
 Found = TypeVar("Found")
 CHANGED = "the ServerApp trains a round that the stored run has finished without it; restore the app and the folder"

@@ -15,8 +15,8 @@ from typing import IO, Any, TypeAlias
 
 from fedjob._errors import ProgramError
 from fedjob._local.processes import STOP_SECONDS
-from fedjob_protocol._environment import FIXED_HASH_SEED
-from fedjob_protocol._user import user_variables
+from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
+from fedjob_protocol._runtime.user import user_variables
 
 Request: TypeAlias = dict[str, Any]
 
@@ -47,7 +47,7 @@ class ServerProcess:
         self._connection, theirs = Pipe()
         with theirs:
             self._process = subprocess.Popen(  # noqa: S603 - our own program
-                [sys.executable, "-Pu", "-m", "fedjob_client.flower.server_app", str(theirs.fileno()), *run_config],
+                [sys.executable, "-Pu", "-m", "fedjob_client.flower._server_app", str(theirs.fileno()), *run_config],
                 stdin=subprocess.PIPE,
                 stdout=output,
                 pass_fds=[theirs.fileno()],

@@ -4,8 +4,8 @@ from typing import Final
 
 from fedjob._errors import file_errors
 from fedjob._local.folder import RunFolder
-from fedjob_operator.adapters.local import JobFile, aggregator_folders
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._adapters.local import JobFile, aggregator_folders
+from fedjob_operator._api.v1alpha1 import FederatedJob
 
 SHARED: Final = "flower"
 """Subfolder with the files of the `ServerApp` and its clients."""

@@ -8,9 +8,9 @@ from typing import Final
 from fedjob._errors import DataError
 from fedjob._local.processes import module_command
 from fedjob._observer import observer
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_protocol._user import user_variables
-from fedjob_protocol.system import UTF8_STREAMS
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._runtime.system import UTF8_STREAMS
+from fedjob_protocol._runtime.user import user_variables
 
 PUBLISHED: Final = ("cifar10", "mnist")
 """Data sets that the client's program can download."""
@@ -31,7 +31,7 @@ def fetch_data(name: str, folder: Path | None = None, *, base: str | None = None
     given = {"--dir": folder, "--from": base, "--quiet": is_quiet or None}
     options = [f"{option}={value}" for option, value in given.items() if value is not None]
     done = subprocess.run(  # noqa: S603 - our own program
-        module_command("fedjob_client.data.published", name, *options),
+        module_command("fedjob_client._datasets.published", name, *options),
         stdout=subprocess.PIPE,
         stderr=None if observer().has_terminal else subprocess.DEVNULL,
         env={**os.environ, **user_variables(os.environ), **UTF8_STREAMS},

@@ -16,9 +16,11 @@ from pydantic import BaseModel, ValidationError
 from fedjob._errors import EXIT_USAGE, FedjobError, ProgramError, ResultError, UsageError, file_errors
 from fedjob._local.http import call
 from fedjob._observer import option
-from fedjob_operator.adapters.local import JOB_FILE, JobFile, leader_folder
-from fedjob_operator.api.problems import path_of
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._adapters.local import JOB_FILE, JobFile, leader_folder
+from fedjob_operator._api.problems import path_of
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._runtime.system import retry_while_busy
+from fedjob_protocol._storage.job_folder import MANIFEST_FILE, FolderError, check_format
 from fedjob_protocol.aggregator_api import (
     FAILURE_LOG_NAME,
     ROUND_LOG_NAME,
@@ -26,8 +28,6 @@ from fedjob_protocol.aggregator_api import (
     RoundRecord,
     checkpoint_name,
 )
-from fedjob_protocol.stored import MANIFEST_FILE, FolderError, check_format
-from fedjob_protocol.system import retry_while_busy
 
 RUNS = Path("runs")
 """Parent of all runs without ``--dir``, below the current folder."""

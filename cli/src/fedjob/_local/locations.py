@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from fedjob._errors import EXIT_FAILED, StorageError, UsageError, file_errors
-from fedjob_protocol.object_urls import url_parts, url_problem
+from fedjob_protocol._storage.object_urls import url_parts, url_problem
 
 if TYPE_CHECKING:
-    from fedjob_protocol.object_store import Remote
+    from fedjob_protocol._storage.object_store import Remote
 
 Location: TypeAlias = Path | str
 """A path, or the text of an object's URL."""
@@ -52,8 +52,8 @@ def local_path(path: str | os.PathLike[str]) -> Path:
 def remote(url: str, *, exit_code: int = EXIT_FAILED) -> Iterator["Remote"]:
     """Yield the object at a URL; its failures raise `StorageError`."""
     # Imported here, since every command's options need this module, and these load pydantic.
-    from fedjob_protocol.object_errors import Failure, ObjectError  # noqa: PLC0415
-    from fedjob_protocol.object_store import Remote  # noqa: PLC0415
+    from fedjob_protocol._storage.object_errors import Failure, ObjectError  # noqa: PLC0415
+    from fedjob_protocol._storage.object_store import Remote  # noqa: PLC0415
 
     try:
         yield Remote(url)

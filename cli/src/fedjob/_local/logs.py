@@ -11,10 +11,10 @@ from typing_extensions import override
 
 from fedjob._errors import ResultError
 from fedjob._local.folder import RunFolder
-from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_LABEL, ROLE_LABEL, FederatedJob
-from fedjob_operator.core.clients import pod_clients
-from fedjob_operator.core.conditions import is_finished
-from fedjob_operator.core.observed import PodRole
+from fedjob_operator._api.v1alpha1 import INDEX_LABEL, JOB_LABEL, ROLE_LABEL, FederatedJob
+from fedjob_operator._core.state.clients import pod_clients
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.state.observed import PodRole
 
 MAX_WARNINGS = 3
 """Limit of the warnings printed after a run; the logs have all."""

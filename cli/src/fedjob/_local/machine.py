@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from fedjob_protocol import _gpu_driver
-from fedjob_protocol._cgroups import memory_limits, usable_cores
-from fedjob_protocol._gpus import like_the_first
+from fedjob_protocol._runtime import gpu_driver
+from fedjob_protocol._runtime.cgroups import memory_limits, usable_cores
+from fedjob_protocol._runtime.gpus import like_the_first
 
 DRIVER_SECONDS: Final = 60.0
 
@@ -31,13 +31,13 @@ class Machine:
 def this_machine(root: Path = Path("/")) -> Machine:
     """Return the size of this machine, by CPU affinity and the cgroups (version 1 or 2) below ``root``."""
     cores, memory = usable_cores(root), min([_physical_bytes(), *memory_limits(root)])
-    return Machine(cores=cores, memory_bytes=memory, gpu_bytes=_gpu_bytes() if _gpu_driver.may_have_gpus() else ())
+    return Machine(cores=cores, memory_bytes=memory, gpu_bytes=_gpu_bytes() if gpu_driver.may_have_gpus() else ())
 
 
 def _gpu_bytes() -> tuple[int, ...]:
     """Ask the driver in another process: after its start in this one, a user's forks could not use a GPU."""
     with suppress(OSError, ValueError, subprocess.SubprocessError):
-        command = [sys.executable, "-P", "-m", _gpu_driver.__name__]
+        command = [sys.executable, "-P", "-m", gpu_driver.__name__]
         found = json.loads(subprocess.run(command, capture_output=True, check=True, timeout=DRIVER_SECONDS).stdout)  # noqa: S603 - our own program
         return tuple(found[ordinal][1] for ordinal in like_the_first([name for name, _ in found]))
     return ()

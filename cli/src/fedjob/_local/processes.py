@@ -11,13 +11,13 @@ from pydantic import ValidationError
 
 from fedjob._errors import ProgramError
 from fedjob._observer import observer
-from fedjob_protocol._environment import FIXED_HASH_SEED
-from fedjob_protocol._long_variables import as_variables
-from fedjob_protocol._user import user_variables
+from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
+from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
+from fedjob_protocol._runtime.long_variables import as_variables
+from fedjob_protocol._runtime.process import Announcement
+from fedjob_protocol._runtime.system import DETACHED, IS_UNIX, UTF8_STREAMS
+from fedjob_protocol._runtime.user import user_variables
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
-from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
-from fedjob_protocol.process import Announcement
-from fedjob_protocol.system import DETACHED, IS_UNIX, UTF8_STREAMS
 
 HOST = "127.0.0.1"
 STOP_SECONDS = 3.0
@@ -29,7 +29,7 @@ BASE_SECONDS = 6 * 3600.0
 def module_command(module: str, *arguments: str) -> list[str]:
     """Return a command that runs a module, and ends if this process does."""
     parent = [] if IS_UNIX else [str(os.getpid())]  # a virtual environment puts a launcher in between
-    return [sys.executable, "-P", "-m", "fedjob_protocol.lifeline", *parent, module, *arguments]
+    return [sys.executable, "-P", "-m", "fedjob_protocol._runtime.lifeline", *parent, module, *arguments]
 
 
 def run_module(

@@ -6,13 +6,13 @@ from pathlib import Path
 from filelock import FileLock, Timeout
 
 from fedjob._errors import ResultError, file_errors
-from fedjob_operator.adapters.local import aggregator_folders
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._adapters.local import aggregator_folders
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._numerics.tensors import read_header, xxh3_of
+from fedjob_protocol._storage.job_folder import LOCK_FILE, LOCK_SECONDS, FolderError, inspect_folder
 from fedjob_protocol.aggregator_api import CheckpointInfo
-from fedjob_protocol.errors import Refusal
-from fedjob_protocol.reasons import Reason
-from fedjob_protocol.stored import LOCK_FILE, LOCK_SECONDS, FolderError, inspect_folder
-from fedjob_protocol.tensors import read_header, xxh3_of
 
 
 def check_resumable(path: Path, job: FederatedJob) -> None:

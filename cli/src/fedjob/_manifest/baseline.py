@@ -5,8 +5,8 @@ from typing import Any, Final
 from fedjob._errors import ManifestError
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
-from fedjob_operator.api._baseline_rules import baseline_problems
-from fedjob_operator.api.resolve import federation_of, is_secure
+from fedjob_operator._api.resolve import federation_of, is_secure
+from fedjob_operator._validation.local_baseline import baseline_problems
 
 _SETTING: Final = "spec.training.localBaseline=true"
 

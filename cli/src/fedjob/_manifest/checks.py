@@ -10,16 +10,16 @@ from pydantic.alias_generators import to_camel
 from fedjob._errors import EXIT_USAGE, ManifestError, StorageError
 from fedjob._local.locations import remote
 from fedjob._manifest.flower import FLOWER_TRAINER
-from fedjob_operator.api._examples import job_traits
-from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.rules import local_problems
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.clients import needs_evaluator
-from fedjob_protocol.algorithms._references import module_of
-from fedjob_protocol.builtin import DATA_SETS_WITH_PATH, STRATEGIES
+from fedjob_operator._api.examples import job_traits
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import needs_evaluator
+from fedjob_operator._validation.rules import local_problems
+from fedjob_protocol._registry.builtin import DATA_SETS_WITH_PATH, STRATEGIES
+from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url, url_problem
+from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol.declaration import ENTRY_POINTS
-from fedjob_protocol.object_urls import TEST_PATHS, is_object_url, url_problem
-from fedjob_protocol.tables.summary import IMAGES, TEXTS
 
 
 def check_here(job: FederatedJob, home: Path) -> None:

@@ -4,9 +4,9 @@ from typing import Any, Final
 
 from fedjob._errors import DataError
 from fedjob._manifest.rehearsal import Rehearsal
-from fedjob_protocol.tables._keys import name_key, short_answers, value_key
-from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows
-from fedjob_protocol.tables.summary import MIN_CELL, UNUSABLE, Kind, Outcome, Sign
+from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows
+from fedjob_protocol._tables.keys import name_key, short_answers, value_key
+from fedjob_protocol._tables.summary import MIN_CELL, UNUSABLE, Kind, Outcome, Sign
 
 _LISTED: Final = "privacy.columns lists the columns and values of these files, since no site will tell its own"
 

@@ -8,8 +8,8 @@ from typing import Any
 from pydantic import BaseModel
 from pydantic.alias_generators import to_camel
 
-from fedjob_operator.api.problems import field_model, field_names
-from fedjob_operator.api.types import dump
+from fedjob_operator._api.problems import field_model, field_names
+from fedjob_operator._api.types import dump
 
 
 def fields_of(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:

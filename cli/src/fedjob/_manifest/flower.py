@@ -14,8 +14,8 @@ import yaml
 from fedjob._errors import FedjobError, UsageError
 from fedjob._local.processes import run_module
 from fedjob._observer import observer
-from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
-from fedjob_protocol.routes import __version__
+from fedjob_operator._api.v1alpha1 import API_VERSION, KIND
+from fedjob_protocol._codes.routes import __version__
 
 FLOWER_TRAINER: Final = "fedjob_client.flower:App"
 """Trainer of every Flower app; it has no method predict."""

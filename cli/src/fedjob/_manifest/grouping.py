@@ -3,13 +3,13 @@
 from collections.abc import Mapping
 from typing import Final
 
-from fedjob_operator.api._vector_rules import obstacle
-from fedjob_operator.api.resolve import clients_per_round, group_size, num_clients
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.config import client_config
-from fedjob_operator.core.clients import client_group, clients_per_pod
-from fedjob_operator.core.observed import PodRole
-from fedjob_operator.core.rounds import training_config
+from fedjob_operator._api.resolve import clients_per_round, group_size, num_clients
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import client_config
+from fedjob_operator._core.state.clients import client_group, clients_per_pod
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._core.steps.rounds import training_config
+from fedjob_operator._validation.vectorize import obstacle
 from fedjob_protocol.config import ClientConfig
 
 MAX_MEASURED_CLIENTS: Final = 32

@@ -8,8 +8,8 @@ from typing import Any, Final
 from pydantic import JsonValue
 
 from fedjob._errors import ManifestError
-from fedjob_operator.api.problems import Problem, path_of, show
-from fedjob_protocol.yaml_files import YamlError, read_documents
+from fedjob_operator._api.problems import Problem, path_of, show
+from fedjob_protocol._storage.yaml_files import YamlError, read_documents
 
 _STEP: Final = re.compile(r"(?P<name>[A-Za-z0-9_-]+)(?P<indices>(?:\[[0-9]{1,5}\])*)")
 

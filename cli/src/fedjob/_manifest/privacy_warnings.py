@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from fedjob_operator.api.resolve import (
+from fedjob_operator._api.resolve import (
     clients_per_round,
     group_capacity,
     group_size,
@@ -11,8 +11,8 @@ from fedjob_operator.api.resolve import (
     num_clients,
     traits,
 )
-from fedjob_operator.api.spec import FederatedJobSpec
-from fedjob_operator.core.budget import RESTART_WARNING, settings_of
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._core.steps.budget import RESTART_WARNING, settings_of
 from fedjob_protocol.aggregator_api import Weighting
 
 

@@ -11,13 +11,13 @@ from pydantic import BaseModel, JsonValue, ValidationError
 
 from fedjob._errors import ManifestError
 from fedjob._manifest.overrides import apply_overrides
-from fedjob_operator.api.privacy_rules import valueless_privacy
-from fedjob_operator.api.problems import Problem, field_model, field_names, problems_of, show
-from fedjob_operator.api.resolve import layout
-from fedjob_operator.api.rules import spec_problems
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
-from fedjob_protocol.yaml_files import YamlError, read_manifest
+from fedjob_operator._api.problems import Problem, field_model, field_names, problems_of, show
+from fedjob_operator._api.resolve import layout
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
+from fedjob_operator._validation.privacy import valueless_privacy
+from fedjob_operator._validation.rules import spec_problems
+from fedjob_protocol._storage.yaml_files import YamlError, read_manifest
 
 
 def load_manifest(path: Path, overrides: Sequence[str] = ()) -> FederatedJob:

@@ -8,17 +8,17 @@ from pydantic import Field, ValidationError
 from fedjob._errors import DataError, UsageError
 from fedjob._local.processes import BASE_SECONDS, run_module
 from fedjob._manifest.reading import with_layout
-from fedjob_operator.api.resolve import client_privacy
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.config import client_config
-from fedjob_operator.core.clients import client_indices
-from fedjob_operator.core.observed import PodRole
-from fedjob_protocol._study.result import StudyResult
-from fedjob_protocol.privacy.settings import secure_aggregation
-from fedjob_protocol.tables.fit import Fit
-from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import SURVEYED, TABLE, TableSurvey
-from fedjob_protocol.tables.totals import without_figures
+from fedjob_operator._api.resolve import client_privacy
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import client_config
+from fedjob_operator._core.state.clients import client_indices
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._schemas.study_result import StudyResult
+from fedjob_protocol._survey.totals import without_figures
+from fedjob_protocol._tables.fit import Fit
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import SURVEYED, TABLE, TableSurvey
 from fedjob_protocol.wire import Answer
 
 
@@ -58,7 +58,7 @@ def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path
     text = json.dumps({"clients": clients, "fits": fits})
     name = configs[0].data.name
     task, seconds = ("reading the tables", None) if name == TABLE else (f"reading the {name}", BASE_SECONDS)
-    done = run_module("fedjob_client.checks._rehearsal", folder=folder, task=task, text=text, seconds=seconds)
+    done = run_module("fedjob_client._checks.rehearsal", folder=folder, task=task, text=text, seconds=seconds)
     if done.returncode != 0:
         raise DataError(done.stderr)
     try:

@@ -16,26 +16,32 @@ from fedjob._local.locations import Location
 from fedjob._manifest.checks import check_objects
 from fedjob._manifest.declared_columns import declare, declare_for_formula
 from fedjob._manifest.fields import merged
-from fedjob._manifest.formula import census_notes, has_ordered_outcome, has_single_effect
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.rehearsal import Rehearsal, rehearse, with_parties
-from fedjob._manifest.trees import early_stopping, fitted_to_tables, state_values, tree_fields, without_early_stopping
 from fedjob._observer import option
-from fedjob_operator.api.privacy_rules import privacy_problems
-from fedjob_operator.api.resolve import client_privacy, has_trees, study_parameters
-from fedjob_operator.api.rules import builtin_problems, local_problems
-from fedjob_operator.api.table_rules import table_problems
-from fedjob_operator.api.types import as_object
-from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
-from fedjob_protocol._models import model_traits
-from fedjob_protocol._study.fit import MAX_STEPS
-from fedjob_protocol._study.parameters import ORDINAL, STUDY, StudyParameters
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit, differential
-from fedjob_protocol.tables.columns import level_rows
-from fedjob_protocol.tables.fit import NEWTON, FitState
-from fedjob_protocol.tables.summary import TABLE, SiteSummary
+from fedjob_operator._api.resolve import client_privacy, has_trees, study_parameters
+from fedjob_operator._api.types import as_object
+from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
+from fedjob_operator._validation.privacy import privacy_problems
+from fedjob_operator._validation.rules import builtin_problems, local_problems
+from fedjob_operator._validation.tables import table_problems
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit, differential
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._schemas.study_parameters import ORDINAL, STUDY, StudyParameters
+from fedjob_protocol._tables.columns import level_rows
+from fedjob_protocol._tables.fit import NEWTON, FitState
+from fedjob_protocol._tables.summary import TABLE, SiteSummary
+from fedjob_workloads._studies.draft import census_notes, has_ordered_outcome, has_single_effect
+from fedjob_workloads._studies.regression.fit import MAX_STEPS
+from fedjob_workloads._trees.draft import (
+    early_stopping,
+    fitted_to_tables,
+    state_values,
+    tree_fields,
+    without_early_stopping,
+)
 
 ROUNDS: Final = 40
 STUDY_ROUNDS: Final = 1000

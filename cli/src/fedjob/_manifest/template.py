@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from fedjob_protocol.builtin import DATA_SETS, MODELS
+from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
 
 TEMPLATE: Final = f"""\
 # A federated training job. Run it on this machine with `fedjob run FILE`, check it with `fedjob validate FILE`, or

@@ -9,15 +9,15 @@ from pydantic import ValidationError
 from fedjob._errors import ManifestError
 from fedjob._local.code import Code
 from fedjob._local.processes import run_module
-from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import strategy_settings
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import strategy_settings
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._registry.references import NOT_INSTALLED, module_of
 from fedjob_protocol.aggregator_api import StrategySettings
-from fedjob_protocol.algorithms._references import NOT_INSTALLED, module_of
-from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.declaration import ENTRY_POINTS
 
-PROBE: Final = "fedjob_protocol.algorithms._probe"
+PROBE: Final = "fedjob_protocol._steps.probe"
 
 
 def with_traits(job: FederatedJob, code: Code, home: Path) -> FederatedJob:

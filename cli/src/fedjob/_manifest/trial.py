@@ -14,29 +14,29 @@ from fedjob._manifest.checks import missing_paths, problems_here
 from fedjob._manifest.grouping import host_to_measure
 from fedjob._manifest.reading import with_layout
 from fedjob._observer import option, warn
-from fedjob_operator.adapters.kube.admission import cluster_demands, template_faults
-from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import built_in_model, evaluation_modes, federation_group, group_size
-from fedjob_operator.api.rules import unsupported_on_cluster
-from fedjob_operator.api.types import EvaluationMode
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.config import client_config
-from fedjob_operator.core.clients import client_group, client_indices, clients_per_pod
-from fedjob_operator.core.observed import PodRole
-from fedjob_operator.core.rounds import training_config
-from fedjob_protocol._environment import FIXED_HASH_SEED
-from fedjob_protocol._gpus import gpus_variable
-from fedjob_protocol._long_variables import as_variables
-from fedjob_protocol._user import user_variables
-from fedjob_protocol.builtin import DATA_SETS
+from fedjob_operator._adapters.kube.admission import cluster_demands, template_faults
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import built_in_model, evaluation_modes, federation_group, group_size
+from fedjob_operator._api.types import EvaluationMode
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import client_config
+from fedjob_operator._core.state.clients import client_group, client_indices, clients_per_pod
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._core.steps.rounds import training_config
+from fedjob_operator._validation.rules import unsupported_on_cluster
+from fedjob_protocol._messages.group_data import effective_data
+from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
+from fedjob_protocol._registry.builtin import DATA_SETS
+from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
+from fedjob_protocol._runtime.gpus import gpus_variable
+from fedjob_protocol._runtime.long_variables import as_variables
+from fedjob_protocol._runtime.system import UTF8_STREAMS
+from fedjob_protocol._runtime.user import user_variables
+from fedjob_protocol._tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig, PartitionScheme
-from fedjob_protocol.group_data import effective_data
-from fedjob_protocol.system import UTF8_STREAMS
-from fedjob_protocol.tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 from fedjob_protocol.training import TrainingConfig
-from fedjob_protocol.trial import LeakCheck, TrialOptions
 
-TRIAL: Final = "fedjob_client.checks.trial"
+TRIAL: Final = "fedjob_client._checks.trial"
 NOT_INSTALLED: Final = 3
 """Exit code of the trial if a module that the trainer needs is not installed."""
 MAX_LIMITED_CLIENTS: Final = 32

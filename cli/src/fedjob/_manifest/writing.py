@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import yaml
 
+from fedjob_protocol._storage.yaml_files import read_documents
 from fedjob_protocol.wire import printable
-from fedjob_protocol.yaml_files import read_documents
 
 WIDTH: Final = 120
 

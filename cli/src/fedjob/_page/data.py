@@ -11,17 +11,17 @@ from fedjob._errors import FedjobError
 from fedjob._manifest.fields import fields_of
 from fedjob._results.description import description, hosts, timeline, with_evidence
 from fedjob._results.models import choose_round
+from fedjob._results.report import read_study
 from fedjob._results.source import Source
-from fedjob._results.study import read_study
+from fedjob_operator._api.resolve import client_privacy, has_formula
+from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import client_indices, client_name
 from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.privacy import epsilon_text, privacy_line
 from fedjob_operator._report.webpage import as_html
-from fedjob_operator.api.resolve import client_privacy, has_formula
-from fedjob_operator.api.types import dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.clients import client_indices, client_name
+from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.aggregator_api import LoggedFailure, RoundRecord
-from fedjob_protocol.process import utc_now
 
 Row = dict[str, Any]
 MAX_NAMED: Final = 20

@@ -9,7 +9,7 @@ from typing import Any, Final
 from urllib.parse import parse_qsl
 
 from fedjob._errors import FedjobError
-from fedjob_protocol.threaded_server import Handler, ThreadedServer
+from fedjob_protocol._http.threaded_server import Handler, ThreadedServer
 
 HOST: Final = "127.0.0.1"
 HEADERS: Final = MappingProxyType(

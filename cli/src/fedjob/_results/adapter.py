@@ -7,9 +7,9 @@ from typing import Any, Final
 from fedjob._errors import UsageError
 from fedjob._local.locations import Location, location, written
 from fedjob._results.models import restored
-from fedjob_protocol.description import ModelDescription
-from fedjob_protocol.state_dict import as_floats
-from fedjob_protocol.tensors import encode
+from fedjob_protocol._numerics.state_dict import as_floats
+from fedjob_protocol._numerics.tensor_description import ModelDescription
+from fedjob_protocol._numerics.tensors import encode
 
 WEIGHTS: Final = "adapter_model.safetensors"
 CONFIG: Final = "adapter_config.json"

@@ -1,9 +1,9 @@
 """Read what a job's algorithm has reported."""
 
 from fedjob._results.source import Source
-from fedjob_operator.api.resolve import traits
-from fedjob_operator.api.types import Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.resolve import traits
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol.algorithms import Result
 
 

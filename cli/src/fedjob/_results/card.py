@@ -4,17 +4,17 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fedjob._cluster.kept import UNKNOWN
+from fedjob_operator._api.examples import examples_kind, spelt_classes
+from fedjob_operator._api.resolve import algorithm_name
+from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._report.job_results import named_survey
 from fedjob_operator._report.privacy import privacy_document
-from fedjob_operator._report.study import named_survey
-from fedjob_operator.api._examples import examples_kind, spelt_classes
-from fedjob_operator.api.resolve import algorithm_name
-from fedjob_operator.api.types import dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_protocol._own_model import OwnModel
+from fedjob_protocol._numerics.tensors import Header
+from fedjob_protocol._storage.own_model import OwnModel
+from fedjob_protocol._tables.csv_columns import hashed
+from fedjob_protocol._tables.preparation import preparation_of
 from fedjob_protocol.aggregator_api import RoundRecord
-from fedjob_protocol.csv_columns import hashed
-from fedjob_protocol.tables.preparation import preparation_of
-from fedjob_protocol.tensors import Header
 
 
 def model_card(

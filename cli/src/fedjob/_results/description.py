@@ -14,24 +14,24 @@ from fedjob._errors import FedjobError
 from fedjob._federation.overview import by_finding
 from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
-from fedjob._results._disruptions import with_disruptions
+from fedjob._results.disruptions import with_disruptions
 from fedjob._results.models import best_round
 from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_round
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
+from fedjob_operator._api.examples import job_traits
+from fedjob_operator._api.resolve import algorithm_name, group_size, has_formula, rounds_text
+from fedjob_operator._api.status import Summary
+from fedjob_operator._api.types import ConditionStatus, ConditionType, Document, Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.diagnostics.local_baseline import baseline_line
+from fedjob_operator._core.scheduling.disruptions import stop_message, stop_verdict
+from fedjob_operator._core.state.clients import clients_per_pod
+from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._report.privacy import privacy_line
-from fedjob_operator.api._examples import job_traits
-from fedjob_operator.api.resolve import algorithm_name, group_size, has_formula, rounds_text
-from fedjob_operator.api.status import Summary
-from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core._baseline import baseline_line
-from fedjob_operator.core._disruptions import stop_message, stop_verdict
-from fedjob_operator.core.clients import clients_per_pod
-from fedjob_operator.core.conditions import is_finished
+from fedjob_protocol._codes.reasons import HEALTHY, Reason
+from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.aggregator_api import LoggedFailure
-from fedjob_protocol.process import utc_now
-from fedjob_protocol.reasons import HEALTHY, Reason
 
 UNSEEN_AFTER: Final = timedelta(seconds=20)
 """Time for the operator to react to a new job."""

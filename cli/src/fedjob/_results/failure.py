@@ -13,8 +13,8 @@ from fedjob._local.folder import RunFolder
 from fedjob._local.logs import LogLine, ProgramFilter, run_logs
 from fedjob._results.description import describe_source
 from fedjob._results.source import Source, passive
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.observed import PodRole
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.observed import PodRole
 
 TAIL_LINES: Final = 200
 _START: Final = "Traceback (most recent call last):"

@@ -17,7 +17,7 @@ from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
 from fedjob._local.locations import Location, remote
 from fedjob._local.processes import run_module
 from fedjob._observer import option
-from fedjob_protocol.routes import MAX_TABLE_BYTES, PREDICT_PATH
+from fedjob_protocol._codes.routes import MAX_TABLE_BYTES, PREDICT_PATH
 
 MAX_INPUT_BYTES: Final = 64 << 20
 PICTURE_ENDINGS: Final = frozenset(
@@ -180,7 +180,7 @@ def _parse_table(path: Location, raw: bytes) -> list[Any]:
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         copy = Path(scratch) / "inputs"  # the path may be a pipe
         copy.write_bytes(raw)
-        done = run_module("fedjob_client.data.csv_inputs", str(copy), folder=Path(), task="reading the inputs")
+        done = run_module("fedjob_client._datasets.csv_inputs", str(copy), folder=Path(), task="reading the inputs")
     if done.returncode:
         raise _unusable(path, done.stderr)
     return list(json.loads(done.stdout))

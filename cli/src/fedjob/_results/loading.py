@@ -1,7 +1,7 @@
 """The lines of Python that load a pulled model into a PyTorch module."""
 
-from fedjob_operator.api.spec import FederatedJobSpec
-from fedjob_protocol.description import ModelDescription
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_protocol._numerics.tensor_description import ModelDescription
 
 
 def loading_lines(spec: FederatedJobSpec, description: ModelDescription | None, file: str) -> list[str]:

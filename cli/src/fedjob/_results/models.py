@@ -11,14 +11,14 @@ from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION
 from fedjob._observer import option
 from fedjob._results.progress import rounded
 from fedjob._results.source import Source
-from fedjob_operator.api.resolve import has_formula
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.stopping import better_model, resulting_model
-from fedjob_protocol._xgboost import XGBOOST
-from fedjob_protocol.description import ModelDescription
-from fedjob_protocol.errors import Refusal
-from fedjob_protocol.state_dict import as_type, unpacked
-from fedjob_protocol.tensors import Header, read_header, sha256_of
+from fedjob_operator._api.resolve import has_formula
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.steps.stopping import better_model, resulting_model
+from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._numerics.state_dict import as_type, unpacked
+from fedjob_protocol._numerics.tensor_description import ModelDescription
+from fedjob_protocol._numerics.tensors import Header, read_header, sha256_of
+from fedjob_workloads._trees.xgboost_format import XGBOOST
 
 
 def check_has_model(source: Source, job: FederatedJob) -> None:

@@ -10,14 +10,14 @@ from fedjob._local.folder import RunFolder
 from fedjob._local.processes import run_module
 from fedjob._observer import option
 from fedjob._results.source import Source
-from fedjob_operator.api.types import dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.claims import STATE_VOLUME, client_claims
-from fedjob_operator.core.clients import client_group, client_name, groups_of, pod_index, site_name
-from fedjob_protocol._own_model import OwnModel, own_model_of
+from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.claims import STATE_VOLUME, client_claims
+from fedjob_operator._core.state.clients import client_group, client_name, groups_of, pod_index, site_name
+from fedjob_protocol._codes.errors import Refusal, quote, shortened
+from fedjob_protocol._numerics.tensors import read_header, sha256_of
+from fedjob_protocol._storage.own_model import OwnModel, own_model_of
 from fedjob_protocol.aggregator_api import RoundRecord
-from fedjob_protocol.errors import Refusal, quote, shortened
-from fedjob_protocol.tensors import read_header, sha256_of
 
 
 def wanted_model(job: FederatedJob, client: str | int, checkpoint: str, *, is_alone: bool) -> OwnModel:
@@ -78,7 +78,7 @@ def read_own_model(
             # A user's algorithm may let a client answer without a training.
             "trainedRound": trained[-1] if trained and job.spec.strategy.traits is None else None,
         }
-        module, task = "fedjob_client.checks._own_model", "reading the client's state"
+        module, task = "fedjob_client._checks.own_model", "reading the client's state"
         done = run_module(module, str(scratch / "own"), folder=scratch, task=task, text=json.dumps(request))
         if done.returncode:
             raise ResultError(done.stderr)

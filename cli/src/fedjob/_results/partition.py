@@ -12,14 +12,14 @@ from fedjob._errors import EXIT_USAGE, DataError, UsageError, file_errors
 from fedjob._local.processes import run_module
 from fedjob._manifest.reading import with_layout
 from fedjob._manifest.trial import data_at_sites
-from fedjob_operator.api.resolve import federation_group
-from fedjob_operator.api.spec import ClientGroup
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.config import client_config
-from fedjob_operator.core.observed import PodRole
-from fedjob_protocol.builtin import DATA_SETS
-from fedjob_protocol.client_api import ClientShare, Survey, SurveyedClient, SurveyRequest
-from fedjob_protocol.group_data import effective_data
+from fedjob_operator._api.resolve import federation_group
+from fedjob_operator._api.spec import ClientGroup
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import client_config
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._messages.client_api import ClientShare, Survey, SurveyedClient, SurveyRequest
+from fedjob_protocol._messages.group_data import effective_data
+from fedjob_protocol._registry.builtin import DATA_SETS
 
 MAX_COLUMNS: Final = 20
 """Limit of the classes with a column in the table, and with an entry in the legend of the chart."""
@@ -68,7 +68,7 @@ def count_examples(job: FederatedJob, home: Path, *, is_hopeful: bool = False) -
         raise UsageError(problem)
     # The client program reads the data. Relative paths start at the folder of the manifest.
     text = request.model_dump_json(by_alias=True)
-    done = run_module("fedjob_client.checks.shares", folder=home, task="reading the data", text=text)
+    done = run_module("fedjob_client._checks.shares", folder=home, task="reading the data", text=text)
     if done.returncode != 0:
         raise DataError(done.stderr)
     try:

@@ -21,14 +21,14 @@ from fedjob._results.models import check_has_model, choose_round, manifest_folde
 from fedjob._results.own_model import identified
 from fedjob._results.requests import example_requests, json_requests, picture_requests
 from fedjob._results.source import Source
-from fedjob_operator.api._examples import class_names, examples_kind, job_traits
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.config import client_config, server_config
-from fedjob_operator.core.observed import PodRole
+from fedjob_operator._api.examples import class_names, examples_kind, job_traits
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import client_config, server_config
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._codes.routes import CLIENT_PORT, MAX_JSON_BODY_BYTES
+from fedjob_protocol._tables.summary import TEXTS, Outcome
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.config import Device
-from fedjob_protocol.routes import CLIENT_PORT, MAX_JSON_BODY_BYTES
-from fedjob_protocol.tables.summary import TEXTS, Outcome
 
 Send: TypeAlias = Callable[[dict[str, Any]], bytes]
 Predicted: TypeAlias = tuple[dict[str, Any], dict[str, str]]

@@ -6,16 +6,16 @@ from datetime import datetime
 from itertools import groupby
 from typing import Final
 
+from fedjob_operator._api.resolve import has_formula
+from fedjob_operator._api.status import FederatedJobStatus, RecentRound
+from fedjob_operator._api.types import IntentState, Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import member_name
+from fedjob_operator._core.state.conditions import TERMINAL
+from fedjob_operator._core.state.inventory import NOT_LISTED, ORDINARY
 from fedjob_operator._report.privacy import epsilon_text
-from fedjob_operator.api.resolve import has_formula
-from fedjob_operator.api.status import FederatedJobStatus, RecentRound
-from fedjob_operator.api.types import IntentState, Phase
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.clients import member_name
-from fedjob_operator.core.conditions import TERMINAL
-from fedjob_operator.core.inventory import NOT_LISTED, ORDINARY
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.reasons import ROUTINE, Reason
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import ROUTINE, Reason
 
 LARGE: Final = 1e6
 """Metrics from this value on are shown with an exponent."""

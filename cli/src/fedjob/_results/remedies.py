@@ -6,14 +6,14 @@ One reason can have several repairs, which only the words of Kubernetes tell apa
 import re
 from typing import Final
 
-from fedjob._results._scheduling import scheduling_remedy
-from fedjob_operator.api.resolve import has_formula
-from fedjob_operator.api.types import Phase, as_object, entries
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core._transfers import REMEDIES
-from fedjob_operator.core.clients import has_external
-from fedjob_operator.core.conditions import is_finished
-from fedjob_protocol.reasons import ACTIONABLE, Reason
+from fedjob._results.scheduling import scheduling_remedy
+from fedjob_operator._api.resolve import has_formula
+from fedjob_operator._api.types import Phase, as_object, entries
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.diagnostics.transfers import REMEDIES
+from fedjob_operator._core.state.clients import has_external
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_protocol._codes.reasons import ACTIONABLE, Reason
 
 _CONSEQUENCES: Final = frozenset(
     {

@@ -12,12 +12,12 @@ from fedjob._local.locations import Location
 from fedjob._local.processes import run_module
 from fedjob._observer import option
 from fedjob._results.inputs import Inputs, picture_files, read_input
-from fedjob_operator.api._examples import examples_kind, job_traits
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.config import server_config
-from fedjob_protocol.routes import MAX_JSON_BODY_BYTES, MAX_TABLE_BYTES
-from fedjob_protocol.tables.summary import IMAGES
-from fedjob_protocol.tensors import sha256_of
+from fedjob_operator._api.examples import examples_kind, job_traits
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import server_config
+from fedjob_protocol._codes.routes import MAX_JSON_BODY_BYTES, MAX_TABLE_BYTES
+from fedjob_protocol._numerics.tensors import sha256_of
+from fedjob_protocol._tables.summary import IMAGES
 from fedjob_protocol.wire import printable
 
 Requests: TypeAlias = Iterator[dict[str, Any]]
@@ -69,7 +69,7 @@ def _texts_in(job: FederatedJob, path: Location) -> list[Any]:
         with file_errors(copy := Path(scratch, "inputs")):
             copy.write_bytes(raw)  # the path may be a pipe
         arguments, text = (str(copy), Path(path).name), json.dumps(parameters)
-        done = run_module("fedjob_client.checks._texts", *arguments, folder=Path(), task="reading the texts", text=text)
+        done = run_module("fedjob_client._checks.texts", *arguments, folder=Path(), task="reading the texts", text=text)
     if done.returncode:
         raise UsageError(done.stderr)
     return list(json.loads(done.stdout))

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from fedjob_operator._report.characteristics import has_levels, name_of, spelling
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
-from fedjob_protocol.tables.summary import Basis, Outcome, TableSurvey
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
+from fedjob_protocol._tables.summary import Basis, Outcome, TableSurvey
 
 _WITHOUT_FIGURES: Final = "with differential privacy, the sites tell only their numbers of rows"
 

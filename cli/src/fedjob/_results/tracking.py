@@ -15,8 +15,8 @@ from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.fields import fields_of
 from fedjob._observer import observed_thread, observer, warn
-from fedjob_operator.api.types import Phase, dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.types import Phase, dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import RoundRecord
 
 MAX_CLIENTS: Final = 50

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from fedjob._errors import ClusterError, FedjobError, ResultError
 from fedjob._results.models import read_model
 from fedjob._results.source import Source
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.conditions import is_finished
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.conditions import is_finished
 from fedjob_protocol.aggregator_api import PARENT_KEY, RoundRecord
 
 

@@ -2,15 +2,15 @@
 
 import os
 
-from fedjob_protocol._user import user_variables
-from fedjob_protocol.lifeline import hold_lifeline
+from fedjob_protocol._runtime.lifeline import hold_lifeline
+from fedjob_protocol._runtime.user import user_variables
 
 
 def main() -> None:
     """Run the command."""
     hold_lifeline(os.environ)
     os.environ.update(user_variables(os.environ))
-    from fedjob_aggregator.command import main as command  # noqa: PLC0415
+    from fedjob_aggregator._command import main as command  # noqa: PLC0415
 
     command()
 

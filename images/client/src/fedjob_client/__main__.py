@@ -3,9 +3,9 @@
 import os
 import sys
 
-from fedjob_protocol._environment import FIXED_HASH_SEED, HASH_SEED_VARIABLE
-from fedjob_protocol._user import user_variables
-from fedjob_protocol.lifeline import hold_lifeline
+from fedjob_protocol._runtime.environment import FIXED_HASH_SEED, HASH_SEED_VARIABLE
+from fedjob_protocol._runtime.lifeline import hold_lifeline
+from fedjob_protocol._runtime.user import user_variables
 
 
 def main() -> None:
@@ -13,7 +13,7 @@ def main() -> None:
     _fix_hash_seed()
     hold_lifeline(os.environ)
     os.environ.update(user_variables(os.environ))
-    from fedjob_client import command  # noqa: PLC0415
+    from fedjob_client import _command as command  # noqa: PLC0415
 
     command.main()
 

@@ -12,28 +12,28 @@ import aiohttp
 from starlette.datastructures import Headers
 
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client.program._hosted import LoadedHost
-from fedjob_client.program._probe_routes import probe_router
-from fedjob_client.program._simple_routes import simple_router
-from fedjob_client.program.lab import Lab
-from fedjob_client.program.registration import Membership
-from fedjob_client.program.routes import job_router
-from fedjob_client.program.service import Service
+from fedjob_client._program.hosted import LoadedHost
+from fedjob_client._program.lab import Lab
+from fedjob_client._program.probe_routes import probe_router
+from fedjob_client._program.registration import Membership
+from fedjob_client._program.routes import job_router
+from fedjob_client._program.service import Service
+from fedjob_client._program.simple_routes import simple_router
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.transfer.aggregator import open_session
 from fedjob_client.settings import Settings
-from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_client.tasks.transfer import open_session
-from fedjob_protocol import routes
-from fedjob_protocol.concurrency import background
-from fedjob_protocol.config import Role
-from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.http_application import Application
-from fedjob_protocol.http_server import (
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._http.application import Application
+from fedjob_protocol._http.server import (
     HttpServer,
     check_host,
     check_same_origin,
     server_config,
 )
-from fedjob_protocol.process import EXIT_FATAL, announce, base_url, exit_now
+from fedjob_protocol._runtime.concurrency import background
+from fedjob_protocol._runtime.process import EXIT_FATAL, announce, base_url, exit_now
+from fedjob_protocol.config import Role
 
 PROGRAM: Final = "fedjob-client"
 

@@ -9,21 +9,14 @@ from typing import Any, Final
 
 import numpy as np
 
-from fedjob_client._forest import ForestTrainer
-from fedjob_client._pretrained.factory import pretrained_factory
-from fedjob_client._sgd import StepSize, needs_sgd
-from fedjob_client.cuda._groups import descent_on_gpu
-from fedjob_client.cuda.choice import TrainOnGpu, checked_gpu_training, choose_training
-from fedjob_client.data._sparse import is_sparse
-from fedjob_client.data.dataset import Dataset, Split, random_generator
-from fedjob_client.data.parameters import read_parameters
-from fedjob_client.errors import DataError, SettingsError, TrainerError
-from fedjob_client.models._family import Family
-from fedjob_client.models._group import DenseGroup
-from fedjob_client.models.cnn import Cnn
-from fedjob_client.models.linear import Gram, LinearRegression, gram_pays
-from fedjob_client.models.logistic import FusedGradient, LogisticRegression, kernel_pays
-from fedjob_client.models.model import (
+from fedjob_client._cuda.choice import TrainOnGpu, checked_gpu_training, choose_training
+from fedjob_client._datasets.parameters import read_parameters
+from fedjob_client._datasets.sparse import is_sparse
+from fedjob_client._models.cnn import Cnn
+from fedjob_client._models.family import Family
+from fedjob_client._models.linear import Gram, LinearRegression, gram_pays
+from fedjob_client._models.logistic import FusedGradient, LogisticRegression, kernel_pays
+from fedjob_client._models.model import (
     Gradient,
     GradientDescent,
     Model,
@@ -35,22 +28,29 @@ from fedjob_client.models.model import (
     optimizer_settings,
     steps_of,
 )
-from fedjob_client.models.ranking import class_metrics, class_sums, concordance_sums
-from fedjob_client.models.softmax import known_classes
-from fedjob_client.models.weighted import weighted_gradient
+from fedjob_client._models.ranking import class_metrics, class_sums, concordance_sums
+from fedjob_client._models.softmax import known_classes
+from fedjob_client._models.weighted import weighted_gradient
+from fedjob_client._sgd import StepSize, needs_sgd
+from fedjob_client._vectorize.cuda.groups import descent_on_gpu
+from fedjob_client._vectorize.dense.group import DenseGroup
+from fedjob_client.data.dataset import Dataset, Split, random_generator
+from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, TrainerFactory, Update
-from fedjob_protocol._models import model_traits
-from fedjob_protocol._patients import (
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._registry.builtin import MODELS, implementation
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._tables.patients import (
     count_patients,
     patient_total,
 )
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.aggregator_api import MAX_LABELS
-from fedjob_protocol.builtin import MODELS, implementation
 from fedjob_protocol.config import ClientConfig, Device, Role
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import Outcome
 from fedjob_protocol.training import SgdParameters
+from fedjob_workloads._finetuning.trainer import pretrained_factory
+from fedjob_workloads._trees.trainer import ForestTrainer
 
 EVALUATION_ROWS: Final = 4096
 """Examples that are evaluated at a time."""
@@ -102,7 +102,7 @@ class BuiltinTrainer:
     __min_cell = 1
     """Fewest patients of a table that a metric or a bin is about."""
     evaluation_sums: Mapping[str, float] | None = None
-    """The sums behind the last evaluation, see `fedjob_protocol.scores`."""
+    """The sums behind the last evaluation, see `fedjob_protocol._numerics.scores`."""
 
     def __init__(
         self,
@@ -215,7 +215,7 @@ class BuiltinTrainer:
             self.__choice = None, reason
 
     def _fedjob_group(self, params: Params, config: TrainConfig) -> DenseGroup:
-        """Implement `fedjob_client._vectorized.Vectorizable`."""
+        """Implement `fedjob_client._vectorize.interface.Vectorizable`."""
         return DenseGroup(self.__model, params, config, descent_on_gpu(self.__model) if self.__gpu else None)
 
     def _fedjob_step_size(self, config: TrainConfig) -> float:
@@ -356,7 +356,7 @@ class BuiltinTrainer:
 
     @cached_property
     def __compiled_cnn(self) -> Model:
-        from fedjob_client.models.cnn_compiled import CompiledCnn  # noqa: PLC0415 - Numba takes half a second to import
+        from fedjob_client._models.cnn_compiled import CompiledCnn  # noqa: PLC0415 - Numba takes half a second to import
 
         assert isinstance(self.__model, Cnn)
         return CompiledCnn(self.__model.settings, self.__threads)

@@ -8,9 +8,9 @@ from typing import ClassVar, Final
 from typing_extensions import override
 
 import fedjob_protocol
+from fedjob_protocol._codes.errors import FedJobError
+from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.aggregator_api import MAX_TRACEBACK
-from fedjob_protocol.errors import FedJobError
-from fedjob_protocol.reasons import Reason
 
 DOWNLOAD_ORIGINS: Final[dict[str, str]] = {}
 """URL for each folder of downloads. Messages show it, since the user never named the folder."""

@@ -15,22 +15,22 @@ from cyclopts import Parameter
 from cyclopts.types import Directory
 from pydantic import ValidationError
 
-from fedjob_client.data.parameters import describe, first_error
+from fedjob_client._datasets.parameters import describe, first_error
+from fedjob_client._policy.authority import server_context
+from fedjob_client._policy.job_policy import need_of_agent
+from fedjob_client._policy.policy import NO_SITE, SitePolicy
+from fedjob_client._policy.proxies import Proxy
 from fedjob_client.errors import SettingsError
-from fedjob_client.site import NO_SITE, Site
-from fedjob_client.site._authority import server_context
-from fedjob_client.site._job_policy import need_of_agent
-from fedjob_client.site.proxies import Proxy
-from fedjob_protocol._cgroups import usable_cores
-from fedjob_protocol._long_variables import long_variable
-from fedjob_protocol._models import model_traits
-from fedjob_protocol.code_settings import ARCHIVE_VARIABLE, ConfigWithCode
+from fedjob_protocol._codes.routes import CLIENT_PORT
+from fedjob_protocol._messages.registration import RegisterRequest
+from fedjob_protocol._privacy.tls import PodTls, TlsError
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._runtime.cgroups import usable_cores
+from fedjob_protocol._runtime.long_variables import long_variable
+from fedjob_protocol._runtime.options import NO_OPTION, CommaSeparated, ServerSettings, between
+from fedjob_protocol._runtime.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE, compiled_code_folder
+from fedjob_protocol._user_code.settings import ARCHIVE_VARIABLE, ConfigWithCode
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device, Role
-from fedjob_protocol.options import NO_OPTION, CommaSeparated, ServerSettings, between
-from fedjob_protocol.privacy.tls import PodTls, TlsError
-from fedjob_protocol.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE, compiled_code_folder
-from fedjob_protocol.registration import RegisterRequest
-from fedjob_protocol.routes import CLIENT_PORT
 
 INDEX_VARIABLE: Final = "FEDJOB_CLIENT_INDEX"
 THREAD_VARIABLES: Final = (*ONE_THREAD, "VECLIB_MAXIMUM_THREADS")
@@ -84,7 +84,7 @@ class Settings(ServerSettings):
     """Token that is sent to aggregators."""
     config: Annotated[ClientConfig | None, NO_OPTION] = None
     """The job; ``None`` for a client without one."""
-    site: Annotated[Site, NO_OPTION] = NO_SITE
+    site: Annotated[SitePolicy, NO_OPTION] = NO_SITE
     """The policy of the site."""
     proxies: Annotated[Mapping[str, Proxy] | None, NO_OPTION] = None
     """Proxies of a member, by the URL of its server."""

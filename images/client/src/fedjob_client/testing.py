@@ -8,24 +8,24 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, cast
 
+from fedjob_client._checks.rehearsal import survey_here
+from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
+from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
+from fedjob_client._tables.rows import smallest_group
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.simulation import Simulation, has_ended, run_rounds
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.checks._rehearsal import survey_here
-from fedjob_client.data._offer import Offer, OfferedData, StrictTerms
-from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
-from fedjob_client.local._simulation import Simulation, has_ended, run_rounds
-from fedjob_client.tables._rows import smallest_group
-from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext
-from fedjob_protocol._models import model_traits
-from fedjob_protocol._study.parameters import StudyParameters
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._steps.averaging import as_algorithm
+from fedjob_protocol._tables.summary import TABLE, Outcome
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError
-from fedjob_protocol.algorithms._averaging import as_algorithm
 from fedjob_protocol.config import ClientConfig, DataConfig, Device, ModelConfig
-from fedjob_protocol.strategies.fedavg import FedProx
+from fedjob_protocol.strategies._fedavg import FedProx
 from fedjob_protocol.strategies.strategy import Strategy
-from fedjob_protocol.tables.summary import TABLE, Outcome
 from fedjob_protocol.training import TrainingConfig
 
 __all__ = ["Simulation", "simulate"]

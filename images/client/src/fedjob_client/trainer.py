@@ -14,17 +14,17 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
 
-from fedjob_client.data.csv_order import ColumnOrder
+from fedjob_client._datasets.csv_order import ColumnOrder
+from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
+from fedjob_client._datasets.downloads import local_copy
+from fedjob_client._datasets.registry import load_dataset
+from fedjob_client._datasets.shared import Results, SharedData, Value
 from fedjob_client.data.dataset import Array as Array  # noqa: PLC0414 - part of this interface
 from fedjob_client.data.dataset import Dataset
-from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
-from fedjob_client.data.downloads import local_copy
-from fedjob_client.data.registry import load_dataset
-from fedjob_client.data.shared import Results, SharedData, Value
 from fedjob_client.errors import ClientError, DataError, TrainerError, one_line
+from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import DataConfig, Device, ModelConfig, Role
-from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.training import TrainingConfig
 
 Params: TypeAlias = dict[str, Array]

@@ -5,6 +5,9 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Final
 
+from fedjob_operator._core.diagnostics.regression import regression_warnings
+from fedjob_operator._core.state.clients import client_name
+from fedjob_operator._core.state.sites import site_indices
 from fedjob_operator._report.characteristics import (
     min_cell,
     name_of,
@@ -15,26 +18,23 @@ from fedjob_operator._report.characteristics import (
 )
 from fedjob_operator._report.coefficients import coefficients
 from fedjob_operator._report.document import Coefficient, Metrics, Report, Row, Trees, Variable
-from fedjob_operator._report.fine_tuning import example_tables, fine_tuning, history
+from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.local_baseline import local_baseline
 from fedjob_operator._report.methods import caveats, methods, title
-from fedjob_operator._report.paper.assembly import with_result
 from fedjob_operator._report.performance import auc_interval, curves, overall_figures, site_metrics
 from fedjob_operator._report.privacy import privacy_document
 from fedjob_operator._report.protection import omissions
-from fedjob_operator._report.study import Study
-from fedjob_operator._report.trees import trees
-from fedjob_operator.core._federation.sites import site_indices
-from fedjob_operator.core._regression import regression_warnings
-from fedjob_operator.core.clients import client_name
-from fedjob_protocol._provenance import Discrepancy
-from fedjob_protocol._study.result import StudyResult
-from fedjob_protocol.algorithms._comparison import Comparison
-from fedjob_protocol.algorithms._declared import study_of
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables.columns import by_column
-from fedjob_protocol.tables.fit import FitState
-from fedjob_protocol.tables.summary import Basis, Outcome
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._records.provenance import Discrepancy
+from fedjob_protocol._registry.algorithm_traits import study_of
+from fedjob_protocol._schemas.study_result import StudyResult
+from fedjob_protocol._statistics.comparison import Comparison
+from fedjob_protocol._tables.columns import by_column
+from fedjob_protocol._tables.fit import FitState
+from fedjob_protocol._tables.summary import Basis, Outcome
+from fedjob_workloads._finetuning.report import example_tables, fine_tuning, history
+from fedjob_workloads._studies.paper.assembly import with_result
+from fedjob_workloads._trees.report import trees
 
 _DOUBTFUL_AUC: Final = 0.999
 _ROWS_FOR_DOUBT: Final = 100
@@ -43,7 +43,7 @@ _FEW_ROWS: Final = re.compile(r"DataError: fewer than \d+ (rows|patients) (are h
 """No fault of the data. Older sites speak of held-out rows even if they evaluate their training rows."""
 
 
-def report_of(study: Study) -> Report:
+def report_of(study: JobResults) -> Report:
     """Return the report of a job's final model."""
     final, sites = study.final, study.survey.sites
     least, files = min_cell(sites), study.job.status.columns or study.survey
@@ -97,7 +97,7 @@ def report_of(study: Study) -> Report:
     return with_result(report, study, settings, result) if result and settings else report
 
 
-def _description(study: Study) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
+def _description(study: JobResults) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
     """Return the counts of rows and Table 1, as far as the sites have told them."""
     sites, basis = study.survey.sites, study.survey.basis
     if basis is Basis.MANIFEST:
@@ -108,18 +108,18 @@ def _description(study: Study) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
     return example_tables(study, *found) if study.has_examples else found
 
 
-def _titles(study: Study) -> dict[str, str]:
+def _titles(study: JobResults) -> dict[str, str]:
     """Return the label or unit of each column, unless the files that have one disagree."""
     columns = by_column(study.survey.sites).values()
     titles = {name_of(column): {part.title for part in column.values() if part.title} for column in columns}
     return {name: min(own) for name, own in titles.items() if len(own) == 1 and min(own).lower() != name.lower()}
 
 
-def _name(study: Study, client: int) -> str:
+def _name(study: JobResults, client: int) -> str:
     return next((site.name for site in study.survey.sites if site.client == client), client_name(study.job, client))
 
 
-def _warnings(study: Study) -> Iterator[str]:
+def _warnings(study: JobResults) -> Iterator[str]:
     final, best = study.final, study.job.status.best
     if final.fit and final.fit.state is not FitState.CONVERGED:
         yield "the job stopped before the fit had converged, so there are no coefficients"
@@ -149,14 +149,14 @@ def _warnings(study: Study) -> Iterator[str]:
             yield f"{shortened([_name(study, client) for client in sorted(clients)], 10)}: {text}"
 
 
-def _auc_warnings(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
+def _auc_warnings(study: JobResults, metrics: Mapping[str, float]) -> Iterator[str]:
     has_columns = bool(study.survey.sites) and not study.has_examples
     has_enough_rows = (study.final.evaluation_examples or 0) >= _ROWS_FOR_DOUBT
     if has_columns and study.is_binary and has_enough_rows and metrics.get("auc", 0) >= _DOUBTFUL_AUC:
         yield "the AUC is nearly perfect; check that no column, nor a gap in one, is known only after the outcome"
 
 
-def _patient_notes(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
+def _patient_notes(study: JobResults, metrics: Mapping[str, float]) -> Iterator[str]:
     sites = study.survey.sites
     patient_rows = max((site.summary.patient_rows or 0 for site in sites), default=0)
     if patient_rows:
@@ -172,7 +172,7 @@ def _tree_warnings(found: Trees | None) -> Iterator[str]:
         yield f"no tree has a split, so the model predicts the same for every row; {remedy}"
 
 
-def _private_warnings(study: Study) -> Iterator[str]:
+def _private_warnings(study: JobResults) -> Iterator[str]:
     """Compare the rows in the totals with those that were trained on: the survey does not name its sites."""
     trained = {item.client: item.examples for record in study.records[1:] for item in record.contributors}
     total, used = sum(site.summary.rows for site in study.survey.sites), sum(trained.values())

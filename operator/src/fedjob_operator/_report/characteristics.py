@@ -10,11 +10,11 @@ from typing import Final
 
 from fedjob_operator._report.document import Cell, Row, Variable
 from fedjob_operator._report.suppression import hidden_cells, suppressed, with_cover
-from fedjob_protocol._level_counts import rows_by_level
-from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
-from fedjob_protocol.tables.preparation import OTHER
-from fedjob_protocol.tables.summary import MIN_CELL, NO, YES, ColumnSummary, Kind, Outcome, SiteSummary, SurveyedSite
-from fedjob_protocol.tables.totals import ALL_SITES
+from fedjob_protocol._survey.totals import ALL_SITES
+from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
+from fedjob_protocol._tables.level_counts import rows_by_level
+from fedjob_protocol._tables.preparation import OTHER
+from fedjob_protocol._tables.summary import MIN_CELL, NO, YES, ColumnSummary, Kind, Outcome, SiteSummary, SurveyedSite
 
 _ANSWERS: Final = {NO: "0 (no)", YES: "1 (yes)"}
 """A summary does not say which of the two spellings a column of numbers had."""

@@ -5,11 +5,11 @@ from typing import Any
 
 from fedjob_operator._report.characteristics import has_levels, name_of, spelling
 from fedjob_operator._report.document import Coefficient
-from fedjob_protocol._study.distributions import critical_value, p_value
-from fedjob_protocol.tables.columns import by_column
-from fedjob_protocol.tables.fit import Estimate, Fit, Inestimable
-from fedjob_protocol.tables.preparation import INTERCEPT, Preparation
-from fedjob_protocol.tables.summary import NO, YES, SurveyedSite
+from fedjob_protocol._numerics.distributions import critical_value, p_value
+from fedjob_protocol._tables.columns import by_column
+from fedjob_protocol._tables.fit import Estimate, Fit, Inestimable
+from fedjob_protocol._tables.preparation import INTERCEPT, Preparation
+from fedjob_protocol._tables.summary import NO, YES, SurveyedSite
 
 
 def coefficients(

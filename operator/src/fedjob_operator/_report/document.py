@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from pydantic import Field
 
-from fedjob_protocol._baseline import Confusions, Rocs
-from fedjob_protocol._study.result import HypothesisTest
+from fedjob_protocol._records.local_baseline import Confusions, Rocs
+from fedjob_protocol._schemas.study_result import HypothesisTest
 from fedjob_protocol.algorithms import Result
 from fedjob_protocol.wire import Answer, is_absent
 

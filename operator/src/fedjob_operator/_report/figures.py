@@ -5,13 +5,13 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from fedjob_operator._report.document import Coefficient, CurvePoint, GroupSurvival, Report, Trees
-from fedjob_operator._report.flowchart import flowchart
-from fedjob_operator._report.forest import axis_for
+from fedjob_operator._report.forest_plot import axis_for
 from fedjob_operator._report.numerals import METRIC_TITLES
 from fedjob_operator._report.results import Scale, scale_of
 from fedjob_operator._report.templating import templates
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol.algorithms import Curve
+from fedjob_workloads._studies.paper.flowchart import flowchart
 
 _PLOT: Final = (500, 260)
 """Width and height of the survival curves."""

@@ -4,17 +4,23 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
+from fedjob_operator._api.examples import spelt_classes
+from fedjob_operator._api.resolve import is_secure, traits
+from fedjob_operator._core.diagnostics.local_baseline import AT_THE_SITES, in_words, judged
 from fedjob_operator._report.characteristics import min_cell, spelling
 from fedjob_operator._report.document import AloneRound, ComparedFigure, LocalBaseline, SiteBaseline
-from fedjob_operator._report.fine_tuning import MAX_ROUNDS
+from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.performance import rounded
-from fedjob_operator._report.study import Study
-from fedjob_operator.api._examples import spelt_classes
-from fedjob_operator.api.resolve import is_secure, traits
-from fedjob_operator.core._baseline import AT_THE_SITES, in_words, judged
-from fedjob_protocol._baseline import MAX_DETAILED_CLIENTS, Baseline, ComparedMetric, Confusions, coarsened
-from fedjob_protocol._verdict import LOST, Finding, caveats
+from fedjob_protocol._records.baseline_verdict import LOST, Finding, caveats
+from fedjob_protocol._records.local_baseline import (
+    MAX_DETAILED_CLIENTS,
+    Baseline,
+    ComparedMetric,
+    Confusions,
+    coarsened,
+)
 from fedjob_protocol.aggregator_api import ClientEvaluation
+from fedjob_workloads._finetuning.report import MAX_ROUNDS
 
 _NOT_SENT: Final = (
     "The job has secure aggregation, so no site has sent a figure or a verdict of the model that it trained alone."
@@ -22,7 +28,7 @@ _NOT_SENT: Final = (
 
 
 def local_baseline(
-    study: Study, name_of: Callable[[int], str], shown: Mapping[str, Mapping[str, float]]
+    study: JobResults, name_of: Callable[[int], str], shown: Mapping[str, Mapping[str, float]]
 ) -> LocalBaseline | None:
     """Return the comparison. A site gets figures only if the report ``shown`` has metrics of it."""
     if not study.job.spec.training.local_baseline:
@@ -49,7 +55,7 @@ def local_baseline(
     )
 
 
-def _site(study: Study, name: str, client: int, baseline: Baseline, *, is_hidden: bool) -> SiteBaseline:
+def _site(study: JobResults, name: str, client: int, baseline: Baseline, *, is_hidden: bool) -> SiteBaseline:
     (finding, metric), least = judged(study.job, baseline), min_cell(study.survey.sites)
     site = SiteBaseline(site=name, verdict=finding.value, metric=metric, problem=baseline.problem)
     if metric is None or is_hidden:
@@ -83,7 +89,7 @@ def _coarsened(found: Confusions, least: int) -> Confusions:
     return Confusions(federated=safe(found.federated), alone=safe(found.alone), min_cell=least)
 
 
-def _history(study: Study, client: int, metric: str) -> tuple[AloneRound, ...]:
+def _history(study: JobResults, client: int, metric: str) -> tuple[AloneRound, ...]:
     if not traits(study.job.spec).trains:  # the steps of Newton are no training
         return ()
     found = [
@@ -95,7 +101,7 @@ def _history(study: Study, client: int, metric: str) -> tuple[AloneRound, ...]:
     return tuple(found[:: -max(-(-len(found) // MAX_ROUNDS), 1)][::-1])
 
 
-def _classes(study: Study, count: int) -> tuple[str, ...]:
+def _classes(study: JobResults, count: int) -> tuple[str, ...]:
     """Return the names of the classes. Those that the sites keep to themselves are not in the preparation."""
     keys, sites = study.preparation.classes if study.preparation else (), study.survey.sites
     if len(keys) != count:
@@ -106,7 +112,7 @@ def _classes(study: Study, count: int) -> tuple[str, ...]:
     return tuple(spelling({site.name: site.summary.outcome for site in sites}, key) for key in keys)
 
 
-def _caveats(study: Study, sites: Sequence[SiteBaseline]) -> Iterator[str]:
+def _caveats(study: JobResults, sites: Sequence[SiteBaseline]) -> Iterator[str]:
     unit, trains = study.unit if study.survey.sites else "examples", traits(study.job.spec).trains
     yield from caveats(unit, has_examples=study.has_examples, trains=trains)
     if trains and (extra := sum((site.rounds_alone or 0) > (site.rounds_counted or 0) for site in sites)):

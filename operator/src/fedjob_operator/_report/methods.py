@@ -3,28 +3,28 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from fedjob_operator._api.resolve import built_in_parameter
 from fedjob_operator._report.characteristics import name_of, row_counts, spelling
 from fedjob_operator._report.document import Trees
-from fedjob_operator._report.fine_tuning import example_methods
+from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.performance import auc_interval, overall_figures
 from fedjob_operator._report.protection import protection
-from fedjob_operator._report.study import Study
-from fedjob_operator._report.trees import tree_methods
-from fedjob_operator.api.resolve import built_in_parameter
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._messages.group_data import united_parameters
+from fedjob_protocol._tables.columns import BySite, by_column, spread
+from fedjob_protocol._tables.fit import NEWTON, FitState
+from fedjob_protocol._tables.preparation import OTHER, Feature, Preparation
+from fedjob_protocol._tables.summary import Basis, Outcome
 from fedjob_protocol.config import DataOverride
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.group_data import united_parameters
-from fedjob_protocol.tables.columns import BySite, by_column, spread
-from fedjob_protocol.tables.fit import NEWTON, FitState
-from fedjob_protocol.tables.preparation import OTHER, Feature, Preparation
-from fedjob_protocol.tables.summary import Basis, Outcome
+from fedjob_workloads._finetuning.report import example_methods
+from fedjob_workloads._trees.report import tree_methods
 
 _NEWTON: Final = (
     "Newton's method on the sums of the sites' scores and information matrices, which are those of the pooled rows"
 )
 
 
-def title(study: Study) -> str:
+def title(study: JobResults) -> str:
     """Return the model with its outcome."""
     if study.is_analysis:
         return f"Analysis with {study.job.spec.strategy.name}"
@@ -33,7 +33,7 @@ def title(study: Study) -> str:
     return f"{_model(study)} of {_outcome(study)}" if study.survey.sites and not study.has_examples else _model(study)
 
 
-def methods(study: Study, metrics: Mapping[str, float], trees: Trees | None = None) -> str:
+def methods(study: JobResults, metrics: Mapping[str, float], trees: Trees | None = None) -> str:
     """Return the methods paragraph; ``metrics`` are those that the report shows."""
     if trees and study.preparation:
         data = [*_data(study), *_as_they_are(study, study.preparation)]
@@ -49,7 +49,7 @@ def methods(study: Study, metrics: Mapping[str, float], trees: Trees | None = No
     return " ".join([*data, *_training(study), *protection(study), *_limits(study), *_evaluation(study, metrics)])
 
 
-def caveats(study: Study) -> Iterator[str]:
+def caveats(study: JobResults) -> Iterator[str]:
     """Yield the lines beside the coefficients: how they differ from those of all complete rows, and their limits."""
     if not study.regression or study.preparation is None:
         return
@@ -61,14 +61,14 @@ def caveats(study: Study) -> Iterator[str]:
         yield "To estimate effects from all complete rows, with nothing filled or shrunk, use fedjob init --formula."
 
 
-def _held_out(study: Study) -> Iterator[str]:
+def _held_out(study: JobResults) -> Iterator[str]:
     if any(site.summary.held_out for site in study.survey.sites):
         total = row_counts(study.survey.sites, study.final.evaluation_examples)[1].overall
         count = "Some" if total.count is None or total.is_partial else f"{total.count:,}"
         yield f"{count} rows were held out for the metrics, and are not in the estimates."
 
 
-def _limits(study: Study) -> Iterator[str]:
+def _limits(study: JobResults) -> Iterator[str]:
     fit, preparation = study.final.fit, study.preparation
     if not study.regression or preparation is None:
         return
@@ -92,11 +92,11 @@ def _limits(study: Study) -> Iterator[str]:
         yield "It was not checked whether leaving out the site changes the estimates."
 
 
-def _model(study: Study) -> str:
+def _model(study: JobResults) -> str:
     return study.model.title or f"Model {study.job.spec.model.name}"
 
 
-def _label(study: Study) -> str:
+def _label(study: JobResults) -> str:
     name = study.survey.sites[0].summary.label.name
     return f"column {name}" if name.isdigit() else name
 
@@ -105,18 +105,18 @@ def _several(count: int, noun: str) -> str:
     return f"{count} {noun}{'s' * (count != 1)}"
 
 
-def _filled(study: Study, preparation: Preparation) -> list[str]:
+def _filled(study: JobResults, preparation: Preparation) -> list[str]:
     """Return the names of the columns whose gaps were filled."""
     columns = [] if preparation.design.drops_missing else _inputs(study, preparation)
     return [name_of(column) for column in columns if any(part.missing for part in column.values())]
 
 
-def _inputs(study: Study, preparation: Preparation) -> list[BySite]:
+def _inputs(study: JobResults, preparation: Preparation) -> list[BySite]:
     used = {feature.key for feature in preparation.inputs}
     return [column for key, column in by_column(study.survey.sites).items() if key in used]
 
 
-def _intercepts(study: Study, preparation: Preparation) -> str:
+def _intercepts(study: JobResults, preparation: Preparation) -> str:
     if study.survey.basis is not None:  # totals do not tell whether a column is the site
         return "No term for the site was added to the columns"
     names = [name_of(column) for column in _inputs(study, preparation) if _is_site_level(study, column)]
@@ -125,7 +125,7 @@ def _intercepts(study: Study, preparation: Preparation) -> str:
     return "All sites share one intercept"
 
 
-def _is_site_level(study: Study, column: BySite) -> bool:
+def _is_site_level(study: JobResults, column: BySite) -> bool:
     """Return whether a column has one value at each site that is large enough to tell."""
     parts = [column[site.name] for site in study.survey.sites if site.summary.rows >= site.summary.min_cell]
     moments = (spread([part]) for part in parts)
@@ -133,7 +133,7 @@ def _is_site_level(study: Study, column: BySite) -> bool:
     return bool(parts) and not varies and all(deviation <= 1e-12 * abs(mean) for mean, deviation in moments)
 
 
-def _outcome(study: Study) -> str:
+def _outcome(study: JobResults) -> str:
     """Name the values that count as yes, which fix the direction of the ratios."""
     if (preparation := study.preparation) is None:
         return _label(study)
@@ -143,11 +143,11 @@ def _outcome(study: Study) -> str:
     return f"{_label(study)} = {values}" if values else _label(study)
 
 
-def _tool(study: Study) -> str:
+def _tool(study: JobResults) -> str:
     return f"fedjob {study.final.fingerprint.get('aggregator', '')}".rstrip()
 
 
-def _data(study: Study) -> Iterator[str]:
+def _data(study: JobResults) -> Iterator[str]:
     sites, outcome, tool = study.survey.sites, _outcome(study), _tool(study)
     if all(site.summary.is_partition for site in sites):
         yield f"The rows were divided among {_several(study.site_count, 'simulated site')} and analysed with {tool}."
@@ -162,7 +162,7 @@ def _data(study: Study) -> Iterator[str]:
     yield from _held_out(study) if study.regression else ()
 
 
-def _columns(study: Study, preparation: Preparation) -> Iterator[str]:
+def _columns(study: JobResults, preparation: Preparation) -> Iterator[str]:
     is_inherited = study.job.spec.model.init_from is not None
     origin = "as stored with the model" if is_inherited else "over the training rows of all sites"
     is_declared = study.survey.basis is Basis.MANIFEST
@@ -190,7 +190,7 @@ def _columns(study: Study, preparation: Preparation) -> Iterator[str]:
         yield f"Classes were weighted {how}, so the predicted probabilities are not risks."
 
 
-def _as_they_are(study: Study, preparation: Preparation) -> Iterator[str]:
+def _as_they_are(study: JobResults, preparation: Preparation) -> Iterator[str]:
     """Describe the inputs of a model that needs them neither filled, nor standardised, nor as indicators."""
     if study.survey.basis is not None:
         yield "Columns and categories were declared in the manifest."
@@ -199,7 +199,7 @@ def _as_they_are(study: Study, preparation: Preparation) -> Iterator[str]:
     yield from _rare_values(study, preparation.inputs)
 
 
-def _whole_tables(study: Study, preparation: Preparation) -> Iterator[str]:
+def _whole_tables(study: JobResults, preparation: Preparation) -> Iterator[str]:
     """Describe the rows of an analysis without a model."""
     if study.survey.basis is not None:
         yield "Columns and categories were declared in the manifest."
@@ -210,14 +210,14 @@ def _whole_tables(study: Study, preparation: Preparation) -> Iterator[str]:
     yield from _rare_values(study, preparation.features)
 
 
-def _rare_values(study: Study, features: Sequence[Feature]) -> Iterator[str]:
+def _rare_values(study: JobResults, features: Sequence[Feature]) -> Iterator[str]:
     columns = by_column(study.survey.sites)
     if rare := [each.key for each in features if OTHER in (each.levels or ()) and each.key in columns]:
         which = "rare at every site" if study.survey.basis is None else "not listed in the manifest"
         yield f"Values of {', '.join(name_of(columns[key]) for key in rare)} that are {which} form {OTHER}."
 
 
-def _training(study: Study) -> Iterator[str]:
+def _training(study: JobResults) -> Iterator[str]:
     spec, final, fit = study.job.spec, study.final, study.final.fit
     settings = ", ".join(f"{name} {value}" for name, value in spec.strategy.parameters.items())
     algorithm = f"{spec.strategy.name} ({settings})" if settings else spec.strategy.name
@@ -246,7 +246,7 @@ def _training(study: Study) -> Iterator[str]:
         yield f"Wald 95 % intervals and two-sided p values use {law}{errors}, without correction for multiple tests."
 
 
-def _choice_of_held_out(study: Study) -> Iterator[str]:
+def _choice_of_held_out(study: JobResults) -> Iterator[str]:
     """Describe ``split`` and ``group``. Of a member's policy, only the survey's sign of repeated patients is known."""
     if "held-out" not in study.measured_on:
         return
@@ -266,14 +266,14 @@ def _choice_of_held_out(study: Study) -> Iterator[str]:
         yield "Whole patients were held out at the sites that identify them."
 
 
-def _optimism(study: Study) -> Iterator[str]:
+def _optimism(study: JobResults) -> Iterator[str]:
     if "training" in study.measured_on:
         yield f"Metrics on training {study.unit} are optimistic."
     elif study.has_trees and study.job.status.best:
         yield "These rows also chose the number of trees, so the metrics are slightly optimistic."
 
 
-def _evaluation(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
+def _evaluation(study: JobResults, metrics: Mapping[str, float]) -> Iterator[str]:
     if not study.final.metrics:
         yield "The final model was not evaluated."
         return

@@ -7,13 +7,13 @@ from typing import Final
 
 from fedjob_operator._report.characteristics import min_cell, outcome_of, rare_outcomes
 from fedjob_operator._report.document import RiskGroup, RocPoint
-from fedjob_operator._report.study import Study
+from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.suppression import merged, with_cover
-from fedjob_protocol._study.distributions import critical_value
+from fedjob_protocol._numerics.distributions import critical_value
+from fedjob_protocol._numerics.scores import Bin, bins
+from fedjob_protocol._numerics.sums import from_fixed
+from fedjob_protocol._tables.summary import Outcome, SurveyedSite
 from fedjob_protocol.aggregator_api import ClientEvaluation
-from fedjob_protocol.scores import Bin, bins
-from fedjob_protocol.sums import from_fixed
-from fedjob_protocol.tables.summary import Outcome, SurveyedSite
 
 RISK_GROUPS: Final = 10
 _RATES: Final = frozenset({"sensitivity", "specificity"})
@@ -22,7 +22,7 @@ _WITHOUT_COUNTS: Final = frozenset({"auc", "concordance", "r2", "rmse"})
 """Once they are rounded, these tell the size of no class."""
 
 
-def overall_figures(study: Study) -> tuple[dict[str, float], Mapping[str, int]]:
+def overall_figures(study: JobResults) -> tuple[dict[str, float], Mapping[str, int]]:
     """Return the overall metrics, and the sums for the curves, as far as they tell no count that Table 1 hides."""
     final, sites, least = study.final, study.survey.sites, min_cell(study.survey.sites)
     metrics = overall_metrics(final.metrics or {}, final.evaluation_examples, final.sums or {}, least)

@@ -7,8 +7,8 @@ from typing import Any, Final
 from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_protocol.privacy import settings
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._privacy import settings
 
 CERTIFICATE_ANNOTATION: Final = "fedjob.dev/served-with-tls"
 """Marks a job on one machine whose address had a certificate at every start."""

@@ -2,13 +2,13 @@
 
 from collections.abc import Iterator
 
+from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.privacy import epsilon_text, privacy_of
-from fedjob_operator._report.study import Study
-from fedjob_protocol.reasons import Reason
-from fedjob_protocol.tables.summary import Basis
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._tables.summary import Basis
 
 
-def omissions(study: Study) -> Iterator[str]:
+def omissions(study: JobResults) -> Iterator[str]:
     """Yield what the report lacks, and why."""
     if study.survey.basis is Basis.MANIFEST:
         yield (
@@ -19,7 +19,7 @@ def omissions(study: Study) -> Iterator[str]:
         yield "This report shows totals only: with secure aggregation, no site has told its own statistics or metrics."
 
 
-def protection(study: Study) -> Iterator[str]:
+def protection(study: JobResults) -> Iterator[str]:
     """Yield the sentences of the methods."""
     found, job = privacy_of(study.job), study.job
     if found.min_parties:

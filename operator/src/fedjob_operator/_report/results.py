@@ -7,7 +7,7 @@ from typing import Final
 
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.numerals import effect_text, p_text
-from fedjob_protocol._study.result import StudyResult
+from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol.algorithms import Curve, Result, Table
 
 MAX_PRINTED_ROWS: Final = 40

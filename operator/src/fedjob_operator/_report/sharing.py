@@ -5,13 +5,13 @@ import hashlib
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from fedjob_operator.api._examples import examples_kind
-from fedjob_operator.api.resolve import has_trees
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.stopping import resulting_model
+from fedjob_operator._api.examples import examples_kind
+from fedjob_operator._api.resolve import has_trees
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_protocol._codes.routes import ROUNDS_PATH, model_path
 from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol.aggregator_api import RoundLog, RoundRecord
-from fedjob_protocol.routes import ROUNDS_PATH, model_path
 
 PAGE_ROUNDS: Final = 50
 MAX_READ_BYTES: Final = 16 << 20
@@ -62,9 +62,13 @@ def _point(record: RoundRecord) -> RoundRecord:
 
 
 def _formatted(job: FederatedJob, records: Sequence[RoundRecord], model: bytes | None) -> dict[JobFile, bytes]:
-    from fedjob_operator._report import assembly, study, webpage  # noqa: PLC0415 - they import NumPy
+    from fedjob_operator._report import (  # noqa: PLC0415 - they import NumPy
+        assembly,
+        job_results,
+        webpage,
+    )
 
-    report = assembly.report_of(study.Study.of(job, records, model))
+    report = assembly.report_of(job_results.JobResults.of(job, records, model))
     return {
         JobFile.REPORT: webpage.as_html(report).encode(),
         JobFile.REPORT_JSON: report.model_dump_json(by_alias=True).encode(),

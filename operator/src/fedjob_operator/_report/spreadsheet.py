@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, TypeAlias
 
 from fedjob_operator._report.document import ArmRow, ArmTable, LocalBaseline, Report, Row, SiteBaseline
-from fedjob_protocol._csv_output import write_rows
+from fedjob_protocol._storage.csv_output import write_rows
 from fedjob_protocol.algorithms import Curve, Table, Text
 from fedjob_protocol.wire import Answer
 

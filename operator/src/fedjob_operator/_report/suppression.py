@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import chain, product
 
-from fedjob_protocol.scores import Bin
+from fedjob_protocol._numerics.scores import Bin
 
 
 def suppressed(counts: Sequence[int | None], least: int) -> list[int | None]:

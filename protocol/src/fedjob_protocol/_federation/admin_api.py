@@ -5,11 +5,11 @@ from typing import Final
 
 from pydantic import AwareDatetime, Field
 
-from fedjob_protocol._federation.analysis import Analysis
+from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import FileInfo, JobState, Verdict
 from fedjob_protocol._federation.names import MAX_SITES, Certificate, Label, Secret
-from fedjob_protocol.client_api import ModelOrigin
-from fedjob_protocol.privacy.secure_api import Identity
+from fedjob_protocol._messages.client_api import ModelOrigin
+from fedjob_protocol._privacy.secure_api import Identity
 from fedjob_protocol.wire import Answer, Identifier, Message, Name, Sha256Digest, ShortText, Url
 
 LEASE_SECONDS: Final = 120.0
@@ -76,7 +76,7 @@ class Announcement(Message):
 
     term: int = Field(ge=0)
     """The operator's; a lower one than before gets ``stale-term``."""
-    analysis: Analysis
+    analysis: JobScope
     state: JobState = JobState.ACTIVE
     message: ShortText = ""
     aggregator: Upstream | None = None

@@ -6,7 +6,7 @@ from typing import Annotated, TypeAlias
 from pydantic import Field
 
 from fedjob_protocol._federation.names import Label
-from fedjob_protocol.tables.summary import MAX_COLUMNS, Kind
+from fedjob_protocol._tables.summary import MAX_COLUMNS, Kind
 from fedjob_protocol.wire import Answer, Identifier, Name, is_absent
 
 _Names: TypeAlias = Annotated[tuple[Name, ...], Field(max_length=1000)]

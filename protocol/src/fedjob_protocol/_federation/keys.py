@@ -10,8 +10,8 @@ from typing import Final, Self
 from pydantic import Field, model_validator
 
 from fedjob_protocol._federation.names import MAX_SITES, Certificate, Label, Signature
-from fedjob_protocol.privacy.identities import is_signed_by
-from fedjob_protocol.privacy.secure_api import Identity, digest_of
+from fedjob_protocol._privacy.identities import is_signed_by
+from fedjob_protocol._privacy.secure_api import Identity, digest_of
 from fedjob_protocol.wire import Answer, Url
 
 CODE_BYTES: Final = 20

@@ -8,7 +8,7 @@ from pydantic import AwareDatetime, Field
 from fedjob_protocol._federation.jobs import Decision, FileInfo, JobState
 from fedjob_protocol._federation.keys import HubIdentity
 from fedjob_protocol._federation.names import Label, Secret, Signature
-from fedjob_protocol.privacy.secure_api import Identity
+from fedjob_protocol._privacy.secure_api import Identity
 from fedjob_protocol.wire import Answer, Identifier, Name, Sha256Digest, ShortText, is_absent
 
 INVITATION_TIME: Final = timedelta(days=14)

@@ -7,14 +7,14 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from typing import Final, TypeAlias
 
-from fedjob_protocol._federation.analysis import Analysis
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import OfferedColumn, SiteOffer
+from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol.algorithms._declared import study_of
+from fedjob_protocol._registry.algorithm_traits import study_of
+from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables._keys import name_key
-from fedjob_protocol.tables.summary import UNUSABLE
 from fedjob_protocol.wire import MAX_MESSAGE
 
 OUTCOME: Final = ("label", "time", "event")
@@ -72,7 +72,7 @@ def other_units(config: ClientConfig, columns: Columns, settled: Collection[str]
 
 
 def unit_conflicts(
-    analysis: Analysis, offers: Mapping[str, SiteOffer | None], settled: Collection[str] = ()
+    analysis: JobScope, offers: Mapping[str, SiteOffer | None], settled: Collection[str] = ()
 ) -> dict[str, str]:
     """Return the sites that must stay out of a job, each with the reason; ``settled`` are those that have begun."""
     columns = offered_columns({site: offers.get(site) for site in analysis.sites}, analysis.config.data.name)

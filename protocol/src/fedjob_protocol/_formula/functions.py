@@ -6,8 +6,8 @@ from itertools import pairwise
 from typing import Final, TypeAlias
 
 from fedjob_protocol._formula.tree import DOT, PRECEDENCE, SITE, FormulaError, Node
-from fedjob_protocol.tables._keys import key_among, name_key, value_key
-from fedjob_protocol.tables.summary import MAX_LEVELS
+from fedjob_protocol._tables.keys import key_among, name_key, value_key
+from fedjob_protocol._tables.summary import MAX_LEVELS
 
 Levels: TypeAlias = tuple[str, ...]
 LOGICAL_LEVELS: Final = ("FALSE", "TRUE")

@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 from fedjob_protocol._formula.functions import bound, check
 from fedjob_protocol._formula.tree import DOT, SITE, FormulaError, Node, column
-from fedjob_protocol.tables.fit import MAX_PARAMETERS
+from fedjob_protocol._tables.fit import MAX_PARAMETERS
 
 Term: TypeAlias = tuple[Node, ...]
 """A variable, or an interaction of several."""

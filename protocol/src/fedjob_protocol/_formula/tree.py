@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from functools import cached_property
 from typing import Final, Literal
 
-from fedjob_protocol.tables._keys import name_key
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Message
 
 SITE: Final = ".site"

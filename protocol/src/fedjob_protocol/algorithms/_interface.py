@@ -8,13 +8,13 @@ from typing import Any, ClassVar, Generic, Self, cast
 
 from typing_extensions import TypeVar
 
+from fedjob_protocol._codes.errors import FedJobError
+from fedjob_protocol._tables.fit import Fit
+from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms._channels import UPDATE, Channel, Query, Totals
 from fedjob_protocol.algorithms._results import Result
 from fedjob_protocol.algorithms._site import Site
 from fedjob_protocol.algorithms._traits import Traits
-from fedjob_protocol.errors import FedJobError
-from fedjob_protocol.tables.fit import Fit
-from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.wire import MAX_MESSAGE
 
 

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final, Literal, Self, TypeAlias
 
 from pydantic import BeforeValidator, Field, model_validator
 
-from fedjob_protocol._study.result import StudyResult
+from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol.wire import Answer, Lines, Name, ShortText
 
 MAX_RESULT_BYTES: Final = 512 << 10

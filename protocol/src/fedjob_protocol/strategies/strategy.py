@@ -17,13 +17,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol, TypeAlias
 
-import numpy as np
-import numpy.typing as npt
-
+from fedjob_protocol._numerics.array_types import Floats as Floats  # noqa: PLC0414 - a public name
+from fedjob_protocol._numerics.array_types import Values as Values  # noqa: PLC0414 - a public name
 from fedjob_protocol.aggregator_api import Verdict
-
-Floats: TypeAlias = npt.NDArray[np.float64]
-Values: TypeAlias = npt.NDArray[np.float32]
 
 
 class MeanStrategy(ABC):

@@ -11,7 +11,7 @@ import pytest
 
 import fedjob
 from fedjob import _errors
-from fedjob_operator.api.problems import Problem
+from fedjob_operator._api.problems import Problem
 
 PACKAGE = Path(fedjob.__file__).parent
 ERRORS = [value for name, value in vars(_errors).items() if name.endswith("Error")]

@@ -5,7 +5,7 @@ import pytest
 
 from fedjob import Job, ManifestError, UsageError
 from fedjob._manifest.reading import load_manifest
-from fedjob_operator.api.rules import unsupported_on_cluster
+from fedjob_operator._validation.rules import unsupported_on_cluster
 from tests.support.repository import ROOT
 
 JOB = Job(clients=2, rounds=3, model={"name": "mlp", "parameters": {"hiddenSizes": [8]}}, data="digits")

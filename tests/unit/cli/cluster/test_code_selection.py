@@ -10,7 +10,7 @@ from fedjob._cluster.code.images import lacking, lacking_in_aggregator
 from fedjob._cluster.code.selection import Selection
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
-from fedjob_protocol._imports import Need
+from fedjob_protocol._user_code.imports import Need
 from tests.support.own_code import write_files
 from tests.support.repository import ROOT
 

@@ -18,12 +18,12 @@ from click.testing import CliRunner
 import fedjob
 from fedjob._cli.commands.root import cli
 from fedjob._cluster.client import Cluster
-from fedjob_operator import service
-from fedjob_operator.adapters.kube._login.proxies import proxy_for
-from fedjob_operator.adapters.kube.client import KubeClient, Login, LoginError, log_in
-from fedjob_operator.adapters.kube.documents import PODS
-from fedjob_operator.api.types import dump
-from fedjob_protocol.process import utc_now
+from fedjob_operator import _service as service
+from fedjob_operator._adapters.kube.client import KubeClient, Login, LoginError, log_in
+from fedjob_operator._adapters.kube.documents import PODS
+from fedjob_operator._adapters.kube.login.proxies import proxy_for
+from fedjob_operator._api.types import dump
+from fedjob_protocol._runtime.process import utc_now
 from tests.support.builders import a_job
 from tests.support.logins import LOOPBACK, id_token, isolated_logins
 from tests.support.repository import ROOT
@@ -66,7 +66,7 @@ def for_four_minutes(status):
 
 def five_minutes_later(monkeypatch):
     later = utc_now() + timedelta(minutes=5)
-    monkeypatch.setattr("fedjob_operator.adapters.kube._login.authenticator.utc_now", lambda: later)
+    monkeypatch.setattr("fedjob_operator._adapters.kube.login.authenticator.utc_now", lambda: later)
 
 
 def test_a_plugin_runs_once_for_a_command(scene):

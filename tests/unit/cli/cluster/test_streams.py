@@ -9,11 +9,11 @@ import pytest
 import fedjob
 from fedjob._page.data import JobPage
 from fedjob._results.verification import verification
-from fedjob_operator.api._saved_logs import SavedLog, packed
-from fedjob_operator.api.types import dump
-from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION
+from fedjob_operator._api.saved_logs import SavedLog, packed
+from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import READER_SECRET_ANNOTATION
+from fedjob_protocol._http.threaded_server import Handler, ThreadedServer
 from fedjob_protocol.aggregator_api import LoggedFailure
-from fedjob_protocol.threaded_server import Handler, ThreadedServer
 from tests.support.builders import EPOCH, a_job, decided, seen
 from tests.support.cluster.access import Access
 

@@ -7,10 +7,10 @@ from fedjob._cli.commands.root import PLUGIN, cli
 from fedjob._cluster.job import ClusterJob
 from fedjob._cluster.submission import continuation
 from fedjob._manifest.reading import check_document
-from fedjob_operator.api.status import BestModel
-from fedjob_operator.core.conditions import finish
-from fedjob_operator.core.finished import resume_point
-from fedjob_protocol.reasons import Reason
+from fedjob_operator._api.status import BestModel
+from fedjob_operator._core.lifecycle.finished import resume_point
+from fedjob_operator._core.state.conditions import finish
+from fedjob_protocol._codes.reasons import Reason
 from tests.support.builders import EPOCH, a_job, chain_digest
 
 

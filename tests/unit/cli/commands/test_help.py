@@ -3,8 +3,8 @@
 import subprocess
 import sys
 
-from fedjob_protocol import process
-from fedjob_protocol.process import INSECURE_VARIABLE
+from fedjob_protocol._runtime import process
+from fedjob_protocol._runtime.process import INSECURE_VARIABLE
 
 
 def test_the_command_line_imports_no_large_library():

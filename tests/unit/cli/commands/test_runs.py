@@ -11,11 +11,11 @@ from click.testing import CliRunner
 
 from fedjob.__main__ import cli
 from fedjob._cli.signals import interruptible
-from fedjob_operator.api.types import dump
-from fedjob_operator.core.conditions import finish
-from fedjob_protocol.reasons import Reason
+from fedjob_operator._api.types import dump
+from fedjob_operator._core.state.conditions import finish
+from fedjob_protocol._codes.reasons import Reason
 from tests.support.builders import EPOCH, a_job
-from tests.unit.controller.api_samples import document
+from tests.unit.operator.api_samples import document
 
 
 @pytest.fixture

@@ -5,18 +5,19 @@ import logging
 import pytest
 
 from fedjob import FedjobWarning, ManifestError
-from fedjob._engine import needs, packing
+from fedjob._engine import client_memory as needs
+from fedjob._engine import packing
 from fedjob._engine.packing import choose_packing, packed, process_bytes, with_packing
 from fedjob._engine.preparation import check_resumed, resumed
 from fedjob._local.folder import RunFolder
 from fedjob._local.machine import Machine, this_machine
 from fedjob._manifest.flower import FLOWER_TRAINER
-from fedjob_operator.adapters.local import JobFile
-from fedjob_operator.api.privacy_rules import privacy_problems
-from fedjob_operator.api.status import Clients
-from fedjob_operator.api.types import Phase
-from fedjob_operator.core.selection import select
-from fedjob_protocol._needs import Need
+from fedjob_operator._adapters.local import JobFile
+from fedjob_operator._api.status import Clients
+from fedjob_operator._api.types import Phase
+from fedjob_operator._core.scheduling.selection import select
+from fedjob_operator._validation.privacy import privacy_problems
+from fedjob_protocol._messages.memory_probe import Need
 from tests.support.builders import a_job
 
 GB = 10**9

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 from fedjob._engine.sessions import session_job, session_summary
-from fedjob_operator.api.rules import spec_problems
-from fedjob_operator.api.status import Metric
-from fedjob_operator.api.types import Phase
-from fedjob_protocol.registration import TrainingRequest
+from fedjob_operator._api.status import Metric
+from fedjob_operator._api.types import Phase
+from fedjob_operator._validation.rules import spec_problems
+from fedjob_protocol._messages.registration import TrainingRequest
 from tests.support.builders import a_job, at
 
 SERVED = a_job().having(

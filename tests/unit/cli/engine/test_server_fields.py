@@ -8,11 +8,11 @@ from fedjob._engine import sessions
 from fedjob._engine.sessions import ServerOptions, check_budget, session_job, session_template
 from fedjob._errors import ManifestError
 from fedjob._manifest.reading import load_manifest
-from fedjob_operator.api.problems import field_model, field_names
-from fedjob_operator.api.resolve import num_clients
-from fedjob_operator.api.spec import FederatedJobSpec
-from fedjob_operator.api.types import dump
-from fedjob_protocol.registration import TrainingRequest
+from fedjob_operator._api.problems import field_model, field_names
+from fedjob_operator._api.resolve import num_clients
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.types import dump
+from fedjob_protocol._messages.registration import TrainingRequest
 from tests.support.builders import a_job
 from tests.support.runs import manifest, write_manifest
 

@@ -17,8 +17,8 @@ from fedjob._federation.draft import draft_for
 from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.tables import Request
-from fedjob_protocol._federation.analysis import Analysis
 from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.units import unit_conflicts, unit_key
 
 COLUMNS = {
@@ -207,7 +207,7 @@ def test_an_unknown_member_is_named():
 
 
 def test_latecomers_cannot_outvote_the_unit_that_a_job_began_with():
-    analysis = Analysis.model_construct(config=Fit(a_job(), OFFERS).config, sites=(*OFFERS, "west"))
+    analysis = JobScope.model_construct(config=Fit(a_job(), OFFERS).config, sites=(*OFFERS, "west"))
     offers = dict.fromkeys(OFFERS, offer({"weight": {"unit": "lb"}})) | {"north": offer()}
     assert unit_conflicts(analysis, offers).keys() == {"north"}
     assert unit_conflicts(analysis, offers, settled=["north"]).keys() == {"south", "east"}

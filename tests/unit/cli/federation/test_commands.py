@@ -19,14 +19,14 @@ from fedjob._federation.overview import changes, site_rows
 from fedjob._manifest.trial import Hosting, trial_settings
 from fedjob._page.federation import page_of
 from fedjob._results.progress import notices
-from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_protocol._federation.admin_api import FederationView
 from fedjob_protocol._federation.catalogue import Catalogue
 from fedjob_protocol._federation.names import MAX_SITES
-from fedjob_protocol.system import IS_UNIX
+from fedjob_protocol._runtime.system import IS_UNIX
 from tests.support.runs import write_manifest
 from tests.unit.cli.federation.test_catalogue import FORMULA, OFFERS, a_job, drafted, offer
-from tests.unit.controller.test_federation_decisions import federated, listed
+from tests.unit.operator.core.federation.test_federation_decisions import federated, listed
 
 KEY, DIGEST = f"ed25519:{'1' * 64}", f"sha256:{'1' * 64}"
 VIEW = {"name": "heart", "id": KEY, "url": "https://localhost", "version": "1"}
@@ -61,7 +61,7 @@ def test_the_nearest_folder_is_found_unless_a_variable_names_another(tmp_path, m
     ],
 )
 def test_a_wrong_command_is_refused_and_leaves_nothing(tmp_path, monkeypatch, command, message):
-    monkeypatch.setattr("fedjob_protocol.forkserver.ForkServer.prepare", lambda _: None)
+    monkeypatch.setattr("fedjob_protocol._runtime.forkserver.ForkServer.prepare", lambda _: None)
     monkeypatch.setattr("fedjob._cli.run.interrupt_on_signals", lambda: None)
     file = write_manifest(tmp_path, drafted(formula=FORMULA).document)
     done = CliRunner().invoke(cli, command.replace("FILE", file.name))

@@ -7,7 +7,7 @@ from fedjob._errors import FedjobError
 from fedjob._manifest.baseline import baseline_comment, with_baseline
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.template import TEMPLATE, WITH_BASELINE
-from fedjob_operator.api.rules import local_problems
+from fedjob_operator._validation.rules import local_problems
 from tests.support.runs import manifest
 
 SECURE = {"secureAggregation": {}}

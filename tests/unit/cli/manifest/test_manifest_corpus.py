@@ -7,8 +7,8 @@ from pydantic import BaseModel
 
 from fedjob._errors import ManifestError
 from fedjob._manifest.reading import load_manifest
-from fedjob_operator.api.types import dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
 
 CORPUS = Path(__file__).parents[3] / "data/manifests"
 VALID = sorted((CORPUS / "valid").glob("*.yaml"))

@@ -8,10 +8,10 @@ from fedjob._errors import ManifestError
 from fedjob._manifest.checks import missing_paths
 from fedjob._manifest.reading import load_manifest
 from fedjob._manifest.template import TEMPLATE
-from fedjob_operator.api.rules import local_problems
-from fedjob_operator.api.types import dump
-from fedjob_protocol.yaml_files import MAX_BYTES
-from tests.unit.controller.api_samples import job
+from fedjob_operator._api.types import dump
+from fedjob_operator._validation.rules import local_problems
+from fedjob_protocol._storage.yaml_files import MAX_BYTES
+from tests.unit.operator.api_samples import job
 
 HEAD = "apiVersion: fedjob.dev/v1alpha1\nkind: FederatedJob\nmetadata: {name: job}\n"
 GOOD = f"""\

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedjob_protocol.yaml_files import YamlError, read_documents
+from fedjob_protocol._storage.yaml_files import YamlError, read_documents
 
 GOLDEN = json.loads((Path(__file__).parents[3] / "data/yaml_scalars/kubectl.json").read_text(encoding="utf-8"))
 

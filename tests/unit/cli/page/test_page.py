@@ -14,9 +14,9 @@ from fedjob._cli.tables import show_runs
 from fedjob._local.folder import RunFolder
 from fedjob._page.data import Rounds
 from fedjob._page.serve import PageServer
-from fedjob_operator.api.types import dump
+from fedjob_operator._api.types import dump
+from fedjob_protocol._numerics.tensors import sha256_of
 from fedjob_protocol.aggregator_api import FailedClient, Spread
-from fedjob_protocol.tensors import sha256_of
 from tests.support.builders import a_job, contribution, record
 
 
@@ -128,7 +128,7 @@ def test_a_new_job_in_the_same_folder_begins_with_its_own_rounds(page, tmp_path)
 
 
 def test_idle_connections_neither_block_the_page_nor_use_up_descriptors(page, monkeypatch):
-    monkeypatch.setattr("fedjob_protocol.threaded_server.MAX_CONNECTIONS", 5)
+    monkeypatch.setattr("fedjob_protocol._http.threaded_server.MAX_CONNECTIONS", 5)
     idle = [socket.create_connection(("127.0.0.1", page.server_port), timeout=20) for _ in range(20)]
     assert read(page.url)[0] == 200
     assert [connection.recv(1) for connection in idle[:16]] == [b""] * 16

@@ -7,10 +7,10 @@ import pytest
 
 from fedjob.__main__ import cli
 from fedjob._results.description import description, facts, timeline
-from fedjob_operator.api.status import BestModel, CurrentRound, FederatedJobStatus, RecentRound
-from fedjob_operator.api.types import IntentState, Phase
+from fedjob_operator._api.status import BestModel, CurrentRound, FederatedJobStatus, RecentRound
+from fedjob_operator._api.types import IntentState, Phase
+from fedjob_protocol._codes.reasons import HEALTHY, Reason
 from fedjob_protocol.aggregator_api import LoggedFailure
-from fedjob_protocol.reasons import HEALTHY, Reason
 from tests.support.builders import EPOCH, a_job, at, chain_digest
 
 

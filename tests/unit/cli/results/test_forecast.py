@@ -8,7 +8,7 @@ import pytest
 
 from fedjob import FedjobWarning, Job
 from fedjob._manifest.privacy_warnings import privacy_warnings
-from fedjob_protocol.privacy.accountant import record_steps, spent
+from fedjob_protocol._privacy.accountant import record_steps, spent
 from tests.integration.steering import invoke
 
 DIGITS = {"name": "digits", "partition": {"scheme": "Dirichlet", "alpha": 0.5}}

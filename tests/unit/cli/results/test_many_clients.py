@@ -14,14 +14,14 @@ from fedjob._page.data import JobPage, Rounds, client_rows
 from fedjob._results.description import description, facts, timeline
 from fedjob._results.progress import index_ranges, notices
 from fedjob._results.tracking import scalars
-from fedjob_operator.adapters.local import JobFile
-from fedjob_operator.api.status import Clients
-from fedjob_operator.api.v1alpha1 import INDEX_LABEL
-from fedjob_operator.core.context import LOCAL
-from fedjob_operator.core.observed import Cause, PodPhase
+from fedjob_operator._adapters.local import JobFile
+from fedjob_operator._api.status import Clients
+from fedjob_operator._api.v1alpha1 import INDEX_LABEL
+from fedjob_operator._core.state.context import LOCAL
+from fedjob_operator._core.state.observed import Cause, PodPhase
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import ClientShare, Survey
 from fedjob_protocol.aggregator_api import LoggedFailure
-from fedjob_protocol.client_api import ClientShare, Survey
-from fedjob_protocol.reasons import Reason
 from tests.support.builders import EPOCH, a_job, contribution, pod, record, seen, settled
 
 JOB = a_job().clients(10_000, clientsPerPod=2500).accepted()

@@ -7,7 +7,7 @@ from PIL import Image
 from fedjob import FedjobError, Job
 from fedjob._manifest.reading import load_manifest
 from fedjob._results.partition import draw, label_distance, survey_request
-from fedjob_protocol.client_api import ClientShare, Survey
+from fedjob_protocol._messages.client_api import ClientShare, Survey
 from tests.support.runs import manifest, write_manifest
 
 

@@ -3,10 +3,10 @@
 import pytest
 
 from fedjob._results.progress import notices
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import Phase
-from fedjob_operator.core.inventory import ORDINARY
-from fedjob_protocol.reasons import Reason
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.types import Phase
+from fedjob_operator._core.state.inventory import ORDINARY
+from fedjob_protocol._codes.reasons import Reason
 from tests.support.builders import a_job
 
 WAITING = "0 of 2 are ready; client 0: starting; client 1: was just registered"

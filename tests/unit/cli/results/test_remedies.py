@@ -9,15 +9,15 @@ from fedjob._cluster.unreported import of_claims, of_pods
 from fedjob._manifest.reading import check_document
 from fedjob._results.description import description, facts, with_unreported
 from fedjob._results.remedies import remedy_for
-from fedjob_operator.adapters.kube.admission import cluster_demands
-from fedjob_operator.adapters.kube.pod_view import view
-from fedjob_operator.api.types import Phase
-from fedjob_operator.core.observed import PodRole
-from fedjob_protocol.reasons import HEALTHY, Reason
-from fedjob_protocol.round import RoundState
+from fedjob_operator._adapters.kube.admission import cluster_demands
+from fedjob_operator._adapters.kube.pod_view import view
+from fedjob_operator._api.types import Phase
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._codes.reasons import HEALTHY, Reason
+from fedjob_protocol._records.round_states import RoundState
 from tests.support.builders import CLUSTER, EPOCH, a_job, at, seen, settled
 from tests.support.runs import manifest
-from tests.unit.controller.kube.pod_documents import (
+from tests.unit.operator.adapters.kube.pod_documents import (
     RUNNING,
     ended,
     pod,

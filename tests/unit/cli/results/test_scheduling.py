@@ -2,8 +2,8 @@
 
 import pytest
 
-from fedjob._results._scheduling import scheduling_remedy
-from fedjob_protocol.reasons import Reason
+from fedjob._results.scheduling import scheduling_remedy
+from fedjob_protocol._codes.reasons import Reason
 
 TAINT, CORDON = "1 node(s) had untolerated taint(s)", "1 node(s) were unschedulable"
 OLD_TAINT = "1 node(s) had untolerated taint {node-role.kubernetes.io/control-plane: }"

@@ -9,8 +9,8 @@ from sklearn.metrics import confusion_matrix, roc_curve
 from fedjob_client._baseline.figures import Evaluated, compared_metrics, confusions, rocs
 from fedjob_client._baseline.intervals import Intervals, of_aucs, of_means, of_shares
 from fedjob_client._baseline.outcomes import _of_classes
-from fedjob_client.models.ranking import class_metrics
-from fedjob_protocol._baseline import MAX_ROC_STEPS
+from fedjob_client._models.ranking import class_metrics
+from fedjob_protocol._records.local_baseline import MAX_ROC_STEPS
 
 TRIALS = 1000
 

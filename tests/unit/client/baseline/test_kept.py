@@ -8,13 +8,13 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from fedjob_client._agent.commands import compare
-from fedjob_client._agent.options import FolderOptions
 from fedjob_client._baseline.kept import COMPARISONS, find
 from fedjob_client._baseline.page import as_html
 from fedjob_client._baseline.reading import Comparison
+from fedjob_client._federation.commands import compare
+from fedjob_client._federation.options import FolderOptions
+from fedjob_client._training.personal import forget_old_jobs
 from fedjob_client.errors import GpuFailedError, SettingsError
-from fedjob_client.local.personal import forget_old_jobs
 from tests.support.hosted import a_host_config
 from tests.support.lone_clients import Clients
 from tests.unit.client.baseline import trainers

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 import statsmodels.api as sm
 
-from fedjob_client.local._alone import read_alone
+from fedjob_client._training.baseline_files import read_alone
 from tests.support.cohorts import OUTCOMES, cohort, write_table
 from tests.support.lone_clients import Clients
 from tests.unit.client.builders import a_config

@@ -2,11 +2,12 @@
 
 import pytest
 
-from fedjob_client._agent.approval.description import _computation, _sent
+from fedjob_client._federation.approval.description import _computation, _sent
+from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.policy import NO_SITE, SiteFile
 from fedjob_client.errors import RefusedError
-from fedjob_client.site import NO_SITE, SiteFile, permitted
-from tests.unit.client.approval.hospital import an_analysis
 from tests.unit.client.builders import a_config
+from tests.unit.client.federation.approval.hospital import an_analysis
 
 POLICY = {"trainers": ["builtin:softmax"], "data": {"digits": {}}}
 JOB = a_config(baseline={})

@@ -6,9 +6,9 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._training.baseline_files import LoneModel, LoneModels, read_alone
 from fedjob_client.errors import DataError, SettingsError, TrainerError
-from fedjob_client.local._alone import LoneModel, LoneModels, read_alone
-from fedjob_client.site import Site
 from tests.support.hosted import a_host_config
 from tests.support.lone_clients import Clients, assert_same_everywhere
 from tests.unit.client.baseline import trainers
@@ -125,7 +125,7 @@ def test_only_a_mean_of_known_values_has_intervals(trainer, expected, tmp_path):
     ("allowed", "names", "has_matrix"), [(["loss"], {"loss"}, False), (["accuracy", "confusion"], {"accuracy"}, True)]
 )
 def test_a_policy_limits_the_figures(allowed, names, has_matrix, tmp_path):
-    clients = Clients(two(baseline={}, hosts=1), tmp_path, site=Site(report={"metrics": allowed}))
+    clients = Clients(two(baseline={}, hosts=1), tmp_path, site=SitePolicy(report={"metrics": allowed}))
     baseline = clients.run(1).baselines[0]
     assert (baseline.metrics.keys(), baseline.confusion is not None) == (names, has_matrix)
 

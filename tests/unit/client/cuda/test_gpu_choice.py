@@ -4,13 +4,13 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from fedjob_client._cuda import choice
+from fedjob_client._gpu import SIMULATOR_VARIABLE
+from fedjob_client._models.softmax import SoftmaxRegression
+from fedjob_client._tasks.trainer_thread import Worker
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.cuda import choice
 from fedjob_client.errors import GpuFailedError, GpuUnavailableError, SettingsError
-from fedjob_client.gpu import SIMULATOR_VARIABLE
-from fedjob_client.models.softmax import SoftmaxRegression
 from fedjob_client.settings import Settings
-from fedjob_client.tasks.trainer_thread import Worker
 from fedjob_protocol.config import Device, Role
 from tests.unit.client.asgi import serving
 from tests.unit.client.builders import a_classification, a_context
@@ -74,7 +74,7 @@ def test_kernels_that_do_not_run_are_named_before_the_job_starts(monkeypatch):
     def fails(*_args, **_kwargs):
         raise RuntimeError("nvvm: no such architecture")
 
-    monkeypatch.setattr("fedjob_client.cuda.gradient.try_out", fails)
+    monkeypatch.setattr("fedjob_client._cuda.gradient.try_out", fails)
     with pytest.raises(GpuUnavailableError, match="the GPU does not work: nvvm: no such architecture"):
         choice.gpu_training(Device.GPU, SoftmaxRegression(), data.train, data.num_classes)
     assert choice.gpu_training(Device.AUTO, SoftmaxRegression(), data.train, data.num_classes) is None
@@ -97,7 +97,7 @@ async def test_simple_training_reports_why_it_cannot_use_a_gpu():
 async def test_a_failed_gpu_ends_the_process_so_that_its_successor_gets_a_new_context(monkeypatch, tmp_path):
     ended = []
     monkeypatch.setenv("FEDJOB_TERMINATION_LOG", str(tmp_path / "termination"))
-    monkeypatch.setattr("fedjob_client.tasks.trainer_thread.exit_now", ended.append)
+    monkeypatch.setattr("fedjob_client._tasks.trainer_thread.exit_now", ended.append)
 
     def train():
         raise GpuFailedError("training on the GPU: a kernel failed while it ran (CUDA error 719)")

@@ -5,9 +5,9 @@ from urllib.error import HTTPError
 
 import pytest
 
+from fedjob_client._gpu import LIBRARY, ask_driver, code_of, named
 from fedjob_client.errors import DataError, GpuFailedError, GpuOutOfMemoryError, GpuUnavailableError
-from fedjob_client.gpu import LIBRARY, ask_driver, code_of, named
-from fedjob_protocol.reasons import Reason
+from fedjob_protocol._codes.reasons import Reason
 
 
 class Library:

@@ -1,7 +1,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedjob_client.cuda.kernels import PARTIAL_BYTES, ROWS_PER_THREAD, max_tiles, rows_per_tile, shape_of
+from fedjob_client._cuda.kernels import PARTIAL_BYTES, ROWS_PER_THREAD, max_tiles, rows_per_tile, shape_of
 
 shapes = st.builds(shape_of, st.integers(1, 2000), st.sampled_from([1, 1, 2, 10, 100]))
 

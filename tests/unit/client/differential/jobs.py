@@ -5,17 +5,18 @@ from typing import Any
 
 import numpy as np
 
-from fedjob_client.local.encoding import EncodedUpdate
-from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.local.training import TrainingProgress
-from fedjob_client.program.service import load_job
+from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.policy import SiteFile, SitePolicy
+from fedjob_client._program.service import load_job
+from fedjob_client._tasks.trainer_thread import Loaded
+from fedjob_client._tasks.training import admit, train_for
+from fedjob_client._training.encoding import EncodedUpdate
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.training import TrainingProgress
 from fedjob_client.settings import Settings
-from fedjob_client.site import Site, SiteFile, permitted
-from fedjob_client.tasks.trainer_thread import Loaded
-from fedjob_client.tasks.training import admit, train_for
-from fedjob_protocol.client_api import TrainTask
+from fedjob_protocol._messages.client_api import TrainTask
+from fedjob_protocol._numerics.tensors import decode
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.tensors import decode
 from tests.unit.client.builders import a_config
 
 URL = "http://127.0.0.1:1/unused"
@@ -32,7 +33,7 @@ def private_config(**values: Any) -> ClientConfig:
     return a_config(**{"privacy": privacy(), "device": "CPU"} | values)
 
 
-def a_site(folder: Path, *, epsilon: float = 8, allow: tuple[str, ...] = (), **entry: Any) -> Site:
+def a_site(folder: Path, *, epsilon: float = 8, allow: tuple[str, ...] = (), **entry: Any) -> SitePolicy:
     """Write 50 patients, and return a policy that demands noise for them."""
     rows = [f"{number % 7},{number % 5 - 2},{number % 2}" for number in range(50)]
     (folder / "patients.csv").write_text("\n".join(["age,marker,outcome", *rows]), encoding="utf-8")
@@ -52,7 +53,7 @@ def started(config: ClientConfig, state: Path | None, *, is_new: bool = True) ->
     return job
 
 
-def joined(site: Site, state: Path, **values: Any) -> Loaded:
+def joined(site: SitePolicy, state: Path, **values: Any) -> Loaded:
     return started(permitted(site, private_config(**{"data": {"name": "patients"}} | values)), state)
 
 

@@ -9,15 +9,15 @@ from collections import Counter
 import numpy as np
 import pytest
 
-from fedjob_client.differential import dense
-from fedjob_client.differential.budget import best_order
-from fedjob_client.differential.errors import BudgetSpentError, LedgerError
-from fedjob_client.differential.ledger import FOLDER, data_ledger, job_ledger
-from fedjob_client.differential.records import proof_of
+from fedjob_client._differential import dense
+from fedjob_client._differential.budget import best_order
+from fedjob_client._differential.errors import BudgetSpentError, LedgerError
+from fedjob_client._differential.ledger import FOLDER, data_ledger, job_ledger
+from fedjob_client._differential.records import proof_of
+from fedjob_client._training.personal import forget_old_jobs
 from fedjob_client.errors import TrainerError, public_message
-from fedjob_client.local.personal import forget_old_jobs
-from fedjob_protocol.privacy import accountant
-from fedjob_protocol.reasons import Reason
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._privacy import accountant
 from tests.support.repository import ROOT
 from tests.unit.client.differential.jobs import a_site, joined, privacy, private_config, started, train_once
 
@@ -177,7 +177,7 @@ def test_the_default_order_loses_no_step_of_full_batches(epsilon):
 SPENDER = """
 import sys
 from pathlib import Path
-from fedjob_client.differential.errors import BudgetSpentError
+from fedjob_client._differential.errors import BudgetSpentError
 from tests.unit.client.differential.jobs import a_site, joined, privacy, train_once
 
 state, uid = Path(sys.argv[1]), sys.argv[2]

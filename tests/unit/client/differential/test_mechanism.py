@@ -5,17 +5,17 @@ from functools import partial
 import numpy as np
 import pytest
 
+from fedjob_client._differential import mechanism
+from fedjob_client._differential.class_weights import warn_of_clipping
+from fedjob_client._differential.dense import clipped_sum
+from fedjob_client._differential.mechanism import GRID_BITS, Mechanism, poisson_batch
+from fedjob_client._differential.support import loop_for
+from fedjob_client._models.model import flat
+from fedjob_client._tables.trainer import prepare
 from fedjob_client.builtin import make_model
-from fedjob_client.differential import mechanism
-from fedjob_client.differential._class_weights import warn_of_clipping
-from fedjob_client.differential.dense import clipped_sum
-from fedjob_client.differential.mechanism import GRID_BITS, Mechanism, poisson_batch
-from fedjob_client.differential.support import loop_for
-from fedjob_client.models.model import flat
-from fedjob_client.tables.trainer import prepare
 from fedjob_client.trainer import TrainConfig
-from fedjob_protocol.privacy.noise import SecretRandom, grid_sensitivity
-from fedjob_protocol.privacy.settings import Differential
+from fedjob_protocol._privacy.noise import SecretRandom, grid_sensitivity
+from fedjob_protocol._privacy.settings import Differential
 from tests.unit.client.differential.jobs import privacy, private_config, started, train_once, vector_of
 from tests.unit.client.differential.test_refusals import a_table_job
 

@@ -5,19 +5,20 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from fedjob_client.differential.errors import UnsupportedError
-from fedjob_client.differential.ledger import FOLDER, data_ledger
+from fedjob_client._differential.errors import UnsupportedError
+from fedjob_client._differential.ledger import FOLDER, data_ledger
+from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.policy import SiteData
+from fedjob_client._policy.policy_file import check_record_rules
+from fedjob_client._program.service import load_job
+from fedjob_client._tasks.evaluations import evaluation_of
+from fedjob_client._tasks.training import initial_for
+from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.errors import RefusedError, SettingsError, public_message
-from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
-from fedjob_client.site import SiteData, permitted
-from fedjob_client.site.policy_file import check_record_rules
-from fedjob_client.tasks.evaluations import evaluation_of
-from fedjob_client.tasks.training import initial_for
 from fedjob_client.trainer import Update
-from fedjob_protocol.client_api import EvaluateTask, InitTask
-from fedjob_protocol.tables.preparation import Feature, Preparation
+from fedjob_protocol._messages.client_api import EvaluateTask, InitTask
+from fedjob_protocol._tables.preparation import Feature, Preparation
 from tests.unit.client.differential.jobs import (
     DESTINATION,
     DIGEST,

@@ -5,7 +5,7 @@ from unittest import mock
 
 import pytest
 
-from fedjob_client.checks.trial import call_once
+from fedjob_client._checks.trial import call_once
 from fedjob_protocol.training import TrainingConfig
 from tests.unit.client.builders import a_config
 

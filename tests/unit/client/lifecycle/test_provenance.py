@@ -12,8 +12,8 @@ from fedjob_client._lifecycle.data_files import DataFiles
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
-from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
-from fedjob_protocol._report_privacy import disclosed
+from fedjob_protocol._messages.report_privacy import disclosed
+from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol.aggregator_api import TrainingReport
 from tests.unit.client.builders import a_config
 

@@ -10,8 +10,8 @@ from unittest import mock
 
 import pytest
 
+from fedjob_client._host.clients import HostedClients
 from fedjob_client.builtin import BuiltinTrainer, make_model
-from fedjob_client.host.clients import HostedClients
 from fedjob_client.settings import Settings
 from tests.support.hosted import a_host_config, alone, initial_model, trained
 from tests.support.repository import ROOT

@@ -11,13 +11,13 @@ import numpy as np
 import pytest
 
 from fedjob_client import randomness
+from fedjob_client._host.clients import HostedClients
 from fedjob_client._lifecycle import keeper
+from fedjob_client._program.service import load_job
 from fedjob_client.errors import Cancelled, TrainerError
-from fedjob_client.host.clients import HostedClients
-from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Stateful, TrainConfig, Update
-from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
+from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol.config import Role
 from tests.support.hosted import a_host_config, assert_same_on_hosts, initial_model, state_files, trained
 

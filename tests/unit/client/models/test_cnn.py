@@ -5,10 +5,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from fedjob_client._models.cnn import Cnn, CnnParameters
+from fedjob_client._models.cnn_compiled import CompiledCnn
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import DataError, SettingsError, TrainerError
-from fedjob_client.models.cnn import Cnn, CnnParameters
-from fedjob_client.models.cnn_compiled import CompiledCnn
 from fedjob_client.trainer import EvalConfig, TrainConfig
 from tests.unit.client.builders import a_classification, a_context, some_images
 

@@ -9,9 +9,9 @@ from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.errors import TrainerError
 from fedjob_client.testing import simulate
 from fedjob_client.trainer import TrainConfig
-from fedjob_protocol.seeds import training_seed
-from fedjob_protocol.strategies.fedavg import FedAvg
-from fedjob_protocol.strategies.scaffold import Scaffold
+from fedjob_protocol._numerics.seeds import training_seed
+from fedjob_protocol.strategies._fedavg import FedAvg
+from fedjob_protocol.strategies._scaffold import Scaffold
 from tests.support.plain_loops import CASES, EPOCHS, SIZES, as_vector, assert_as_in_the_paper, rows_of
 from tests.unit.client.builders import some_images
 

@@ -3,15 +3,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from fedjob_client._models.cnn import Cnn, CnnParameters
+from fedjob_client._models.linear import Gram, LinearRegression, gram_pays
+from fedjob_client._models.logistic import FusedGradient, LogisticRegression
+from fedjob_client._models.mlp import Mlp, MlpParameters
+from fedjob_client._models.softmax import SoftmaxRegression
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import Cancelled, DataError, SettingsError, TrainerError
-from fedjob_client.models.cnn import Cnn, CnnParameters
-from fedjob_client.models.linear import Gram, LinearRegression, gram_pays
-from fedjob_client.models.logistic import FusedGradient, LogisticRegression
-from fedjob_client.models.mlp import Mlp, MlpParameters
-from fedjob_client.models.softmax import SoftmaxRegression
 from fedjob_client.trainer import EvalConfig, TrainConfig
-from fedjob_protocol.builtin import MODELS
+from fedjob_protocol._registry.builtin import MODELS
 from fedjob_protocol.training import Optimizer
 from tests.unit.client.builders import a_classification, a_context, a_regression, some_images
 

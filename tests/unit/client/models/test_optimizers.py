@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
+from fedjob_client._models.linear import LinearRegression
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.models.linear import LinearRegression
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol.training import Optimizer
 from tests.unit.client.builders import a_regression

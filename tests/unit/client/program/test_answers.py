@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from fedjob_client.program._answers import described, undelivered
-from fedjob_client.site._outgoing import round_task
-from fedjob_protocol._step_api import StepView
-from fedjob_protocol.registration import MemberAnswer, MemberRequest
+from fedjob_client._policy.outgoing import round_task
+from fedjob_client._program.answers import described, undelivered
+from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
+from fedjob_protocol._steps.api import StepView
 from tests.unit.client.builders import a_config
 
 BASE = {"round": 3, "digest": "sha256:" + "0" * 64}

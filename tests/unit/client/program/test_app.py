@@ -5,26 +5,26 @@ import threading
 import numpy as np
 import pytest
 
+from fedjob_client._models.linear import LinearRegression
+from fedjob_client._models.softmax import SoftmaxRegression
+from fedjob_client._program.service import load_job
+from fedjob_client._tasks.machine import Task
+from fedjob_client._tasks.trainer_thread import Loaded, Worker
+from fedjob_client._tasks.transfer.aggregator import training_header
+from fedjob_client._training.encoding import evenly_spaced
+from fedjob_client._training.model_files import LoadedModel, read_model_file
+from fedjob_client._training.training import TrainingProgress
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import DataError, SettingsError
-from fedjob_client.local.encoding import evenly_spaced
-from fedjob_client.local.model_files import LoadedModel, read_model_file
-from fedjob_client.local.training import TrainingProgress
-from fedjob_client.models.linear import LinearRegression
-from fedjob_client.models.softmax import SoftmaxRegression
-from fedjob_client.program.service import load_job
 from fedjob_client.settings import THREAD_VARIABLES, Settings, prepare_environment, read_config, set_identity
-from fedjob_client.tasks.machine import Task
-from fedjob_client.tasks.trainer_thread import Loaded, Worker
-from fedjob_client.tasks.transfer import training_header
 from fedjob_client.trainer import EvalConfig
+from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._codes.routes import MAX_JSON_BODY_BYTES, MAX_REPORT_BYTES
+from fedjob_protocol._messages.client_api import TrainTask
+from fedjob_protocol._numerics.tensors import encode
 from fedjob_protocol.aggregator_api import TrainingReport
-from fedjob_protocol.client_api import TrainTask
 from fedjob_protocol.config import Role
-from fedjob_protocol.errors import Refusal
-from fedjob_protocol.routes import MAX_JSON_BODY_BYTES, MAX_REPORT_BYTES
-from fedjob_protocol.tensors import encode
 from tests.unit.client.asgi import serving
 from tests.unit.client.builders import a_classification, a_config, a_context, a_regression
 

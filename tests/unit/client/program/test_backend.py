@@ -4,14 +4,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from fedjob_client.cuda import choice
-from fedjob_client.gpu import SIMULATOR_VARIABLE
-from fedjob_client.program import backend
-from fedjob_client.program.backend import NO_DEVICE, UNTOLD, gpu_use, job_placement
-from fedjob_client.program.lab import SimpleTrainRequest, train_simple
-from fedjob_client.program.service import load_job
+from fedjob_client._cuda import choice
+from fedjob_client._gpu import SIMULATOR_VARIABLE
+from fedjob_client._program import backend
+from fedjob_client._program.backend import NO_DEVICE, UNTOLD, gpu_use, job_placement
+from fedjob_client._program.lab import SimpleTrainRequest, train_simple
+from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
-from fedjob_protocol._gpus import GPUS_VARIABLE
+from fedjob_protocol._runtime.gpus import GPUS_VARIABLE
 from fedjob_protocol.config import Device
 from tests.unit.client.asgi import serving
 from tests.unit.client.builders import a_config

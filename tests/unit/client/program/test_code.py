@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from fedjob_client._program.code import with_code
 from fedjob_client.errors import TrainerError
-from fedjob_client.program.code import with_code
-from fedjob_protocol.code_archive import MAX_UNPACKED_BYTES, digest_of, pack
-from fedjob_protocol.code_settings import ARCHIVE_VARIABLE, DIGEST_VARIABLE, ConfigWithCode
+from fedjob_protocol._user_code.archive import MAX_UNPACKED_BYTES, digest_of, pack
+from fedjob_protocol._user_code.settings import ARCHIVE_VARIABLE, DIGEST_VARIABLE, ConfigWithCode
 
 
 @pytest.fixture

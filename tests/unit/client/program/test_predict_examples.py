@@ -8,11 +8,11 @@ import pytest
 import urllib3
 from PIL import Image
 
-from fedjob_client.program.service import load_job
+from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
-from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import Design, Outcome
-from fedjob_protocol.tensors import encode
+from fedjob_protocol._numerics.tensors import encode
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import Design, Outcome
 from tests.unit.client.asgi import serving
 from tests.unit.client.builders import a_config
 

@@ -11,13 +11,11 @@ from aiohttp.test_utils import RawTestServer
 from pydantic import ValidationError
 from starlette.responses import Response
 
-from fedjob_client.program.registration import IDENTITY_FILE, Membership, call, kept_secret
+from fedjob_client._program.registration import IDENTITY_FILE, Membership, call, kept_secret
+from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError, open_session
 from fedjob_client.settings import Settings, state_folder
-from fedjob_client.tasks.transfer import Transfer, TransferError, open_session
-from fedjob_protocol.concurrency import background
-from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.errors import ErrorCode
-from fedjob_protocol.registration import (
+from fedjob_protocol._codes.errors import ErrorCode
+from fedjob_protocol._messages.registration import (
     MAX_REQUEST_CHARACTERS,
     MAX_REQUESTS,
     MemberRequest,
@@ -26,6 +24,8 @@ from fedjob_protocol.registration import (
     RegisteredAnswer,
     RegisterRequest,
 )
+from fedjob_protocol._runtime.concurrency import background
+from fedjob_protocol.config import ClientConfig
 from tests.support.waiting import async_wait_until
 from tests.unit.client.asgi import serving
 from tests.unit.client.builders import a_config
@@ -97,7 +97,7 @@ class Server:
 
 
 async def test_slow_requests_neither_fill_the_memory_nor_stop_the_polls(outside, monkeypatch):
-    monkeypatch.setattr("fedjob_client.program.registration.SHORTEST_POLL_SECONDS", 0.0)
+    monkeypatch.setattr("fedjob_client._program.registration.SHORTEST_POLL_SECONDS", 0.0)
     server, begun, may_end = Server(), [], asyncio.Event()
 
     async def slow(scope, _receive, _send):

@@ -5,9 +5,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedjob_client.program.lab import SimpleTrainRequest, predict_simple, train_simple
+from fedjob_client._program.lab import SimpleTrainRequest, predict_simple, train_simple
 from fedjob_client.settings import Settings
-from fedjob_protocol.errors import Refusal
+from fedjob_protocol._codes.errors import Refusal
 from tests.unit.client.asgi import serving
 
 

@@ -5,17 +5,17 @@ import math
 import numpy as np
 import pytest
 
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._secure.job import check_own_key, site_identity
+from fedjob_client._secure.updates import TooLargeError, UpdateSum, fits
+from fedjob_client._training.encoding import encode_update
+from fedjob_client._training.personal import KEPT_JOBS
 from fedjob_client.errors import SettingsError
-from fedjob_client.local.encoding import encode_update
-from fedjob_client.local.personal import KEPT_JOBS
-from fedjob_client.secure.job import check_own_key, site_identity
-from fedjob_client.secure.updates import TooLargeError, UpdateSum, fits
-from fedjob_client.site import Site
+from fedjob_protocol._numerics.fixed_point import SUM_LIMIT, fitting
+from fedjob_protocol._numerics.seeds import training_seed
+from fedjob_protocol._registry.builtin import STRATEGIES, implementation
+from fedjob_protocol._tables.csv_columns import hashed
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport
-from fedjob_protocol.builtin import STRATEGIES, implementation
-from fedjob_protocol.csv_columns import hashed
-from fedjob_protocol.fixed_point import SUM_LIMIT, fitting
-from fedjob_protocol.seeds import training_seed
 from fedjob_protocol.strategies.strategy import MeanStrategy
 from tests.support.parties import SECURE, SITES, examples_of, serving, update_of
 from tests.support.proxied_study import audit_lines
@@ -63,7 +63,7 @@ async def test_the_aggregator_refuses_robust_strategies_and_plain_updates(tmp_pa
 async def test_the_reports_of_stored_inputs_reach_the_record_and_the_audit_log(tmp_path, monkeypatch):
     report = TrainingReport(metrics={"loss": 0.25}, notices=("SecretNoise",))
     monkeypatch.setattr(
-        "fedjob_client.tasks.training.train", lambda *_, **__: encode_update(update_of("lake", 1), 9, report)
+        "fedjob_client._tasks.training.train", lambda *_, **__: encode_update(update_of("lake", 1), 9, report)
     )
     async with serving(tmp_path) as server:
         await server.open()
@@ -254,7 +254,7 @@ def test_the_largest_value_fits_and_the_next_does_not(sign):
 
 def test_a_site_notices_a_state_folder_without_its_listed_key(tmp_path):
     keys = {name: site_identity(tmp_path / name).public for name in ("north", "south", "lab")}
-    site = Site.model_validate({"require": {"secureAggregation": {"parties": keys}}})
+    site = SitePolicy.model_validate({"require": {"secureAggregation": {"parties": keys}}})
     site_identity(tmp_path / "other")
     check_own_key(site, tmp_path / "north")
     for folder, found in (("typo", "typo has no key"), ("other", "other has a key that is not among")):

@@ -5,16 +5,15 @@ from functools import reduce
 
 import pytest
 
+from fedjob_client._policy.policy import SecureRule
+from fedjob_client._secure.folder import KEY_FILE, PartyFolder, SealError, kept_secret
+from fedjob_client._secure.inputs import Input
+from fedjob_client._secure.party import Party
 from fedjob_client.errors import RefusedError, SettingsError
-from fedjob_client.secure.folder import KEY_FILE, PartyFolder, SealError, kept_secret
-from fedjob_client.secure.inputs import Input
-from fedjob_client.secure.party import Party
-from fedjob_client.site.policy import SecureRule
+from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._federation.keys import HubIdentity, join_statement, login_statement
-from fedjob_protocol.aggregator_api import SumRule, TrainingReport
-from fedjob_protocol.errors import Refusal
-from fedjob_protocol.privacy.identities import IdentityKey
-from fedjob_protocol.privacy.masks import (
+from fedjob_protocol._privacy.identities import IdentityKey
+from fedjob_protocol._privacy.masks import (
     MasksError,
     removal,
     unmasked_wide,
@@ -23,7 +22,8 @@ from fedjob_protocol.privacy.masks import (
     wide_values,
     with_wide_masks,
 )
-from fedjob_protocol.privacy.secure_api import Purpose, SumName, digest_of, seal_of, signed_part
+from fedjob_protocol._privacy.secure_api import Purpose, SumName, digest_of, seal_of, signed_part
+from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 
 KEYS = [IdentityKey(bytes([index])) for index in range(5)]
 FIRST, SECOND = (SumName(purpose=Purpose.UPDATE, round=1, attempt=attempt) for attempt in (1, 2))

@@ -5,17 +5,17 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from fedjob_client._policy.policy import SecureRule
+from fedjob_client._secure.folder import PartyFolder
+from fedjob_client._secure.handshake import Handshake
+from fedjob_client._secure.party import Party
+from fedjob_client._secure.query_masks import QueryMasks
 from fedjob_client.errors import RefusedError
-from fedjob_client.secure._handshake import Handshake
-from fedjob_client.secure._query_masks import QueryMasks
-from fedjob_client.secure.folder import PartyFolder
-from fedjob_client.secure.party import Party
-from fedjob_client.site.policy import SecureRule
-from fedjob_protocol._query_api import QueryPlan
-from fedjob_protocol._step_api import StepTask
-from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.privacy.identities import IdentityKey
-from fedjob_protocol.privacy.secure_api import digest_of
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._messages.query_api import QueryPlan
+from fedjob_protocol._privacy.identities import IdentityKey
+from fedjob_protocol._privacy.secure_api import digest_of
+from fedjob_protocol._steps.api import StepTask
 
 KEYS = [IdentityKey(bytes([index])) for index in range(4)]
 

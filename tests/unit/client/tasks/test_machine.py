@@ -3,7 +3,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from fedjob_client.tasks.machine import (
+from fedjob_client._tasks.machine import (
     Done,
     Task,
     TrainerFailed,
@@ -12,10 +12,10 @@ from fedjob_client.tasks.machine import (
     advance,
     pause_seconds,
 )
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import Destination, InitTask, TaskState, TrainTask
 from fedjob_protocol.aggregator_api import ModelReference
-from fedjob_protocol.client_api import Destination, InitTask, TaskState, TrainTask
-from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.reasons import Reason
 from fedjob_protocol.training import TrainingConfig
 
 

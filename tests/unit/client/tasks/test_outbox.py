@@ -3,14 +3,14 @@
 import numpy as np
 import pytest
 
-from fedjob_client.local.encoding import encode_update
-from fedjob_client.tasks._delivery import outbox as module
-from fedjob_client.tasks._delivery.outbox import Outbox
-from fedjob_client.tasks.machine import TrainerFailed
-from fedjob_protocol.accumulator import Accumulator
+from fedjob_client._tasks.delivery import outbox as module
+from fedjob_client._tasks.delivery.outbox import Outbox
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client._training.encoding import encode_update
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._numerics.accumulator import Accumulator
+from fedjob_protocol._numerics.tensors import TensorSchema
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport
-from fedjob_protocol.reasons import Reason
-from fedjob_protocol.tensors import TensorSchema
 
 RULE = SumRule(scale_bits=0, weighting="Uniform", participants=4)
 TENSORS = TensorSchema.of_arrays({"w": np.zeros(1, np.float32)})

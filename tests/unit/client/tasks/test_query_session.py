@@ -7,14 +7,14 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from fedjob_client.tasks import _queries
-from fedjob_client.tasks._queries import QueryFailedError, QuerySession
-from fedjob_client.tasks._work import Respondent, _are_equal
-from fedjob_client.tasks.trainer_thread import Worker
-from fedjob_client.tasks.transfer import TransferError
-from fedjob_protocol._query_format import decode_query, encode_query
+from fedjob_client._tasks import queries as _queries
+from fedjob_client._tasks.queries import QueryFailedError, QuerySession
+from fedjob_client._tasks.trainer_thread import Worker
+from fedjob_client._tasks.transfer.aggregator import TransferError
+from fedjob_client._tasks.work import Respondent, _are_equal
+from fedjob_protocol._steps.queries import checked_query
+from fedjob_protocol._steps.query_format import decode_query, encode_query
 from fedjob_protocol.algorithms import Query
-from fedjob_protocol.algorithms._queries import checked_query
 from tests.support.cohorts import cohort, trainers
 
 PAIR = checked_query(Query(2, {"x": [[1, 2]], "none": []}, about="pairs"))

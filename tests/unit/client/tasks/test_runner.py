@@ -11,18 +11,18 @@ from unittest import mock
 import numpy as np
 import pytest
 
-from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.program._hosted import LoadedHost
-from fedjob_client.program.service import Service, load_job
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._program.hosted import LoadedHost
+from fedjob_client._program.service import Service, load_job
+from fedjob_client._tasks.delivery import outbox
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.transfer.aggregator import TransferError
+from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.settings import Settings
-from fedjob_client.site import Site
-from fedjob_client.tasks._delivery import outbox
-from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_client.tasks.transfer import TransferError
 from fedjob_client.trainer import Update
-from fedjob_protocol._step_api import StepTask
-from fedjob_protocol.partial_sums import SumEntries, SumReceipt
-from fedjob_protocol.seeds import training_seed
+from fedjob_protocol._messages.partial_sums import SumEntries, SumReceipt
+from fedjob_protocol._numerics.seeds import training_seed
+from fedjob_protocol._steps.api import StepTask
 from tests.support.waiting import WAIT_SECONDS, async_wait_until
 from tests.unit.client.builders import a_config
 
@@ -159,7 +159,7 @@ async def test_nothing_is_reported_to_an_attempt_that_is_over(process):
 
 
 async def test_the_limits_of_the_site_apply(process):
-    process.steps.site = Site.model_validate({"limits": {"epochsPerRound": 1}})
+    process.steps.site = SitePolicy.model_validate({"limits": {"epochsPerRound": 1}})
     assert ((await process.run()).reason, sorted(process.failed), process.calls) == (
         "RefusedBySite",
         process.clients,

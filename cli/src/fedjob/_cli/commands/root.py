@@ -64,8 +64,8 @@ class Command(click.Command):
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
-            from fedjob_operator.api.problems import nearest_field
-            from fedjob_operator.api.spec import FederatedJobSpec
+            from fedjob_operator._api.problems import nearest_field
+            from fedjob_operator._api.spec import FederatedJobSpec
 
             name = error.option_name.lstrip("-")
             if re.fullmatch(r"(?:n|num)?-?clients", name, re.IGNORECASE):

@@ -24,13 +24,13 @@ from fedjob._cli.commands.options import (
 from fedjob._cli.commands.root import cli
 
 if TYPE_CHECKING:
-    from fedjob_protocol.forkserver import ForkServer
+    from fedjob_protocol._runtime.forkserver import ForkServer
 
 
 @contextmanager
 def _programs() -> Iterator["ForkServer"]:
     """Prepare the start of programs while this one imports its own modules: both take a second."""
-    from fedjob_protocol.forkserver import ForkServer
+    from fedjob_protocol._runtime.forkserver import ForkServer
 
     forks = ForkServer(os.environ)
     forks.prepare()

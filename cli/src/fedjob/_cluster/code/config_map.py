@@ -15,12 +15,12 @@ from fedjob._cluster.client import Cluster
 from fedjob._cluster.doctor import is_allowed
 from fedjob._errors import ClusterError
 from fedjob._observer import warn
-from fedjob_operator.adapters.kube.documents import Kind
-from fedjob_operator.api.spec import CodeSpec
-from fedjob_operator.api.types import Document, dump
-from fedjob_operator.api.v1alpha1 import API_VERSION, JOB_LABEL, KIND
-from fedjob_protocol.code_archive import digest_of, unpack
-from fedjob_protocol.code_settings import ARCHIVE_KEY
+from fedjob_operator._adapters.kube.documents import Kind
+from fedjob_operator._api.spec import CodeSpec
+from fedjob_operator._api.types import Document, dump
+from fedjob_operator._api.v1alpha1 import API_VERSION, JOB_LABEL, KIND
+from fedjob_protocol._user_code.archive import digest_of, unpack
+from fedjob_protocol._user_code.settings import ARCHIVE_KEY
 
 CONFIG_MAPS: Final = Kind("api/v1", "configmaps")
 FILES_ANNOTATION: Final = "fedjob.dev/code-files"

@@ -10,8 +10,8 @@ from fedjob._cluster.client import UNREACHABLE, Cluster
 from fedjob._cluster.doctor import job_settings
 from fedjob._cluster.operators import deployments
 from fedjob._errors import ClusterError
-from fedjob_operator.api.types import Document, as_object, entries
-from fedjob_protocol.code_settings import FLOWER_PACKAGE
+from fedjob_operator._api.types import Document, as_object, entries
+from fedjob_protocol._user_code.settings import FLOWER_PACKAGE
 
 _STOCK: Final = """
     PIL aiohappyeyeballs aiohttp aiosignal annotated_doc annotated_types anyio attr attrs certifi cffi

@@ -22,15 +22,15 @@ from fedjob._cluster.code.state import declares_state
 from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._observer import inform, option, warn
-from fedjob_operator.api.resolve import federation_group, runs_own_code, traits
-from fedjob_operator.api.types import dump
-from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.clients import needs_evaluator
-from fedjob_protocol._imports import Need
-from fedjob_protocol.algorithms._references import module_of
-from fedjob_protocol.code_archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, pack
-from fedjob_protocol.code_settings import dockerfile, entry_modules
-from fedjob_protocol.errors import shortened
+from fedjob_operator._api.resolve import federation_group, runs_own_code, traits
+from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import needs_evaluator
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, pack
+from fedjob_protocol._user_code.imports import Need
+from fedjob_protocol._user_code.settings import dockerfile, entry_modules
 
 SHOWN: Final = 8
 """Files that are named for each reason to leave them out."""

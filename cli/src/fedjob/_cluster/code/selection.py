@@ -9,8 +9,8 @@ from fedjob._cluster.code.exclusions import NAMED_ONLY, Exclusions, Why, is_invi
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._observer import option
-from fedjob_protocol._imports import Need, references
-from fedjob_protocol.code_archive import MAX_UNPACKED_BYTES
+from fedjob_protocol._user_code.archive import MAX_UNPACKED_BYTES
+from fedjob_protocol._user_code.imports import Need, references
 
 _NEEDED = frozenset({Why.DATA, Why.IGNORED, Why.SECRET})
 

@@ -12,28 +12,28 @@ from fedjob_client._baseline.keeping import keep
 from fedjob_client._baseline.outcomes import Outcomes, inner_trainer, with_outcomes
 from fedjob_client._baseline.own_fit import own_fit
 from fedjob_client._baseline.training import lone_models
+from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._tables.example_table import ExampleRows
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.baseline_files import LoneModel
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.training import evaluate
 from fedjob_client.data.dataset import Dataset, Split
-from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.errors import GpuFailedError, one_line
-from fedjob_client.local._alone import LoneModel
-from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.local.training import evaluate
-from fedjob_client.site import Site
-from fedjob_client.tables._example_table import ExampleRows
-from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Array, Trainer
-from fedjob_protocol._baseline import CONFUSION, MAX_DETAILED_CLIENTS, ROC, Baseline
-from fedjob_protocol._patients import (
+from fedjob_protocol._messages.client_api import EvaluateTask, EvaluationView
+from fedjob_protocol._records.local_baseline import CONFUSION, MAX_DETAILED_CLIENTS, ROC, Baseline
+from fedjob_protocol._tables.patients import (
     patient_total,
 )
-from fedjob_protocol.client_api import EvaluateTask, EvaluationView
 
 _log = logging.getLogger(__name__)
 
 
 def with_baseline(
-    job: Loaded, site: Site, model: LoadedModel, task: EvaluateTask, evaluation: Callable[[], EvaluationView]
+    job: Loaded, site: SitePolicy, model: LoadedModel, task: EvaluateTask, evaluation: Callable[[], EvaluationView]
 ) -> EvaluationView:
     """Run the evaluation of the federated model, and add the comparison. A failure of that becomes its problem.
 
@@ -58,7 +58,7 @@ def with_baseline(
 
 
 def _compared(
-    job: Loaded, site: Site, model: LoadedModel, task: EvaluateTask, federated: Evaluated, examples: int | None
+    job: Loaded, site: SitePolicy, model: LoadedModel, task: EvaluateTask, federated: Evaluated, examples: int | None
 ) -> Baseline:
     lone, least = _lone_model(job, model, task.base.round), (job.context.disclosure or Disclosure()).min_cell
     if lone is None or lone.problem:

@@ -10,7 +10,8 @@ import numpy as np
 from fedjob_client._baseline.intervals import Intervals, of_aucs, of_means, of_shares
 from fedjob_client._baseline.outcomes import Outcomes
 from fedjob_client.trainer import Array
-from fedjob_protocol._baseline import (
+from fedjob_protocol._codes.metric_names import is_loss
+from fedjob_protocol._records.local_baseline import (
     MAX_CLASSES,
     MAX_COMPARED_METRICS,
     MAX_ROC_STEPS,
@@ -21,12 +22,11 @@ from fedjob_protocol._baseline import (
     Rocs,
     coarsened,
 )
-from fedjob_protocol._patients import (
+from fedjob_protocol._tables.patients import (
     count_patients,
     patients_by_code,
     rows_for_patients,
 )
-from fedjob_protocol.metric_names import is_loss
 
 _LARGEST: Final = 1e99
 _FIRST: Final = ("loss", "accuracy", "auc", "concordance")

@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from fedjob_client.trainer import Array
-from fedjob_protocol._baseline import Interval
-from fedjob_protocol._study.distributions import critical_value
+from fedjob_protocol._numerics.distributions import critical_value
+from fedjob_protocol._records.local_baseline import Interval
 
 MIN_FOR_MEANS: Final = 30
 """Independent examples. Fewer say too little about the long tail of a loss."""

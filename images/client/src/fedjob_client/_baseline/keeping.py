@@ -2,11 +2,11 @@
 
 from fedjob_client._baseline.kept import KeptRound, rounds_of
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.tables._example_trainer import ExampleTrainer
-from fedjob_protocol._baseline import Baseline
-from fedjob_protocol._models import model_traits
-from fedjob_protocol.tables._keys import value_key
+from fedjob_client._tables.example_trainer import ExampleTrainer
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_protocol._records.local_baseline import Baseline
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._tables.keys import value_key
 
 
 def keep(job: Loaded, model: LoadedModel, number: int, baseline: Baseline) -> None:

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Final
 
 from fedjob_client.errors import DataError, SettingsError
-from fedjob_protocol._baseline import Baseline, Goal
-from fedjob_protocol._durable import write_durably
-from fedjob_protocol.errors import quote, shortened
-from fedjob_protocol.system import retry_while_busy
+from fedjob_protocol._codes.errors import quote, shortened
+from fedjob_protocol._records.local_baseline import Baseline, Goal
+from fedjob_protocol._runtime.system import retry_while_busy
+from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.wire import Answer
 
 COMPARISONS: Final = "_comparisons"

@@ -9,10 +9,10 @@ from typing import Any, Final, TypeVar
 import numpy as np
 
 from fedjob_client._lifecycle.attributes import unwrapped
+from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.builtin import EVALUATION_ROWS, BuiltinTrainer
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import TrainerError
-from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Array, Params, Trainer
 
 Result = TypeVar("Result")
@@ -44,7 +44,7 @@ def inner_trainer(trainer: Trainer) -> Any:
 def with_outcomes(trainer: Trainer, params: Params, evaluate: Callable[[], Result]) -> tuple[Result, Outcomes]:
     """Run an evaluation of ``params``, and return its result with the outcomes, as far as they can be seen."""
     inner = inner_trainer(trainer)
-    if isinstance(inner, _loaded("fedjob_client.torch.trainer", "TorchTrainer")) and "forward" not in vars(inner):
+    if isinstance(inner, _loaded("fedjob_client.torch._trainer", "TorchTrainer")) and "forward" not in vars(inner):
         watcher = vars(inner)["forward"] = _ForwardWatcher(inner)
         try:
             result = evaluate()
@@ -107,7 +107,7 @@ class _ForwardWatcher:
     def __init__(self, trainer: Any) -> None:
         self._trainer, self._forward = trainer, trainer.forward
         self._has_tokens = isinstance(
-            trainer, _loaded("fedjob_client._pretrained.language_model", "LanguageModelTrainer")
+            trainer, _loaded("fedjob_workloads._finetuning.trainers.language_model", "LanguageModelTrainer")
         )
         self._parts: list[tuple[Array, ...] | None] = []
 
@@ -148,5 +148,7 @@ class _ForwardWatcher:
             return Outcomes(values={"loss": first, "accuracy": others[0]}, weights=others[1].astype(np.float64))
         if not others:
             return Outcomes(values={"loss": first})
-        is_pretrained = isinstance(self._trainer, _loaded("fedjob_client._pretrained.classifier", "Classifier"))
+        is_pretrained = isinstance(
+            self._trainer, _loaded("fedjob_workloads._finetuning.trainers.classifier", "Classifier")
+        )
         return _of_classes(first, self._trainer.data.test.y if is_pretrained and not len(others[0]) else others[0])

@@ -4,14 +4,14 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_client.local._alone import LoneModel
-from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.baseline_files import LoneModel
 from fedjob_client.trainer import Params
-from fedjob_protocol._study.fit import SEPARATED
+from fedjob_protocol._tables.fit import FitState
+from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms import State, Totals
-from fedjob_protocol.strategies.newton import Newton
-from fedjob_protocol.tables.fit import FitState
-from fedjob_protocol.tables.summary import Outcome
+from fedjob_protocol.strategies._newton import Newton
+from fedjob_workloads._studies.regression.fit import SEPARATED
 
 MAX_STEPS: Final = 200
 NO_FIT: Final = "its own rows have no fit: "

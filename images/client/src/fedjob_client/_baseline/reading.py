@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, Self
 
 from fedjob_client._baseline.kept import KeptRound
-from fedjob_protocol._baseline import Baseline, ComparedMetric, Confusions, Interval, Rocs
-from fedjob_protocol._verdict import LOST, Finding, caveats, verdict
+from fedjob_protocol._records.baseline_verdict import LOST, Finding, caveats, verdict
+from fedjob_protocol._records.local_baseline import Baseline, ComparedMetric, Confusions, Interval, Rocs
 from fedjob_protocol.wire import Answer
 
 MAX_SHOWN_ROUNDS: Final = 20

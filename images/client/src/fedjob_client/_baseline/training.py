@@ -12,6 +12,10 @@ import numpy as np
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import own_modules
 from fedjob_client._lifecycle.module_state import digests_of
+from fedjob_client._training.baseline_files import LoneModel, LoneModels
+from fedjob_client._training.copies import lent
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.training import all_finite, checked_params, delta_of, trained
 from fedjob_client.errors import (
     Cancelled,
     DataError,
@@ -21,14 +25,10 @@ from fedjob_client.errors import (
     TrainerError,
     one_line,
 )
-from fedjob_client.local._alone import LoneModel, LoneModels
-from fedjob_client.local._copies import lent
-from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.local.training import all_finite, checked_params, delta_of, trained
 from fedjob_client.trainer import Params, TrainConfig
-from fedjob_protocol.client_api import TrainTask
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.seeds import init_seed
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._messages.client_api import TrainTask
+from fedjob_protocol._numerics.seeds import init_seed
 
 WATCHED_ROUNDS: Final = 2
 """A global that is only overwritten shows in the second round: in the first, both trainings give the same values."""

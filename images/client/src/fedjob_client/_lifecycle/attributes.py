@@ -5,10 +5,10 @@ import sys
 from dataclasses import dataclass
 from typing import Any, Final
 
-from fedjob_client._forest import ForestTrainer
+from fedjob_client._training.personal import Personal
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.local.personal import Personal
 from fedjob_client.trainer import Trainer
+from fedjob_workloads._trees.trainer import ForestTrainer
 
 FROZEN: Final = "requires_grad of model"
 """Stands for the flags of a module's parameters, as if they were one attribute."""
@@ -42,8 +42,8 @@ def unwrapped(trainer: Trainer) -> Any:
 
 def keeps_nothing(trainer: Any) -> bool:
     """Return whether a trainer is one of ours that has no state, or stores it itself."""
-    flower = sys.modules.get("fedjob_client.flower.client_app")
-    pretrained = sys.modules.get("fedjob_client._pretrained.trainer")
+    flower = sys.modules.get("fedjob_client.flower._client_app")
+    pretrained = sys.modules.get("fedjob_workloads._finetuning.trainers.pretrained")
     is_built_in = type(trainer) in (BuiltinTrainer, ForestTrainer)
     is_built_in |= isinstance(trainer, getattr(pretrained, "PretrainedTrainer", ()))
     return is_built_in or (flower is not None and type(trainer) is flower.App)
@@ -51,7 +51,7 @@ def keeps_nothing(trainer: Any) -> bool:
 
 def stores_itself(trainer: Any) -> bool | None:
     """Return whether a Flower app has stored a ``context.state``; ``None`` for other trainers."""
-    flower = sys.modules.get("fedjob_client.flower.client_app")
+    flower = sys.modules.get("fedjob_client.flower._client_app")
     return bool(trainer._fedjob_states) if flower and isinstance(trainer, flower.App) else None  # noqa: SLF001 - our own
 
 
@@ -75,7 +75,7 @@ def _with_layers(trainer: Any, base: Any, values: dict[str, Any]) -> Attributes:
     """Add those of the layers, in plain loops: a host does this twice for each training."""
     named = {"self": trainer}
     values = {name: value for name, value in values.items() if name not in base.BOOKKEEPING}
-    own = sys.modules["fedjob_client.torch.trainer"].MODULE_BOOKKEEPING
+    own = sys.modules["fedjob_client.torch._trainer"].MODULE_BOOKKEEPING
     flags, structure = [], []
     lightning = tuple(sys.modules[name].LightningModule for name in LIGHTNING_PACKAGES if name in sys.modules)
     keras_layer = getattr(sys.modules.get("keras"), "Layer", ())
@@ -122,5 +122,5 @@ def _slots(owner: Any) -> list[str]:
 
 
 def _torch_base(trainer: Any) -> Any:
-    module = sys.modules.get("fedjob_client.torch.trainer")
+    module = sys.modules.get("fedjob_client.torch._trainer")
     return module.TorchTrainer if module and isinstance(trainer, module.TorchTrainer) else None

@@ -64,10 +64,12 @@ class BaseCache:
 
     def wrap(self, kind: Any) -> TrainerFactory:
         """Return a factory that uses the cache, if the class is one whose trainings leave the base unchanged."""
-        pretrained = getattr(sys.modules.get("fedjob_client._pretrained.trainer"), "PretrainedTrainer", None)
+        pretrained = getattr(
+            sys.modules.get("fedjob_workloads._finetuning.trainers.pretrained"), "PretrainedTrainer", None
+        )
         if isinstance(kind, partial) and pretrained in getattr(kind.func, "__mro__", ()):
             return partial(self._construct_built_in, kind)
-        base = getattr(sys.modules.get("fedjob_client.torch.trainer"), "TorchTrainer", None)
+        base = getattr(sys.modules.get("fedjob_client.torch._trainer"), "TorchTrainer", None)
         factory: TrainerFactory = kind
         is_plain = base in getattr(kind, "__mro__", ()) and kind.__new__ is object.__new__
         if base is None or not is_plain or kind.shared != "trainable" or kind.train is not base.train:

@@ -14,7 +14,7 @@ from fedjob_client._lifecycle.fingerprints import Snapshot, is_array
 from fedjob_client._lifecycle.generators import States, current_states, set_states
 from fedjob_client._lifecycle.identity import VARIABLES, identity_reads
 from fedjob_client._lifecycle.trainer_cache import TrainerCache, give_context, has_own_code
-from fedjob_client.local.training import announced_examples
+from fedjob_client._training.training import announced_examples
 from fedjob_client.settings import set_identity
 from fedjob_client.trainer import ClientContext
 from fedjob_protocol.config import ClientConfig
@@ -51,7 +51,7 @@ class BlankTrainer:
     """
 
     def __init__(self, kind: type | None, construct: Callable[[int, ClientContext], Any], cache: TrainerCache) -> None:
-        base = getattr(sys.modules.get("fedjob_client.torch.trainer"), "TorchTrainer", None)
+        base = getattr(sys.modules.get("fedjob_client.torch._trainer"), "TorchTrainer", None)
         is_plain = base in getattr(kind, "__mro__", ()) and all(
             getattr(kind, name) is getattr(base, name) for name in ("__new__", "__init__")
         )

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 import xxhash
 
-from fedjob_client.data.reading._catalogs import catalog_locations
+from fedjob_client._datasets.reading.catalogs import catalog_locations
 
 MAX_LISTED_FILES: Final = 100_000
 MAX_READ_FILES: Final = 2000

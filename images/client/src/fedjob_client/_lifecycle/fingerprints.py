@@ -16,10 +16,10 @@ from zipfile import ZipFile
 import numpy as np
 import xxhash
 
+from fedjob_client._datasets.media.examples import LazyExamples
 from fedjob_client._lifecycle.attributes import Attributes
 from fedjob_client._watched import reads_of
 from fedjob_client.data.dataset import Dataset
-from fedjob_client.data.examples import LazyExamples
 from fedjob_client.trainer import ClientContext, TrainConfig
 from fedjob_protocol.config import DataConfig, PartitionConfig
 

@@ -13,10 +13,10 @@ from fedjob_client._lifecycle.pickling import NotStorableError, TooLargeError
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.state_files import NOTHING, Kept, StateFiles, StatesInMemory, Step, is_training
 from fedjob_client._lifecycle.states import ExplicitState, InferredState, TrainerState
+from fedjob_client._training.personal import Store
 from fedjob_client.errors import DataError, one_line
-from fedjob_client.local.personal import Store
 from fedjob_client.trainer import Stateful, Trainer
-from fedjob_protocol.errors import shortened
+from fedjob_protocol._codes.errors import shortened
 
 MAX_BYTES_IN_MEMORY: Final = 64 << 20
 """Largest state of which a client without a folder keeps copies, to repeat a step."""

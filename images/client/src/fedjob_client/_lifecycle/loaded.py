@@ -5,23 +5,23 @@ import os
 from collections.abc import Callable
 from typing import TypeVar
 
+from fedjob_client._differential.tables import check_preparation
 from fedjob_client._lifecycle.generators import current_states, set_states
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
-from fedjob_client._lifecycle.meaning import MeaningTracker
+from fedjob_client._lifecycle.model_signature import MeaningTracker
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.state_files import Step
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.site_cache import SiteCache
 from fedjob_client.data.dataset import Dataset, Split
-from fedjob_client.differential.tables import check_preparation
 from fedjob_client.errors import Cancelled
-from fedjob_client.local._site_cache import SiteCache
-from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.settings import set_identity
-from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.tables.preparation import Preparation
 
 Result = TypeVar("Result")
 

@@ -13,37 +13,37 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final, Self, TypeAlias
 
+from fedjob_client._datasets.csv_order import column_order
+from fedjob_client._datasets.disclosure import OWN_CLIENT
+from fedjob_client._datasets.downloads import local_data
+from fedjob_client._datasets.shared import Results, SharedData
+from fedjob_client._datasets.table import NotSurveyedError
 from fedjob_client._lifecycle.base_cache import BaseCache
 from fedjob_client._lifecycle.generators import AfterImport, FirstStates
 from fedjob_client._lifecycle.identity import hosting_problem, identity_reads
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._lifecycle.meaning import MeaningTracker
+from fedjob_client._lifecycle.model_signature import MeaningTracker
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.state_files import Step
+from fedjob_client._policy.job_policy import mandate_of
+from fedjob_client._policy.mandate import state_name
+from fedjob_client._tables.example_trainer import ExampleTrainer
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.algorithm import import_algorithm
+from fedjob_client._training.baseline_files import ALONE
+from fedjob_client._training.model_files import LoadedModel, read_model_file
+from fedjob_client._training.personal import Folder, Personal, Store
+from fedjob_client._training.training import announced_examples
 from fedjob_client._watched import watched_data
 from fedjob_client.builtin import built_in_factory
-from fedjob_client.data.csv_order import column_order
-from fedjob_client.data.disclosure import OWN_CLIENT
-from fedjob_client.data.downloads import local_data
-from fedjob_client.data.shared import Results, SharedData
-from fedjob_client.data.table import NotSurveyedError
 from fedjob_client.errors import RefusedError, TrainerError
-from fedjob_client.local._algorithm import import_algorithm
-from fedjob_client.local._alone import ALONE
-from fedjob_client.local.model_files import LoadedModel, read_model_file
-from fedjob_client.local.personal import Folder, Personal, Store
-from fedjob_client.local.training import announced_examples
 from fedjob_client.settings import Settings, set_identity
-from fedjob_client.site._job_policy import mandate_of
-from fedjob_client.site._mandate import state_name
-from fedjob_client.tables._example_trainer import ExampleTrainer
-from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory, load_trainer, make_trainer
-from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
+from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
+from fedjob_protocol._tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
-from fedjob_protocol.tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 
 Create: TypeAlias = Callable[[Callable[[], Trainer], ClientContext], Trainer]
 """Runs the construction of a trainer; a host may take one from its cache instead."""

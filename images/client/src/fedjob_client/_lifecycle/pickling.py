@@ -15,7 +15,7 @@ import numpy as np
 from numpy.lib.array_utils import byte_bounds
 from typing_extensions import override
 
-from fedjob_client._lifecycle._released_attributes import upgrade_objects
+from fedjob_client._compat.trainer_attributes import upgrade_objects
 from fedjob_client._lifecycle.fingerprints import Snapshot, is_array, without_callbacks
 from fedjob_client.errors import TrainerError, one_line
 from fedjob_client.randomness import _scrambled, privacy_source

@@ -10,28 +10,28 @@ from pathlib import Path
 from pprint import pformat
 from typing import Final
 
+from fedjob_client._datasets.offer import offer_of
+from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._lifecycle.data_files import MAX_LISTED_FILES, DataFiles
 from fedjob_client._lifecycle.source_code import read_sources
-from fedjob_client.data._offer import offer_of
-from fedjob_client.data.reading.keys import name_key
+from fedjob_client._policy.job_columns import column_filter
+from fedjob_client._policy.job_policy import mandate_of
+from fedjob_client._policy.locks import first_value
 from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
-from fedjob_client.site._job_columns import column_filter
-from fedjob_client.site._job_policy import mandate_of
-from fedjob_client.site._locks import first_value
-from fedjob_client.site._studies import study_in
-from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
-from fedjob_protocol._provenance import Provenance
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._privacy.secure_api import digest_of
+from fedjob_protocol._records.provenance import Provenance
+from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
+from fedjob_protocol._steps.loading import extend_path, offered
+from fedjob_protocol._storage.object_urls import TEST_PATHS
+from fedjob_protocol._tables.summary import Kind
+from fedjob_protocol._user_code.settings import entry_modules
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
-from fedjob_protocol.algorithms._loading import extend_path, offered
-from fedjob_protocol.algorithms._references import module_of
-from fedjob_protocol.builtin import STRATEGIES
-from fedjob_protocol.code_settings import entry_modules
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
-from fedjob_protocol.errors import shortened
-from fedjob_protocol.object_urls import TEST_PATHS
-from fedjob_protocol.privacy.secure_api import digest_of
-from fedjob_protocol.tables.summary import Kind
+from fedjob_workloads._studies.policy import study_in
 
 FOLDER: Final = "_fingerprints"
 """In the state directory."""

@@ -14,7 +14,7 @@ import xxhash
 from typing_extensions import override
 
 from fedjob_client.errors import DataError
-from fedjob_protocol.system import retry_while_busy
+from fedjob_protocol._runtime.system import retry_while_busy
 
 Step: TypeAlias = tuple[int, int]
 """Round, and 0 for the initial model or the training, 1 for the evaluation."""

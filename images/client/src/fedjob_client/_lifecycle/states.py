@@ -8,7 +8,7 @@ from typing import Any, Final
 import xxhash
 from typing_extensions import override
 
-from fedjob_client._lifecycle._released_attributes import renamed_since, with_current_names
+from fedjob_client._compat.trainer_attributes import renamed_since, with_current_names
 from fedjob_client._lifecycle.attributes import attributes_of, put_back
 from fedjob_client._lifecycle.fingerprints import Snapshot
 from fedjob_client._lifecycle.pickling import NotStorableError, dumps, loads, pickled, unpickled

@@ -24,7 +24,7 @@ def give_context(trainer: Any, context: ClientContext) -> None:
 
 def has_own_code(trainer: Any) -> bool:
     """Return whether a `TorchTrainer` has its own loop, or own code that may have changed the data that it holds."""
-    base = sys.modules["fedjob_client.torch.trainer"].TorchTrainer
+    base = sys.modules["fedjob_client.torch._trainer"].TorchTrainer
     inherited = (*_OWN_LOOP, "__init__", "make_loader", "data") if "data" in vars(trainer) else _OWN_LOOP
     return any(getattr(type(trainer), name) is not getattr(base, name) for name in inherited)
 
@@ -81,7 +81,7 @@ class TrainerCache:
 
     def likeness_of(self, trainer: Any) -> bytes | None:
         """Return a digest of all that a training depends on besides the context; ``None`` if that is not known."""
-        module = sys.modules.get("fedjob_client.torch.trainer")
+        module = sys.modules.get("fedjob_client.torch._trainer")
         if module is None or not isinstance(trainer, module.TorchTrainer) or trainer.shared != "all":
             return None
         if isinstance(trainer, Stateful):  # nothing tells whether its other attributes have changed

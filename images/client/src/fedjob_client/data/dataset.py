@@ -13,7 +13,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fedjob_client.errors import DataError
-from fedjob_protocol._patients import (
+from fedjob_protocol._tables.patients import (
     patients_of,
 )
 from fedjob_protocol.config import DataConfig

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
+from fedjob_client._datasets.media.images import ImagesParameters
 from fedjob_client.data import _picture_losses, _png_metadata
 from fedjob_client.data._picture_losses import Conversion, Loss
 from fedjob_client.data.dataset import Array
-from fedjob_client.data.images import ImagesParameters
 from fedjob_client.errors import DataError
 
 if TYPE_CHECKING:

@@ -17,6 +17,6 @@ Both have ``trainer: fedjob_client.flower:App``, with these ``model.parameters``
   strategy gets the arrays of each reply.
 """
 
-from fedjob_client.flower.client_app import App
+from fedjob_client.flower._client_app import App
 
 __all__ = ["App"]

@@ -7,8 +7,8 @@ from argparse import ArgumentParser
 from pathlib import Path
 
 from fedjob_client.errors import explained
-from fedjob_client.flower.manifest import job_of
-from fedjob_protocol.system import FLOWER_NEEDS_FORK, IS_UNIX
+from fedjob_client.flower._manifest import job_of
+from fedjob_protocol._runtime.system import FLOWER_NEEDS_FORK, IS_UNIX
 
 
 def main() -> None:

@@ -15,7 +15,7 @@ dependency of this package; install it yourself.
 `docs/training/tensors.md` says which tensors are shared.
 """
 
-from fedjob_client.torch.proximal import each_step
-from fedjob_client.torch.trainer import Means, TorchTrainer, reproducible
+from fedjob_client.torch._proximal import each_step
+from fedjob_client.torch._trainer import Means, TorchTrainer, reproducible
 
 __all__ = ["Means", "TorchTrainer", "each_step", "reproducible"]

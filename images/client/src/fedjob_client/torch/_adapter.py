@@ -11,8 +11,8 @@ from fedjob_client.data.dataset import seed_everything
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch._construction import attributes_restored
 from fedjob_client.torch._frozen import is_readable
-from fedjob_client.torch.fates import Fate, is_adapter
-from fedjob_protocol.errors import shortened
+from fedjob_client.torch._tensor_roles import Fate, is_adapter
+from fedjob_protocol._codes.errors import shortened
 
 NEGLIGIBLE: Final = 0.01
 """Difference in a row, relative to a typical row. By default, transformers gives new tokens the mean and tiny noise."""

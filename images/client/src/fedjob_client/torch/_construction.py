@@ -7,7 +7,7 @@ from typing import Any
 import torch
 
 from fedjob_client._keras_names import numbered_anew
-from fedjob_client.torch.tensors import fingerprint, tensors_of
+from fedjob_client.torch._tensors import fingerprint, tensors_of
 
 
 def write_marks(model: Any) -> dict[str, object]:

@@ -8,7 +8,7 @@ from typing import Any
 import torch
 
 from fedjob_client._sgd import StepSize, needs_sgd
-from fedjob_client.torch.tensors import from_array
+from fedjob_client.torch._tensors import from_array
 
 
 class CorrectedSteps:

@@ -6,9 +6,9 @@ from typing import Any
 
 import torch
 
-from fedjob_client.torch.tensors import _borrowed, stored_view, to_array
+from fedjob_client.torch._tensors import _borrowed, stored_view, to_array
 from fedjob_client.trainer import Array, Params, check_shapes
-from fedjob_protocol._heap import make_room
+from fedjob_protocol._runtime.heap import make_room
 
 
 class Start:

@@ -9,9 +9,9 @@ from typing import Any, Final
 import numpy as np
 import torch
 
-from fedjob_client.torch.fates import Entry, Fate
-from fedjob_client.torch.tensors import is_dense
-from fedjob_protocol._meaning import SKETCH_SIZE, FrozenSketch, hashed
+from fedjob_client.torch._tensor_roles import Entry, Fate
+from fedjob_client.torch._tensors import is_dense
+from fedjob_protocol._records.model_signature import SKETCH_SIZE, FrozenSketch, hashed
 
 BLOCK: Final = 1 << 18
 """Values that are converted at a time."""

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import torch
 
-from fedjob_client.gpu import requested_gpus
+from fedjob_client._gpu import requested_gpus
 
 _OWN_CHOICE: Final = re.compile(
     r"""cuda:|["']cuda["']\s*,\s*(index\s*=\s*)?\d|\.cuda\(\s*(device\s*=\s*)?\d|\.(to|device)\(\s*\d|device\s*=\s*\d"""

@@ -18,12 +18,12 @@ from typing import Any, TypeVar
 import numpy as np
 import torch
 
+from fedjob_client._gpu import code_of
 from fedjob_client.errors import Cancelled, GpuFailedError, one_line
-from fedjob_client.gpu import code_of
 from fedjob_client.torch._taint import InnerOperations, Taint
-from fedjob_client.torch.fates import lost_error
+from fedjob_client.torch._tensor_roles import lost_error
 from fedjob_client.trainer import ClientContext, EvalConfig, Params, TrainConfig, make_trainer
-from fedjob_protocol.errors import shortened
+from fedjob_protocol._codes.errors import shortened
 
 Result = TypeVar("Result")
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from fedjob_client.errors import Cancelled, ClientError, SettingsError, TrainerError
 from fedjob_client.torch._ranks.messages import Failure, receive, send
-from fedjob_protocol.system import DETACHED, IS_UNIX
+from fedjob_protocol._runtime.system import DETACHED, IS_UNIX
 
 PROGRAM: Final = "fedjob_client.torch._ranks.program"
 WATCH_SECONDS: Final = 0.1
@@ -150,7 +150,15 @@ def _started(rank: int) -> _Child:
     ours, theirs = socket.socketpair()
     with ours, theirs:
         process = subprocess.Popen(  # noqa: S603 - our own program
-            [sys.executable, "-P", "-m", "fedjob_protocol.lifeline", str(os.getpid()), PROGRAM, str(theirs.fileno())],
+            [
+                sys.executable,
+                "-P",
+                "-m",
+                "fedjob_protocol._runtime.lifeline",
+                str(os.getpid()),
+                PROGRAM,
+                str(theirs.fileno()),
+            ],
             stdin=subprocess.DEVNULL,
             stdout=2,  # the client's standard output is for its own parent
             pass_fds=[theirs.fileno()],

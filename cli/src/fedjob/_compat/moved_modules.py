@@ -1,0 +1,58 @@
+"""The module paths of `fedjob` that released programs and stored pickles use."""
+
+from typing import Final
+
+MOVED: Final[dict[str, list[str]]] = {
+    # These modules still exist, and have given some of their names to the listed ones.
+    "fedjob": ["._cli.output", "._errors", "._compat.commands"],
+    ".__main__": [
+        "._cli.commands.options",
+        "._cli.commands.managing",
+        "._cli.commands.preparing",
+        "._cli.commands.results",
+        "._cli.commands.root",
+        "._cli.commands.running",
+        "._engine.security",
+    ],
+    # These modules have no file. With one successor, both paths give the same module object.
+    "._cli.released": ["._compat.commands"],
+    "._results.forecast": ["._results.privacy_forecast"],
+    "._results.privacy": ["fedjob_operator._report.privacy"],
+    ".child": ["._local.processes", "._local.http", "._cli.terminal", "._cli.lab", "._observer"],
+    ".cluster": ["._cli.cluster", "._cluster.submission"],
+    ".describe": ["._results.description", "._cli.describe"],
+    ".doctor": ["._cluster.doctor", "._cli.cluster"],
+    ".engine": ["._engine.listening", "._cli.signals", "._engine.loop"],
+    ".folder": ["._local.folder"],
+    ".init": ["._manifest.flower", "._manifest.template", "._cli.init"],
+    ".kubectl": ["._compat.commands", "._cluster.client", "._cluster.job", "._results.source"],
+    ".logs": ["._local.logs", "._cli.logs", "._compat.commands"],
+    ".manifest": [
+        "._manifest.reading",
+        "fedjob_protocol._storage.yaml_files",
+        "._errors",
+        "._manifest.writing",
+        "._manifest.overrides",
+    ],
+    ".models": ["._cli.models", "._results.models", "._results.card", "._results.verification"],
+    ".page": ["._page"],
+    ".page.data": ["._page.data"],
+    ".page.serve": ["._page.serve", "._cli.page", "._local.folder"],
+    ".partition": ["._results.partition", "._cli.partition"],
+    ".predict": ["._results.inputs", "._cli.predict"],
+    ".progress": ["._results.progress", "._cli.progress", "._cluster.job", "._cli.watch"],
+    ".run": [
+        "._cli.run",
+        "._manifest.checks",
+        "._local.downloads",
+        "._manifest.trial",
+        "._cli.checks",
+        "._local.folder",
+        "._local.logs",
+        "._engine.preparation",
+    ],
+    ".server": ["._engine.sessions", "._engine.server", "._cli.server"],
+    ".show": ["._cli.tables", "._manifest.fields"],
+    ".tracking": ["._results.tracking"],
+}
+"""The modules that hold the names of each path. A leading dot stands for ``fedjob``."""

@@ -1,0 +1,127 @@
+"""The memory that the clients of a job need: assumed, and measured if the machine may be too small for them."""
+
+import os
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from fedjob._engine.preloading import built_in_libraries, libraries_of, shared_libraries
+from fedjob._errors import ProgramError
+from fedjob._local.machine import Machine
+from fedjob._local.processes import BASE_SECONDS, TASK_SECONDS, run_module
+from fedjob._manifest.flower import FLOWER_TRAINER
+from fedjob._manifest.reading import with_layout
+from fedjob._observer import inform
+from fedjob_operator._api.spec import ClientGroup
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import client_config
+from fedjob_operator._core.state.clients import client_group
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._core.steps.rounds import training_config
+from fedjob_protocol._messages.memory_probe import Need, NeedQuestion
+from fedjob_protocol._runtime.system import HAS_FORK_SERVER
+from fedjob_protocol.config import Device
+
+PROGRAM: Final = "fedjob_client._checks.memory_probe"
+FORKED_MEGABYTES: Final = {"numpy": 22, "sklearn": 22, "torch": 160}
+"""Memory of a forked client without its data, by its largest library."""
+SPAWNED_MEGABYTES: Final = {"numpy": 60, "sklearn": 120, "torch": 280}
+"""The same without a fork server."""
+COPIED_BYTES: Final = 100 * 10**6
+"""The part of its imports that a forked client with PyTorch copies as it runs, and its server."""
+AMPLE_BYTES: Final = 2 * 10**9
+"""With so much for each process, a custom trainer is not measured, which takes seconds."""
+AMPLE_FOR_BASE: Final = (4 * 10**9, 10)
+"""The same for a pretrained model: bytes, and a multiple of the base's files."""
+
+
+def process_bytes(libraries: Collection[str], *, is_forked: bool = HAS_FORK_SERVER) -> int:
+    """Estimate the memory of a client process that imports some libraries."""
+    megabytes = FORKED_MEGABYTES if is_forked else SPAWNED_MEGABYTES
+    return max(megabytes.get(name, 0) for name in ("numpy", *libraries)) * 10**6
+
+
+def measured_needs(
+    job: FederatedJob, processes: Mapping[str, int], machine: Machine, home: Path, import_path: str
+) -> dict[str, Need]:
+    """Return the needs of groups that train with PyTorch, by name; none if they have ample room.
+
+    Args:
+        job: The job.
+        processes: Number of processes of each group on this machine, as long as nothing is measured.
+        machine: The machine.
+        home: Start of relative paths.
+        import_path: Folders of the trainers, as in ``PYTHONPATH``.
+    """
+    has_torch = {True: "torch" in libraries_of(job, import_path), False: "torch" in built_in_libraries(job)}
+    groups = [each for each in job.spec.client_groups if processes.get(each.name) and has_torch[bool(each.trainer)]]
+    groups = [each for each in groups if each.trainer != FLOWER_TRAINER]  # its initial model runs the ServerApp
+    if all(group.clients_per_pod for group in groups) or _have_ample_room(job, groups, processes, machine, home):
+        return {}
+    job, by_kind, needs = with_layout(job), dict[object, Need | None](), dict[str, Need]()
+    for entry in job.status.layout:
+        if entry.count and (group := client_group(job, entry.first)) in groups:
+            if (kind := (group.trainer, group.device, group.gpus)) not in by_kind:
+                by_kind[kind] = _measured(job, entry.first, home, import_path)
+            needs |= {group.name: need} if (need := by_kind[kind]) else {}
+    return needs
+
+
+def _have_ample_room(
+    job: FederatedJob, groups: Collection[ClientGroup], processes: Mapping[str, int], machine: Machine, home: Path
+) -> bool:
+    if sum(processes[group.name] for group in groups) < 2:  # there is nothing to choose
+        return True
+    ranks = {group.name: processes[group.name] * max(group.gpus, 1) for group in groups}
+    if 0 < len(machine.gpu_bytes) < sum(ranks[group.name] for group in groups if group.device is not Device.CPU):
+        return False
+    is_doubled = bool(job.spec.training.local_baseline)  # by a second trainer, or at most by the second model
+    needed = sum(ranks[group.name] * AMPLE_BYTES for group in groups if group.trainer)
+    if tuning := sum(ranks[group.name] for group in groups if not group.trainer):
+        if not (base := _base_bytes(str(job.spec.model.parameters.get("base")), home)):
+            return False
+        needed += tuning * (AMPLE_FOR_BASE[0] + AMPLE_FOR_BASE[1] * base)
+    return needed * (2 if is_doubled else 1) <= machine.memory_bytes
+
+
+def _base_bytes(base: str, home: Path) -> int:
+    """Return the size of a base's weights, in a folder or in the hub's cache; 0 if they are not there yet."""
+    with suppress(OSError, RuntimeError):
+        caches = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+        hub = Path(os.environ.get("HF_HUB_CACHE") or Path(os.environ.get("HF_HOME") or caches / "huggingface") / "hub")
+        folders = [home / base, *(hub / f"models--{base.replace('/', '--')}").glob("snapshots/*")]
+        return max(sum(file.stat().st_size for file in folder.glob("*.safetensors")) for folder in folders)
+    return 0
+
+
+def _measured(job: FederatedJob, index: int, home: Path, import_path: str) -> Need | None:
+    group, config = (
+        client_group(job, index),
+        client_config(job, role=PodRole.CLIENT, index=index, trainer_path=import_path),
+    )
+    question = NeedQuestion(
+        config=config.model_copy(update={"privacy": None}),  # nothing leaves the process
+        training=training_config(job, round_number=1, index=index),
+        gpus=group.gpus,
+        libraries=tuple(shared_libraries(job, import_path) if HAS_FORK_SERVER else ["torch"]),
+    )
+    task, text = f"measuring the memory of client {index}", question.model_dump_json(by_alias=True, exclude_none=True)
+    try:
+        done = run_module(
+            PROGRAM, folder=home, task=task, text=text, seconds=TASK_SECONDS if group.trainer else BASE_SECONDS
+        )
+        problem = done.stderr if done.returncode else None
+    except ProgramError as error:
+        problem = str(error)
+    if problem is None:
+        with suppress(ValueError, IndexError):
+            return _with_imports(Need.model_validate_json(done.stdout.splitlines()[-1]))
+    inform(f"note: {task} failed ({problem or 'no answer'}); if memory runs short, set clientsPerPod")
+    return None
+
+
+def _with_imports(need: Need) -> Need:
+    imports, least = COPIED_BYTES if HAS_FORK_SERVER else process_bytes(["torch"]), process_bytes(["torch"])
+    peak, resting = (max(size + imports, least) for size in (need.peak_bytes, need.resting_bytes))
+    return need.model_copy(update={"peak_bytes": peak, "resting_bytes": resting})

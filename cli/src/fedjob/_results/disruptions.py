@@ -1,0 +1,44 @@
+"""Explain the clients that wait for a new pod because the cluster has taken the last one. Pure."""
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from fedjob._cluster.unreported import program_title
+from fedjob._results.remedies import root_cause
+from fedjob_operator._api.types import ConditionType
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.inventory import BEING_STOPPED, NOT_CREATED, STARTING
+from fedjob_protocol._codes.reasons import Reason
+
+_CONTINUES: Final = "The job continues by itself when the new pod is ready."
+_REPLACEMENT: Final = (BEING_STOPPED, NOT_CREATED, STARTING)
+"""The operator's words for the steps from one pod to the next."""
+_OTHER_CLIENT: Final = re.compile(r"clients? \d+(?: to \d+)?: ")
+
+
+def with_disruptions(job: FederatedJob, cause: str, remedy: str) -> tuple[str, str]:
+    """Return the cause and the next step of a job, with the disruptions that its message leaves out."""
+    found = dict(_replacements(job))
+    for bare, explained in found.items():
+        cause = cause.replace(bare, explained) if bare in cause else f"{cause}; {explained}"
+    is_only_waiting = not remedy or root_cause(job.status.reason, cause) is Reason.WAITING_FOR_CLIENTS
+    return cause, _CONTINUES if found and is_only_waiting and not _OTHER_CLIENT.search(cause) else remedy
+
+
+def _replacements(job: FederatedJob) -> Iterator[tuple[str, str]]:
+    """Yield the operator's words about each such client, and the words that explain them."""
+    status = job.status
+    clients = status.condition(ConditionType.CLIENTS_READY)
+    parts = clients.message.split("; ") if clients else []
+    stops = {stop.index: stop for stop in status.stopped_pods or () if stop.role == "client"}
+    # A tally names the disrupted pod until a new one is ready; the list of stops keeps it for longer.
+    tallies = (tally for tally in status.pod_tallies or () if tally.role == "client" and tally.disrupted_pod)
+    for index in (index for tally in tallies for index in tally.indices):
+        stop, title = stops.get(index), program_title(job, "client", index)
+        if stop and stop.is_failure:
+            continue
+        event = "was evicted" if stop and stop.reason == Reason.EVICTED else "lost its pod"
+        for bare in (f"{title}: {step}" for step in _REPLACEMENT):
+            if bare in parts:
+                yield bare, f"{title} {event} and is being replaced; this does not count as a failure"

@@ -1,0 +1,167 @@
+"""Tell what a job with differential privacy would spend, before anything is trained."""
+
+import math
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from typing_extensions import override
+
+from fedjob._errors import DataError
+from fedjob._manifest.reading import with_layout
+from fedjob._observer import inform, warn
+from fedjob._results.partition import count_examples
+from fedjob_operator._api.resolve import clients_per_round, over_select
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.scheduling.selection import select
+from fedjob_operator._core.state.clients import wanted_clients
+from fedjob_operator._core.steps.budget import settings_of
+from fedjob_protocol._privacy.accountant import noise_for, record_steps, rounded_up, spent, trainings_within
+from fedjob_protocol._privacy.settings import Differential, PrivacyUnit
+
+ASSUMED_EXAMPLES: Final = (100, 1000, 10_000, 100_000)
+MAX_RANKS: Final = 10_000_000
+"""Limit of clients times rounds for which the selection is computed; each takes a hash."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outlook:
+    """The spending of the client that spends most."""
+
+    examples: int | None
+    """Its training examples; ``None`` for the unit Client."""
+    trainings: int
+    """Rounds that select it."""
+    epsilon: float
+    """After all rounds, if no budget ended the job."""
+    rounds: int
+    """Rounds after which the job ends with its settings."""
+    needed_noise: float | None
+    """Least ``noiseMultiplier`` with which all rounds fit; ``None`` if there is none."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, repr=False)
+class Forecast:
+    """The budget of a job, if no client drops out or has to train again."""
+
+    unit: PrivacyUnit
+    delta: float
+    max_epsilon: float
+    noise_multiplier: float
+    rounds: int
+    known: Outlook | None
+    """Of all clients, or with the unit Record of those whose examples can be counted here."""
+    assumed: tuple[Outlook, ...] = ()
+    """For the other clients, by their number of examples."""
+
+    def lines(self) -> Iterator[str]:
+        """Yield the forecast as text."""
+        yield (
+            f"differential privacy for {self.unit.lower()}s: noiseMultiplier {self.noise_multiplier:g}, "
+            f"maxEpsilon {self.max_epsilon:g}, delta {self.delta:g}"
+        )
+        if known := self.known:
+            who = "a client" if known.examples is None else f"a client with {known.examples} examples"
+            yield (
+                f"  {self.rounds} rounds spend epsilon {rounded_up(known.epsilon)}, at {who} in {known.trainings} "
+                "of them"
+            )
+            needed = known.needed_noise
+            yield f"  maxEpsilon needs noiseMultiplier {needed:g}" if needed else "  no noise is enough for maxEpsilon"
+        if self.assumed:
+            yield f"  for clients whose examples cannot be counted here, in {self.assumed[0].trainings} rounds:"
+            yield "  examples   epsilon  rounds that fit  noiseMultiplier for all"
+        for row in self.assumed:
+            noise = f"{row.needed_noise:g}" if row.needed_noise else "none"
+            yield f"  {row.examples:>8}  {rounded_up(row.epsilon):>8}  {row.rounds:>15}  {noise:>23}"
+
+    @override
+    def __repr__(self) -> str:
+        return "\n".join(self.lines())
+
+
+class _Client(NamedTuple):
+    examples: int | None
+    rounds: Sequence[int]
+    """The rounds that select it, ascending."""
+
+
+def forecast(job: FederatedJob, home: Path) -> Forecast | None:
+    """Return the forecast of a job whose relative paths start at ``home``; ``None`` without differential privacy."""
+    spec, settings = job.spec, settings_of(job.spec)
+    if settings is None:
+        return None
+    selected = _selections(job)
+    known = [_Client(None, rounds) for rounds in selected.values()]
+    others: set[Sequence[int]] = set()
+    if settings.unit is PrivacyUnit.RECORD:
+        examples = _examples(job, home)
+        known = [_Client(examples[index], rounds) for index, rounds in selected.items() if index in examples]
+        others = {rounds for index, rounds in selected.items() if index not in examples}
+    assumed = ([_Client(count, rounds) for rounds in others] for count in ASSUMED_EXAMPLES if others)
+    return Forecast(
+        unit=settings.unit,
+        delta=settings.delta,
+        max_epsilon=settings.max_epsilon,
+        noise_multiplier=settings.noise_multiplier,
+        rounds=spec.rounds,
+        known=_outlook(spec, settings, known) if known else None,
+        assumed=tuple(_outlook(spec, settings, clients) for clients in assumed),
+    )
+
+
+def tell(found: Forecast) -> None:
+    """Report a forecast, and warn if the budget ends the job early."""
+    for line in found.lines():
+        inform(line)
+    if found.known and (rounds := found.known.rounds) < found.rounds:
+        end = f"ends the job after {rounds} of {found.rounds} rounds" if rounds else "is too small for the first round"
+        remedy = f"raise noiseMultiplier to {noise:g}" if (noise := found.known.needed_noise) else "raise maxEpsilon"
+        warn(f"warning: the privacy budget {end}; for all rounds, {remedy}")
+
+
+def _selections(job: FederatedJob) -> Mapping[int, Sequence[int]]:
+    """Return the rounds of each client that is ever selected; all rounds if there are too many to compute."""
+    spec, clients = job.spec, tuple(wanted_clients(with_layout(job)))
+    count, numbers = clients_per_round(spec) + over_select(spec), range(1, spec.rounds + 1)
+    if count >= len(clients) or len(clients) * spec.rounds > MAX_RANKS:
+        return dict.fromkeys(clients, numbers)
+    found = defaultdict(list)
+    for number in numbers:
+        for index in select(seed=spec.seed, round_number=number, resample=0, candidates=clients, count=count):
+            found[index].append(number)
+    return {index: tuple(rounds) for index, rounds in found.items()}
+
+
+def _examples(job: FederatedJob, home: Path) -> dict[int, int]:
+    """Return the training examples of the clients whose data are here. A member may have others."""
+    groups = wanted_clients(with_layout(job))
+    here = {index for index, group in groups.items() if group.external is None}
+    try:
+        shares = count_examples(job, home)[0].clients if here else ()
+    except DataError:  # the data may be on a cluster
+        return {}
+    return {share.index: share.examples for share in shares if share.index in here}
+
+
+def _outlook(spec: FederatedJobSpec, settings: Differential, clients: Iterable[_Client]) -> Outlook:
+    noise, delta, budget = settings.noise_multiplier, settings.delta, settings.max_epsilon
+    spendings, end, needed = [], spec.rounds, 0.0
+    for examples, rounds in dict.fromkeys(clients):
+        rate, steps = (
+            (1.0, 1) if examples is None else record_steps(examples, spec.training.batch_size, spec.training.epochs)
+        )
+        spendings.append((spent(rate, noise, len(rounds) * steps, delta), len(rounds), examples))
+        # The job ends once any client lacks the budget for another round, even if no later round selects it.
+        reserved = (len(rounds) + (rounds[-1] < spec.rounds)) * steps
+        if spent(rate, noise, reserved, delta) > budget:
+            allowed = trainings_within(rate, noise, steps, delta, budget)
+            end = min(end, rounds[allowed - 1] if allowed else rounds[0] - 1)
+        if not needed or (math.isfinite(needed) and spent(rate, needed, reserved, delta) > budget):
+            needed = noise_for(rate, reserved, delta, budget)
+    epsilon, trainings, examples = max(spendings, key=lambda spending: spending[:2])
+    least = needed if math.isfinite(needed) else None
+    return Outlook(examples=examples, trainings=trainings, epsilon=epsilon, rounds=end, needed_noise=least)

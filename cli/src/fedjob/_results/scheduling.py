@@ -1,0 +1,77 @@
+"""Choose the next step from the scheduler's message. Pure.
+
+The message counts the nodes by the first filter that refused each. Nodes that a late filter refused have passed the
+earlier ones, so the late cause matters, and the taint of a control plane does not. Selectors and the place of a volume
+only rule out nodes where the pod does not belong, so they come after the causes on the remaining nodes.
+"""
+
+import re
+from typing import Final
+
+from fedjob_protocol._codes.reasons import Reason
+
+_PINNED: Final = (
+    r"volume node affinity|PersistentVolume's node|no available volume zone|plugin\(s\) \[[^]]*VolumeBinding"
+)
+_CORDONED: Final = r"were unschedulable"
+_TAINTED: Final = r"\d+ node\(s\) had untolerated taint(?:\(s\)| \{[^}]*\})?"
+_UNCORDON: Final = "`kubectl uncordon NODE`, for which you may need an administrator"
+_REMEDIES: Final = {
+    r"scheduling gates|SchedulingGated": "Wait for the queue to admit the pods; with Kueue: `kubectl get workloads`.",
+    r"the scheduler (\S+) has given": "Check that the scheduler {0} runs, or remove `template.spec.schedulerName`.",
+    r"device class (\S+) does not exist": (
+        "Correct the device class {0} in the pod's resource claim, or ask an administrator to install its driver."
+    ),
+    r"allocate all claims|allocat\w+ devices|(?i:resource ?claim)": (
+        "A resource claim of the pod cannot be allocated. Wait for a free device, or correct the claim's requests; "
+        "see `kubectl describe resourceclaims`."
+    ),
+    r"pods? (?:anti-)?affinity rules": "Relax `podAffinity` or `podAntiAffinity` in `template`, or add nodes.",
+    r"topology spread constraints": "Relax `topologySpreadConstraints` in `template`, or add nodes.",
+    r"find available persistent volumes|enough free storage|non-existent pv": (
+        "No node can provide the pod's volume. Request a smaller one or another StorageClass, or ask an administrator "
+        "for storage; see `kubectl describe pvc`."
+    ),
+    r"max volume count": "The nodes cannot attach more volumes. Wait for other pods to end, or add nodes.",
+    r"ReadWriteOncePod|no available disk": (
+        "Another pod uses a volume that only one pod may use. End that pod, or give each pod its own volume."
+    ),
+    r"Insufficient|Too many pods": "Lower the requests in `template` or `gpus`, or add nodes.",
+    r"free ports": "Remove `hostPort` from `template`, or add nodes.",
+    rf"(?=.*(?:{_PINNED})).*{_CORDONED}": (
+        f"The pod's volume ties it to a node, and a node is cordoned or drained. Open that node again: {_UNCORDON}."
+    ),
+    _PINNED: (
+        "The pod's volume ties it to a node that does not take it. Bring that node back if it is down, or allow the "
+        "pod there with `nodeSelector`, `affinity` or `tolerations` in `template`."
+    ),
+    r"scheduler-enforced node affinity": "Ask an administrator which nodes this scheduler may use.",
+    r"(?=.*untolerated taint).*affinity/selector": (
+        "Correct `nodeSelector`, `affinity` or `tolerations` in `template`; see `kubectl describe nodes`."
+    ),
+    r"affinity/selector|affinity terms conflict|plugin\(s\) \[[^]]*NodeAffinity": (
+        "Correct `nodeSelector` or `affinity` in `template`; see `kubectl get nodes --show-labels`."
+    ),
+    _CORDONED: f"Open a node for pods again: {_UNCORDON}.",
+    r"taint \{node\.kubernetes\.io/([\w-]+)": "A node is {0}. Wait for it, or ask an administrator to repair it.",
+    r"no nodes available": "The cluster has no nodes. Wait for its autoscaler, or ask an administrator.",
+    # Only if all nodes have one: beside a cause that is unknown here, it is most likely that of the control plane.
+    rf"^(?:0/\d+ nodes are available: )?(?:{_TAINTED}, )*{_TAINTED}(?:\.|$)": (
+        "If the pod belongs on a node with a taint, add that to `template.spec.tolerations`. Nodes that are down have "
+        "taints too; see `kubectl describe nodes`."
+    ),
+}
+_REASON: Final = re.compile(rf"(?:{Reason.UNSCHEDULABLE}|{Reason.GPU_UNAVAILABLE}): ")
+_END: Final = re.compile(r"preemption: |; ")
+"""The rest is about evicting other pods, or about another pod of the job."""
+
+
+def scheduling_remedy(cause: Reason, message: str) -> str:
+    """Return the next step for the first pod in a message that has no node."""
+    own = _END.split(_REASON.split(message, maxsplit=1)[-1], maxsplit=1)[0]
+    patterns = _REMEDIES.items() if cause is Reason.UNSCHEDULABLE else ()
+    found = (text.format(*match.groups()) for pattern, text in patterns if (match := re.search(pattern, own)))
+    remedy = next(found, cause.remedy)
+    if re.search(_CORDONED, own) and _UNCORDON not in remedy:
+        return f"{remedy} If a cordoned node would do, open it again: {_UNCORDON}."
+    return remedy

@@ -1,0 +1,21 @@
+"""Commit only updates of clients that agree about their classes and their base, also with those of earlier rounds."""
+
+from collections.abc import Iterable
+
+from fedjob_protocol._records.model_signature import Meaning, Witness, disagreement, witnesses
+from fedjob_protocol._schemas.study_result import site_level
+from fedjob_protocol.aggregator_api import Contribution, RoundRecord
+from fedjob_protocol.algorithms import AlgorithmError
+
+
+class DisagreementError(AlgorithmError):
+    """The mean of the updates would be wrong. The operator puts the names of the sites into the message."""
+
+
+def agreed(last: RoundRecord | None, contributors: Iterable[Contribution]) -> tuple[Witness, ...] | None:
+    """Return `RoundRecord.meanings` for the next round, or raise `DisagreementError`."""
+    told: list[tuple[int, Meaning]] = [(each.client, each) for each in (last.meanings if last else None) or ()]
+    told += [(item.client, item.meaning) for item in sorted(contributors, key=lambda at: at.client) if item.meaning]
+    if message := disagreement(told, site_level):
+        raise DisagreementError(message)
+    return witnesses(told) or None

@@ -1,0 +1,69 @@
+"""Read an upload by elements, which are indexed over the model's tensors in order of names."""
+
+import math
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import groupby
+from typing import TypeAlias
+
+import numpy as np
+
+from fedjob_aggregator._storage.disk import Sink
+from fedjob_protocol._messages.partial_sums import SumEntry
+from fedjob_protocol._numerics.accumulator import Values
+from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.quantization import is_narrow, weighted_pieces
+from fedjob_protocol._numerics.tensors import DType, Header
+
+Elements: TypeAlias = Callable[[int, int], Floats]
+"""Return values of some consecutive elements, given the index of the first and their number."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VerifiedUpload:
+    """An upload that may be folded."""
+
+    header: Header
+    staged: Sink
+    limit: float = math.inf
+    """Largest absolute value that fits into the sums; infinity if all values do."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VerifiedSum:
+    """A partial sum that may be added."""
+
+    entries: tuple[SumEntry, ...]
+    staged: Sink
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MaskedUpload:
+    """A masked input of the right length. Nothing else can be verified."""
+
+    staged: Sink
+
+
+def pieces(upload: VerifiedUpload, begins: Mapping[str, int]) -> Iterator[tuple[int, Values]]:
+    """Yield the float32 values of an update piece by piece, each with the index of its first element.
+
+    Args:
+        upload: An update with exactly the tensors of the model, in float32 and in any order, or a narrow one.
+        begins: `flat_begins` of the model.
+
+    Raises:
+        OSError: The upload cannot be read again.
+    """
+    if any(map(is_narrow, upload.header.schema.tensors)):
+        yield from weighted_pieces(upload.header, upload.staged.blocks)
+        return
+    data_begin = upload.header.data_begin
+    # Tensors that follow one another in the file as well as in the model are read as one.
+    weighted = (item for item in upload.header.placements if item.spec.dtype is DType.F32)
+    for _, run in groupby(weighted, lambda item: begins[item.spec.name] - item.begin // 4):
+        placements = list(run)
+        begin = begins[placements[0].spec.name]
+        for block in upload.staged.blocks(data_begin + placements[0].begin, data_begin + placements[-1].end):
+            values = np.frombuffer(block, dtype="<f4")
+            yield begin, values
+            begin += values.size

@@ -1,0 +1,151 @@
+"""Add the updates of a round to exact sums, for strategies that start from the mean.
+
+Used by the writer alone, one step at a time. Besides the sums it needs a few blocks of memory, whatever the size of the
+model.
+"""
+
+import os
+from collections import deque
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Final
+
+import numpy as np
+
+from fedjob_aggregator._aggregation.accumulator import KernelChoice
+from fedjob_aggregator._aggregation.elements import (
+    MaskedUpload,
+    VerifiedSum,
+    VerifiedUpload,
+    pieces,
+)
+from fedjob_aggregator._aggregation.noising import add_noise
+from fedjob_aggregator._storage.disk import Sink
+from fedjob_protocol._messages.partial_sums import SUM_BYTES, SUM_TYPE
+from fedjob_protocol._numerics.accumulator import Accumulator, Values
+from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.clipping import clipping, fold_scaled
+from fedjob_protocol._numerics.tensors import TensorSchema
+from fedjob_protocol._privacy.masked_arrays import unmask_array
+from fedjob_protocol._privacy.settings import Differential
+from fedjob_protocol._steps.lazy_arrays import flat_begins
+from fedjob_protocol.aggregator_api import Judgement, Verdict
+
+PARALLEL_ELEMENTS: Final = 1 << 18
+"""From this size on, a piece of an update is folded by several threads."""
+MAX_FOLDERS: Final = 4
+"""More threads do not help: these use the whole bandwidth of the memory."""
+
+
+class WeightedSums:
+    """Adds the updates of one attempt after the other to exact sums, for strategies that start from the mean."""
+
+    def __init__(self, schema: TensorSchema, kernels: KernelChoice) -> None:
+        self.schema = schema
+        self.judgements: list[Judgement] = []
+        """Updates that were scaled down."""
+        self._kernels = kernels
+        self._begins = flat_begins(schema)
+        self._accumulator = Accumulator(schema)
+        self._folders_count = min(MAX_FOLDERS, os.cpu_count() or 1)
+        self._folders = ThreadPoolExecutor(max_workers=self._folders_count, thread_name_prefix="fold")
+        self._clip_norm: float | None = None
+        self._scale_bits = 0
+        self._weight = 0
+        self._noise: Differential | None = None
+        self._check = np.zeros(1, dtype=np.int64)
+        """The sum of the masked inputs' last elements."""
+
+    def reset(self, scale_bits: int, clip_norm: float | None, noise: Differential | None) -> None:
+        """Begin an attempt without updates. ``noise`` is differential privacy for clients."""
+        self._noise, self._check = noise, np.zeros(1, dtype=np.int64)
+        self._accumulator.reset()  # touches the memory now, while clients train, not when an update is folded
+        self._clip_norm, self._scale_bits, self._weight = clip_norm, scale_bits, 0
+        self.judgements = []
+
+    def add(self, upload: VerifiedUpload, *, client: int, weight: int) -> None:
+        """Add an update.
+
+        Raises:
+            OSError: It cannot be read again; the attempt is lost.
+        """
+        fold = partial(
+            self._accumulator.fold,
+            self._kernels.current,
+            scale_bits=self._scale_bits,
+            weight=weight,
+            limit=upload.limit,
+        )
+        limit = self._noise.clip_norm if self._noise else self._clip_norm
+        factor, norm = clipping((values for _, values in pieces(upload, self._begins)), limit)
+        self._note_clipped(client, norm)
+        for begin, values in pieces(upload, self._begins):
+            if factor < 1.0:
+                fold_scaled(fold, begin, values, factor)
+            elif values.size < PARALLEL_ELEMENTS:
+                fold(begin, values)
+            else:
+                self._fold_in_parallel(fold, begin, values)
+        self._weight += weight
+
+    def add_sum(self, upload: VerifiedSum, *, weight: int) -> None:
+        """Add the partial sum of a host; ``weight`` is that of all its updates.
+
+        Raises:
+            OSError: It cannot be read again; the attempt is lost.
+        """
+        self._add_integers(upload.staged)
+        for entry in upload.entries:
+            self._note_clipped(entry.client, entry.clipped_norm)
+        self._weight += weight
+
+    def add_masked(self, upload: MaskedUpload) -> None:
+        """Add the masked input of a party.
+
+        Raises:
+            OSError: It cannot be read again; the attempt is lost.
+        """
+        self._add_integers(upload.staged)
+        end = SUM_BYTES * (self.schema.elements + 1)
+        for block in upload.staged.blocks(end - SUM_BYTES, end):
+            self._check += np.frombuffer(block, dtype=SUM_TYPE)
+
+    def unmask(self, seeds: Sequence[str], *, weight: int) -> None:
+        """Remove the self masks, once; ``weight`` is that of all updates. Raises `MasksError`."""
+        unmask_array(self._accumulator.sums, self._check, seeds)
+        self._weight = weight
+
+    def add_noise(self, clients: int) -> None:
+        """Add the attempt's noise, if it has any, once. The mean is then that of a fixed number of clients."""
+        if self._noise is not None:
+            add_noise(self._accumulator.sums, self._noise, self._scale_bits)
+            self._weight = clients
+
+    def _add_integers(self, staged: Sink) -> None:
+        begin = 0
+        for block in staged.blocks(0, SUM_BYTES * self.schema.elements):
+            sums = np.frombuffer(block, dtype=SUM_TYPE)
+            self._accumulator.add(begin, sums)
+            begin += sums.size
+
+    def _note_clipped(self, client: int, norm: float | None) -> None:
+        limit = self._clip_norm
+        if norm is not None and limit is not None:
+            evidence = {"norm": norm, "limit": limit}
+            self.judgements.append(Judgement(client=client, verdict=Verdict.CLIPPED, evidence=evidence))
+
+    def _fold_in_parallel(self, fold: Callable[[int, Values], None], begin: int, values: Values) -> None:
+        """Fold with several threads, each on sums of its own, so that the result does not depend on their number."""
+        part = -(-values.size // self._folders_count)
+        begins = range(0, values.size, part)
+        parts = [values[at : at + part] for at in begins]
+        deque(self._folders.map(fold, [begin + at for at in begins], parts), maxlen=0)
+
+    def mean(self, begin: int, count: int) -> Floats:
+        """Return the mean of some consecutive elements."""
+        return self._accumulator.quotients(begin, count, total_weight=self._weight, scale_bits=self._scale_bits)
+
+    def stop(self) -> None:
+        """Free everything."""
+        self._folders.shutdown(wait=False, cancel_futures=True)

@@ -1,0 +1,75 @@
+"""Read an algorithm's state from a checkpoint, and turn its next state into the data of the next one."""
+
+from collections.abc import Iterator, Mapping
+
+import numpy as np
+
+from fedjob_aggregator._aggregation.elements import VerifiedUpload
+from fedjob_aggregator._storage.checkpoints import CheckpointStore, NewState
+from fedjob_aggregator._storage.disk import read_blocks
+from fedjob_protocol._numerics.tensors import Array
+from fedjob_protocol._steps.checkpoint import restored
+from fedjob_protocol._steps.lazy_arrays import Tensors
+from fedjob_protocol._steps.step import NextCheckpoint, RoundStep
+from fedjob_protocol._storage.job_folder import file_header
+from fedjob_protocol._tables.preparation import preparation_of
+from fedjob_protocol.aggregator_api import STATE_BYTES_KEY, CheckpointInfo, checkpoint_name, state_name
+from fedjob_protocol.algorithms import Algorithm
+
+
+def step_from(store: CheckpointStore, algorithm: Algorithm, number: int, base: CheckpointInfo) -> RoundStep:
+    """Return the step of a round. Only headers are read now.
+
+    Raises:
+        OSError: A file cannot be read.
+        AlgorithmError: The algorithm cannot ask its question.
+    """
+    model, metadata = tensors_in(store, checkpoint_name(base.round), base.bytes)
+    arrays = Tensors.of({})
+    if STATE_BYTES_KEY in metadata:
+        arrays, _ = tensors_in(store, state_name(base.round), int(metadata[STATE_BYTES_KEY]))
+    state, counted = restored(algorithm.traits, number, model, arrays, metadata, preparation_of(metadata))
+    return RoundStep(algorithm, state.replace(statistics=store.statistics()), counted)
+
+
+def tensors_in(store: CheckpointStore, name: str, size: int) -> tuple[Tensors, Mapping[str, str]]:
+    """Return the tensors of a file, which are read on demand, and its metadata."""
+    with store.open(name) as file:
+        header = file_header(file, size)
+    placements = {placement.spec.name: placement for placement in header.placements}
+
+    def read(tensor: str, begin: int, count: int) -> Array:
+        dtype = placements[tensor].spec.dtype
+        first, length = header.data_begin + placements[tensor].begin + dtype.bytes * begin, dtype.bytes * count
+        with store.open(name) as file:
+            (block,) = read_blocks(file, first, first + length, length)
+        return np.frombuffer(block, dtype=dtype.numpy)
+
+    return Tensors(header.schema, read), header.metadata
+
+
+def data_of(tensors: Tensors) -> Iterator[memoryview]:
+    """Yield the data of tensors that have their final type, in the order of `TensorSchema.placements`."""
+    for placement in tensors.schema.placements:
+        for block in tensors.blocks(placement.spec.name):
+            yield block.view(np.uint8).data
+
+
+def files_of(checkpoint: NextCheckpoint) -> tuple[Iterator[memoryview], NewState | None]:
+    """Return the data of the next model, and the file of the algorithm's arrays if it has any."""
+    arrays = checkpoint.arrays
+    return data_of(checkpoint.model), NewState(arrays.schema, data_of(arrays)) if arrays else None
+
+
+def initial_data(upload: VerifiedUpload) -> Iterator[memoryview]:
+    """Yield the data of an uploaded model in the order of `TensorSchema.placements`.
+
+    Raises:
+        OSError: The upload cannot be read again.
+    """
+    header = upload.header
+    placements = {placement.spec.name: placement for placement in header.placements}
+    for target in header.schema.placements:
+        placement = placements[target.spec.name]
+        if placement.begin < placement.end:
+            yield from upload.staged.blocks(header.data_begin + placement.begin, header.data_begin + placement.end)

@@ -1,0 +1,43 @@
+"""The total of one query."""
+
+import numpy as np
+
+from fedjob_aggregator._storage.disk import Sink
+from fedjob_protocol._numerics.accumulator import Sums
+from fedjob_protocol._steps.query_format import count_of
+from fedjob_protocol.algorithms import AlgorithmError, Query
+
+
+class QueryTotal:
+    """Adds answers modulo 2^64. Masks cancel in the total, which their final zero shows."""
+
+    def __init__(self, query: Query) -> None:
+        self._query = query
+        self._sum: Sums | None = None
+        self._error: Exception | None = None
+
+    def add(self, answer: Sink) -> None:
+        """Add an answer of the right length. If the disk or the memory fails, `total` raises that."""
+        try:
+            is_first, at = self._sum is None, 0
+            if self._sum is None:
+                self._sum = np.empty(answer.total_bytes // 8, np.int64)
+            for block in answer.blocks(0, answer.total_bytes):
+                values = np.frombuffer(block, "<i8")
+                if is_first:
+                    self._sum[at : at + values.size] = values
+                else:
+                    self._sum[at : at + values.size] += values
+                at += values.size
+        except (OSError, MemoryError) as error:
+            self._error = error
+
+    def total(self) -> Sums:
+        """Return the sum of all answers; raise `AlgorithmError` if it is garbage."""
+        if self._error is not None:
+            raise self._error
+        assert self._sum is not None
+        count = count_of(self._query)
+        if self._sum[count:].any():
+            raise AlgorithmError("the masks of a query do not cancel: a party had another query or another roster")
+        return self._sum[:count].reshape(self._query.shape)

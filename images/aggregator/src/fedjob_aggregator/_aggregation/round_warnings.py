@@ -1,0 +1,27 @@
+"""Find signs of a doubtful round in its totals, where no single client can see or may tell them."""
+
+from collections.abc import Iterable
+from typing import Final
+
+from fedjob_protocol._steps.lazy_arrays import Tensors
+from fedjob_protocol.algorithms import UPDATE, State, Totals
+from fedjob_protocol.wire import printable
+
+MAX_NAMED_TENSORS: Final = 10
+
+
+def is_zero_total(totals: Totals) -> bool:
+    """Return whether the mean update is zero. Reading ends at the first block that is not."""
+    means = [total for total in totals.values.values() if isinstance(total, Tensors)]
+    return bool(means) and not any(block.any() for mean in means for name in mean for block in mean.blocks(name))
+
+
+def negative_variances(names: Iterable[str], before: State, totals: Totals, after: Tensors) -> tuple[str, ...]:
+    """Return the possible variances that the strategy takes below zero, although the mean of the clients' is not."""
+    mean = totals.values.get(UPDATE)
+    if not isinstance(mean, Tensors):
+        return ()
+    negative = (name for name in names if name in after and (after[name] < 0).any())
+    return tuple(printable(name) for name in negative if (before.model[name] + mean[name] >= 0).all())[
+        :MAX_NAMED_TENSORS
+    ]

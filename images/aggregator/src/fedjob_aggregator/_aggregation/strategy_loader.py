@@ -1,0 +1,67 @@
+"""Create the strategy of a round, and refuse it if it does not fit the round's settings."""
+
+import math
+
+from fedjob_aggregator._aggregation.own_class import OwnClass
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential, secure_aggregation
+from fedjob_protocol._steps.averaging import as_algorithm
+from fedjob_protocol._steps.layout import Layout
+from fedjob_protocol._steps.loading import load
+from fedjob_protocol.aggregator_api import RoundSpec, SumRule, Weighting
+from fedjob_protocol.algorithms import Algorithm
+from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
+from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy, Strategy
+
+
+def load_for_round(spec: RoundSpec, own: OwnClass | None = None) -> Strategy | Algorithm:
+    """Create the strategy of a round.
+
+    Raises:
+        Refusal: ``bad-request``, also if the round could end with fewer updates than the strategy needs.
+    """
+    (own or OwnClass()).check(spec.strategy.name)
+    strategy, name = load(spec.strategy), spec.strategy.name
+    _check_privacy(spec, strategy)
+    if not isinstance(strategy, RobustStrategy) or spec.base is None:
+        return strategy
+    if spec.min_reports < strategy.least_updates:
+        raise Refusal(
+            ErrorCode.BAD_REQUEST,
+            f"strategy {name} needs at least {strategy.least_updates} updates, minReports is {spec.min_reports}",
+        )
+    if isinstance(strategy, ComparingParameters) and spec.clients_per_round > MAX_COMPARED:
+        raise Refusal(
+            ErrorCode.BAD_REQUEST,
+            f"strategy {name} compares at most {MAX_COMPARED} updates, clientsPerRound is {spec.clients_per_round}",
+        )
+    return strategy
+
+
+def _check_privacy(spec: RoundSpec, strategy: Strategy | Algorithm) -> None:
+    name, traits = spec.strategy.name, as_algorithm(strategy).traits
+    if secure_aggregation(spec.privacy) and traits.reads_each_site:
+        found = f"strategy {name} needs each update, which privacy.secureAggregation hides"
+        raise Refusal(ErrorCode.BAD_REQUEST, f"{found}; use a strategy that takes a mean")
+    is_plain_mean = not (traits.has_site_code or traits.reads_each_site) and spec.weighting is Weighting.UNIFORM
+    if differential(spec.privacy, PrivacyUnit.CLIENT) and not is_plain_mean:
+        found = f"differential privacy for clients needs a mean with equal weights, not {name} with {spec.weighting}"
+        raise Refusal(ErrorCode.BAD_REQUEST, f"{found}; use FedAvg with weighting Uniform")
+
+
+def sum_rule(spec: RoundSpec, strategy: Strategy | Algorithm, layout: Layout | None = None) -> SumRule | None:
+    """Return how senders fold their updates; ``None`` if the round needs each one, or closes before all are there."""
+    count = len(spec.participants)
+    is_mean = not (layout.exact.tensors or layout.keeps_updates) if layout else isinstance(strategy, MeanStrategy)
+    takes_sums = spec.has_hosts and is_mean and spec.clients_per_round >= count
+    if not (spec.base and (takes_sums or secure_aggregation(spec.privacy))):
+        return None
+    noise = differential(spec.privacy, PrivacyUnit.CLIENT)
+    limit = noise.clip_norm if noise else strategy.clip_norm if isinstance(strategy, MeanStrategy) else None
+    return SumRule(
+        scale_bits=spec.scale_bits,
+        weighting=spec.weighting,
+        max_weight=spec.max_weight,
+        participants=count,
+        clip_norm=None if limit == math.inf else limit,
+    )

@@ -1,0 +1,194 @@
+"""The command ``fedjob-aggregator``: read the settings, open folder and port, serve until a signal."""
+
+import os
+import secrets
+import socket
+import ssl
+import sys
+from dataclasses import replace
+from pathlib import Path
+from typing import NoReturn
+
+from pydantic import ValidationError
+from starlette.types import ASGIApp
+
+from fedjob_aggregator._app import Settings, create_app, create_service
+from fedjob_aggregator._federation.settings import HubSettings
+from fedjob_aggregator._http.server import AggregatorProtocol, Encrypted
+from fedjob_aggregator._members.groups import Group, open_group
+from fedjob_aggregator._metrics import MetricsRecorder
+from fedjob_protocol._codes.errors import FedJobError, Refusal
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._http.application import describe
+from fedjob_protocol._http.server import HttpServer, open_ports, server_config
+from fedjob_protocol._messages.registration import (
+    EXTERNAL_GROUPS_VARIABLE,
+    REGISTRATION_TOKEN_VARIABLE,
+    ExternalGroups,
+    members_variable,
+    registration_variable,
+)
+from fedjob_protocol._privacy.credentials import AGGREGATOR_KEY_VARIABLE, TOKEN_VARIABLE
+from fedjob_protocol._privacy.tls import PodTls, TlsError
+from fedjob_protocol._runtime.long_variables import long_variable
+from fedjob_protocol._runtime.options import program
+from fedjob_protocol._runtime.process import (
+    EXIT_FATAL,
+    EXIT_USAGE,
+    announce,
+    base_url,
+    exit_now,
+    leave_termination,
+    listen,
+    log_to_stderr,
+    loopback_for,
+    stop_on_signals,
+    utc_now,
+)
+from fedjob_protocol._runtime.system import allow_open_files
+from fedjob_protocol._storage.job_folder import FolderError
+from fedjob_protocol.config import TERMINATION_LOG_VARIABLE
+
+PROGRAM = "fedjob-aggregator"
+EPILOGUE = f"""{TOKEN_VARIABLE} is the credential of the operator, {AGGREGATOR_KEY_VARIABLE} the key with which
+the credentials of all other programs are verified. Without these variables, requests need no credential."""
+HUB_EPILOGUE = f"{TOKEN_VARIABLE} is the credential of the coordinator. Without it, the hub writes one to its folder."
+
+main = program(PROGRAM, epilogue=EPILOGUE)
+
+
+@main.default
+def run(*, options: Settings = Settings()) -> None:
+    """Receive, verify and combine the updates of federated rounds; commit and serve the models.
+
+    Once it serves, it prints one line of JSON with its address; logs go to standard error. SIGTERM stops it cleanly. It
+    serves one job, or none: then POST /aggregate and the page at / still work.
+    """
+    log_to_stderr(options.log_level)
+    token = os.environ.get(TOKEN_VARIABLE) or None
+    groups = _groups(options.max_clients, is_job=token is not None and not options.sessions)
+    key = os.environ.get(AGGREGATOR_KEY_VARIABLE) or None
+    authority, tls = _pod_tls(options)
+    settings = replace(options, token=token, key=key, groups=groups, authority=authority)
+    metrics = MetricsRecorder()
+    listening = open_ports(PROGRAM, settings, metrics.registry, _open_to_all(settings))
+    serve(settings, listening, metrics, tls)
+
+
+@main.command(help_epilogue=HUB_EPILOGUE)
+def hub(*, options: HubSettings) -> None:
+    """Run a federation's hub, which registers sites, admits jobs and forwards the sites' requests to the jobs.
+
+    Once it serves, it prints one line of JSON with the address for the coordinator. SIGTERM stops it cleanly.
+    """
+    from fedjob_aggregator._federation.server import HubServer  # noqa: PLC0415 - aiohttp takes a while to import
+
+    log_to_stderr(options.log_level)
+    allow_open_files()
+    try:
+        with stop_on_signals(lambda: exit_now(0)):  # it may wait for the folder's lock
+            server = HubServer(options, os.environ, lambda url: announce(PROGRAM, url, secrets.token_hex(8)))
+    except FolderError as error:
+        _give_up(error.reason, str(error), EXIT_FATAL)
+    except (OSError, Refusal) as error:
+        _give_up(Reason.VOLUME_UNAVAILABLE, f"cannot use the folder {options.folder}: {error}", EXIT_FATAL)
+    except FedJobError as error:
+        _give_up(Reason.INVALID_SPEC, str(error), EXIT_USAGE)
+    server.http.run([server.admin_socket])
+    exit_now(0)
+
+
+def _give_up(reason: Reason, problem: str, code: int) -> NoReturn:
+    if os.environ.get(TERMINATION_LOG_VARIABLE):
+        leave_termination(os.environ, reason, problem)
+    sys.stderr.write(f"{PROGRAM}: {problem}\n")
+    exit_now(code)
+
+
+def _pod_tls(settings: Settings) -> tuple[str | None, ssl.SSLContext | None]:
+    """Return the job's authority and the context to serve with, if this is a pod with TLS; exit if they are invalid."""
+    try:
+        found = PodTls.read(os.environ)
+        context = None if found is None else found.serving()
+    except TlsError as error:
+        _refuse(str(error))
+    if found is None:
+        if settings.require_tls and settings.tls_cert is None:
+            problem = f"spec.privacy demands TLS, but there is no certificate to listen on {settings.host} with"
+            _refuse(f"{problem}; give one with --tls-cert, or listen on 127.0.0.1 behind a proxy that adds TLS")
+        return None, None
+    if settings.tls_cert is not None:
+        _refuse("--tls-cert cannot be used in a pod with privacy.tls, which has its own certificate; remove it")
+    return found.authority, context
+
+
+def _refuse(problem: str) -> NoReturn:
+    leave_termination(os.environ, Reason.INVALID_SPEC, problem)
+    exit_now(EXIT_USAGE)
+
+
+def _open_to_all(settings: Settings) -> str | None:
+    """Describe the access that needs no credential, and how to prevent it; ``None`` if there is none."""
+    if settings.token is None:
+        return f"anyone may use it without {TOKEN_VARIABLE}"
+    if any(group.token is None and not group.has_names for group in settings.groups):
+        return f"anyone may register without {REGISTRATION_TOKEN_VARIABLE}"
+    return None
+
+
+def _groups(max_clients: int, *, is_job: bool) -> tuple[Group, ...]:
+    """Return the groups that may register: in a job the clients of its external groups, otherwise every client."""
+    text = os.environ.get(EXTERNAL_GROUPS_VARIABLE)
+    if not text and is_job:
+        return ()
+    if not text:
+        return (open_group(max_clients, token=os.environ.get(REGISTRATION_TOKEN_VARIABLE) or None),)
+    try:
+        groups = ExternalGroups.model_validate_json(long_variable(os.environ, EXTERNAL_GROUPS_VARIABLE)).groups
+    except ValueError as error:
+        found = describe(error) if isinstance(error, ValidationError) else error
+        sys.stderr.write(f"{PROGRAM}: {EXTERNAL_GROUPS_VARIABLE}: {found}\n")
+        exit_now(EXIT_USAGE)
+    accepted = []
+    for position, group in enumerate(groups):
+        token, folder = (os.environ.get(name(position)) for name in (registration_variable, members_variable))
+        accepted.append(Group(external=group, token=token or None, tokens=Path(folder) if folder else None))
+    return tuple(accepted)
+
+
+def serve(
+    settings: Settings, listening: socket.socket, metrics: MetricsRecorder, tls: ssl.SSLContext | None = None
+) -> None:
+    """Serve until a signal, then end the process. Earlier requests wait in the socket."""
+    boot_id = secrets.token_hex(8)
+    try:
+        with stop_on_signals(lambda: exit_now(0)):  # large checkpoints take a while to be verified
+            service = create_service(settings, boot_id=boot_id, wall_clock=utc_now, metrics=metrics)
+    except FolderError as error:
+        sys.stderr.write(f"{PROGRAM}: {error}\n")
+        leave_termination(os.environ, error.reason, str(error))
+        exit_now(EXIT_FATAL)
+
+    encrypted, plain = None, listening
+    if settings.tls_cert is not None:  # the operator's requests do not leave the machine
+        encrypted = Encrypted(listening, settings.tls_cert, settings.tls_key or settings.tls_cert)
+        plain = listen(loopback_for(settings.host), 0)
+
+    renewing = []  # the event loop keeps no reference to a task
+
+    async def started() -> None:
+        if encrypted is not None:
+            renewing.append(await encrypted.serve(server))
+        announce(PROGRAM, base_url(plain, has_tls=tls is not None), boot_id)
+
+    async def stopping() -> None:
+        service.stop()
+
+    app: ASGIApp = create_app(settings, service)
+    if settings.replica is not None:
+        from fedjob_aggregator._http.forwarding import Forwarding  # noqa: PLC0415 - aiohttp takes a while to import
+
+        app = Forwarding(app, settings.key, service.leader_url, settings.authority)
+    server = HttpServer(server_config(app, AggregatorProtocol, tls=tls), started=started, stopping=stopping)
+    server.run([plain])
+    exit_now(0)  # cuts off a commit that is being written: the one before it counts, as after any crash

@@ -1,0 +1,106 @@
+"""The routes of the coordinator's port."""
+
+from typing import Final, TypeVar
+
+from fastapi import APIRouter
+from pydantic import TypeAdapter, ValidationError
+from starlette.requests import Request
+from starlette.responses import Response
+
+from fedjob_aggregator._federation.admin_service import AdminService
+from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, described_as
+from fedjob_aggregator._federation.files import receive
+from fedjob_aggregator._federation.settings import NAME_RULE
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
+from fedjob_protocol._federation import routes
+from fedjob_protocol._federation.admin_api import Announcement, FederationView, JobView, Members
+from fedjob_protocol._federation.catalogue import Catalogue
+from fedjob_protocol._federation.jobs import JobFile
+from fedjob_protocol._federation.names import Label
+from fedjob_protocol._federation.site_api import Invitation
+from fedjob_protocol._http.application import answer, described, parameter, read_message, wait_seconds, while_connected
+from fedjob_protocol.wire import Identifier
+
+TAG: Final = "coordinator's port"
+_LABEL: Final = TypeAdapter[str](Label)
+_UID: Final = TypeAdapter[str](Identifier)
+_FILE: Final = TypeAdapter(JobFile)
+
+T = TypeVar("T")
+
+
+def federation_routes(service: AdminService) -> APIRouter:
+    """Return the routes that manage sites and keys."""
+    router, site = APIRouter(tags=[TAG]), parameter("site", "path", "Name of the site.", kind="string")
+
+    @router.get(routes.FEDERATION_PATH, **described(FederationView))
+    async def get_federation(_request: Request) -> Response:
+        """Return the sites and jobs. Every route of this port needs the header `Fedjob-Token`."""
+        return answer(service.view())
+
+    @router.get(routes.CATALOGUE_PATH, **described(Catalogue))
+    async def get_catalogue(_request: Request) -> Response:
+        """Return the offers of the sites."""
+        return answer(service.catalogue())
+
+    @router.put(routes.SITES_PATH, **described(FederationView, takes=Members))
+    async def set_sites(request: Request) -> Response:
+        """List these sites, and remove all others."""
+        service.keep_only((await read_message(request, Members)).names)
+        return answer(service.view())
+
+    @router.delete(routes.SITE_PATH, **described(FederationView, parameters=[site]))
+    async def remove_site(request: Request) -> Response:
+        """Remove a site, with its key, invitation and offer."""
+        service.remove(_part(request, "site", _LABEL, NAME_RULE))
+        return answer(service.view())
+
+    @router.post(routes.INVITATION_PATH, **described(Invitation, parameters=[site]))
+    async def invite(request: Request) -> Response:
+        """List a site and return its invitation, which replaces an unused one."""
+        return answer(service.invite(_part(request, "site", _LABEL, NAME_RULE)))
+
+    @router.post(routes.AUTHORITY_PATH, **described(FederationView))
+    async def rotate(_request: Request) -> Response:
+        """Replace the hub's key and authority. The old ones sign the new ones."""
+        service.rotate()
+        return answer(service.view())
+
+    return router
+
+
+def job_routes(service: AdminService) -> APIRouter:
+    """Return the routes by which an operator announces its jobs."""
+    router = APIRouter(tags=[TAG])
+    wait = parameter("wait", "query", "Seconds to wait for another tag than `seen`, at most 60.")
+    seen = parameter("seen", "query", "Tag of the last answer.", kind="string")
+
+    @router.put(routes.JOB_PATH, **described(JobView, takes=Announcement, parameters=[JOB, wait, seen]))
+    async def announce(request: Request) -> Response:
+        """Announce a job or renew its lease, and return the decisions of its sites."""
+        uid = _part(request, "job", _UID, "use its metadata.uid")
+        told, tag = await read_message(request, Announcement), request.query_params.get("seen")
+        return answer(await while_connected(request, service.announce(uid, told, tag, wait_seconds(request))))
+
+    @router.delete(routes.JOB_PATH, **described_as(None, parameters=[JOB]))
+    async def delete_job(request: Request) -> Response:
+        """Forget a job. Its sites can still fetch its results, or learn that it has failed."""
+        service.delete(request.path_params["job"])
+        return Response(status_code=204)
+
+    @router.put(routes.FILE_PATH, **described(JobView, body={"content": BYTES}, parameters=[JOB, FILE]))
+    async def put_file(request: Request) -> Response:
+        """Store a file for the sites of an announced job."""
+        uid, name = request.path_params["job"], _part(request, "file", _FILE, f"use one of {', '.join(JobFile)}")
+        await receive(service.state, uid, name, request.stream())
+        return answer(service.job(uid))
+
+    return router
+
+
+def _part(request: Request, name: str, kind: TypeAdapter[T], remedy: str) -> T:
+    text = request.path_params[name]
+    try:
+        return kind.validate_python(text)
+    except ValidationError:
+        raise Refusal(ErrorCode.BAD_REQUEST, f"{quote(text)} cannot name a {name}; {remedy}") from None

@@ -1,0 +1,146 @@
+"""The requests of the coordinator. Each method raises `Refusal`."""
+
+import asyncio
+import logging
+import secrets
+from collections.abc import Iterable
+
+from fedjob_aggregator._federation.admission import Grant
+from fedjob_aggregator._federation.files import fetch_model
+from fedjob_aggregator._federation.jobs import HubJob
+from fedjob_aggregator._federation.state import HubState
+from fedjob_aggregator._federation.tls import PublicTls
+from fedjob_aggregator._federation.views import job_view, listed
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, shortened
+from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._federation.admin_api import Announcement, FederationView, JobView
+from fedjob_protocol._federation.catalogue import Catalogue
+from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol._federation.site_api import INVITATION_TIME, MAX_JOBS, Invitation
+from fedjob_protocol._runtime.concurrency import cancel_all, wait_while
+
+_log = logging.getLogger(__name__)
+
+
+class AdminService:
+    """Serves the operator and the commands of ``fedjob``; ``tls`` is that of the public port."""
+
+    def __init__(self, state: HubState, tls: PublicTls | None) -> None:
+        self.state, self._tls = state, tls
+        self._fetching: dict[str, asyncio.Task[str | None]] = {}
+
+    def view(self) -> FederationView:
+        """Describe the federation."""
+        state, identity = self.state, self.state.keyring.identity
+        members, now = state.with_contacts(), state.timing.wall_clock()
+        return FederationView(
+            name=identity.federation,
+            id=identity.id,
+            url=identity.url,
+            version=__version__,
+            authority=state.keyring.authority.certificate if self._tls and self._tls.is_own else None,
+            sites=tuple(members.view(site, now, is_connected=site in state.connected) for site in members.sites),
+            jobs=tuple(self.job(job.uid) for job in listed(job for job in state.jobs.values() if not job.is_deleted)),
+        )
+
+    def job(self, uid: str) -> JobView:
+        """Describe a job."""
+        state = self.state
+        return job_view(state.job(uid), state.members, state.connected, state.grants.get(uid, Grant()).busy)
+
+    def catalogue(self) -> Catalogue:
+        """Return the offers of the sites that a job has by default."""
+        state = self.state
+        offers = {name: state.offer_of(name) for name, site in state.members.sites.items() if not site.has_left}
+        return Catalogue(federation=state.keyring.identity.federation, sites=offers)
+
+    def keep_only(self, names: Iterable[str]) -> None:
+        """List these sites, and remove all others."""
+        state, before = self.state, self.state.members
+        state.save_members(before.keep_only(names))
+        for site in sorted(before.sites.keys() ^ state.members.sites.keys()):
+            state.log("site removed" if site in before.sites else "site listed", site=site, list=state.members.number)
+        state.settle()
+
+    def remove(self, site: str) -> None:
+        """Remove a site. An unknown name is refused, since a typing error would leave the site in."""
+        names = list(self.state.members.sites)
+        if site not in names:
+            known = shortened(names, 20) or "none"
+            raise Refusal(ErrorCode.NOT_FOUND, f"the federation has no site {site}; its sites: {known}")
+        self.keep_only(name for name in names if name != site)
+
+    def invite(self, site: str) -> Invitation:
+        """Return a new invitation, of which only the hash is kept."""
+        state, secret, now = self.state, secrets.token_urlsafe(32), self.state.timing.wall_clock()
+        state.save_members(state.members.invite(site, secret, now))
+        state.log("site invited", site=site)
+        state.settle()
+        # Only the log remembers a site that was removed.
+        has_joined = site in state.members.joined or state.folder.has_logged("site joined", site)
+        return Invitation(
+            hub=state.keyring.identity,
+            site=site,
+            secret=secret,
+            expires_at=now + INVITATION_TIME,
+            has_joined_before=has_joined,
+        )
+
+    def rotate(self) -> None:
+        """Replace the hub's key and authority."""
+        self.state.save_keyring(self.state.keyring.rotate(), "authority replaced")
+        if self._tls:
+            self._tls.renew(self.state)
+
+    async def announce(self, uid: str, told: Announcement, seen: str | None, seconds: float) -> JobView:
+        """Record a job and renew its lease; wait for a view that the caller has not seen."""
+        state = self.state
+        self._record(uid, told)
+        self._fetch(uid, told)
+
+        def has_no_news() -> bool:
+            state.check_running()
+            self._check_fetch(uid)
+            return self.job(uid).tag == seen
+
+        await wait_while(has_no_news, state.job_changed[uid], min(seconds, state.timing.lease_seconds / 2))
+        return self.job(uid)
+
+    def delete(self, uid: str) -> None:
+        """Forget a job, if it is known."""
+        if job := self.state.jobs.get(uid):
+            self.state.save_job(job.delete(self.state.timing.wall_clock()))
+            self.state.settle()
+
+    async def close(self) -> None:
+        """Cancel the downloads of models."""
+        await cancel_all(list(self._fetching.values()))
+
+    def _record(self, uid: str, told: Announcement) -> None:
+        state, now = self.state, self.state.timing.wall_clock()
+        if told.state is JobState.ACTIVE and sum(job.uid != uid for job in state.active_jobs()) >= MAX_JOBS:
+            raise Refusal(ErrorCode.UNAVAILABLE, f"the hub has {MAX_JOBS} active jobs, its limit; wait for one to end")
+        if (job := state.jobs.get(uid)) is None:
+            turn = max((other.turn for other in state.jobs.values()), default=0) + 1
+            job = HubJob(uid=uid, turn=turn, announced_at=now, changed_at=now, analysis=told.analysis)
+        state.save_job(job.announce(told, now))
+        state.renewed_at[uid] = state.timing.clock()
+        state.settle()
+
+    def _fetch(self, uid: str, told: Announcement) -> None:
+        """Fetch a model in the background, since that may take longer than any request."""
+        if not self.state.jobs[uid].lacks_model:
+            if outdated := self._fetching.pop(uid, None):
+                outdated.cancel()
+        elif told.model and uid not in self._fetching:
+            authority = told.model.authority or (told.aggregator.authority if told.aggregator else None)
+            changed = self.state.job_changed[uid]
+            self._fetching[uid] = asyncio.create_task(fetch_model(self.state, uid, told.model, authority))
+            self._fetching[uid].add_done_callback(lambda _: changed.set())
+
+    def _check_fetch(self, uid: str) -> None:
+        """Report a failed download once; the next announcement starts another."""
+        if uid in self._fetching and self._fetching[uid].done() and (cause := self._fetching.pop(uid).result()):
+            problem = f"the hub cannot fetch the model of job {self.state.job(uid).name}: {cause}"
+            _log.warning("%s", problem)
+            raise Refusal(ErrorCode.UNAVAILABLE, problem)

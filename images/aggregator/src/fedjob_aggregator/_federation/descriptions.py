@@ -1,0 +1,21 @@
+"""Parts of the OpenAPI document that both ports share."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from starlette.responses import Response
+
+from fedjob_protocol._federation.jobs import JobFile
+from fedjob_protocol._http.application import described, parameter
+
+JOB: Final = parameter("job", "path", "Unique id of the job.", kind="string")
+FILE: Final = parameter("file", "path", f"One of {', '.join(JobFile)}.", kind="string")
+BYTES: Final = {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}
+
+
+def described_as(content: Mapping[str, Any] | None, **arguments: Any) -> dict[str, Any]:
+    """Describe a route whose answer is not a message; ``None`` if it is empty."""
+    status = 200 if content else 204
+    route = described(None, status=status, **arguments)
+    route["openapi_extra"]["responses"][str(status)]["content"] = dict(content or {})
+    return route | {"response_class": Response}

@@ -1,0 +1,85 @@
+"""Receive the files of jobs, from the coordinator or from an aggregator, without holding them in memory."""
+
+import asyncio
+import hashlib
+import os
+import secrets
+from collections.abc import AsyncIterator
+from functools import partial
+from http import HTTPStatus
+from typing import IO, Final
+
+import aiohttp
+from starlette.requests import ClientDisconnect
+
+from fedjob_aggregator._federation.folder import storing
+from fedjob_aggregator._federation.state import HubState
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.routes import TOKEN_HEADER
+from fedjob_protocol._federation.jobs import FileInfo, JobFile
+from fedjob_protocol._messages.client_api import ModelOrigin
+from fedjob_protocol._privacy.tls import TlsError, verified
+from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES
+
+MAX_REPORT_BYTES: Final = 64 << 20
+IDLE_SECONDS: Final = 60.0
+BLOCK_BYTES: Final = 1 << 20
+
+
+async def receive(state: HubState, uid: str, name: JobFile, blocks: AsyncIterator[bytes], limit: int = 0) -> None:
+    """Store a file of a job durably, or raise `Refusal`. Without a limit, that of its kind applies."""
+    job = state.job(uid)
+    limits = {JobFile.CODE: MAX_ARCHIVE_BYTES, JobFile.MODEL: job.analysis.config.max_model_bytes}
+    scratch = state.folder.scratch / f"hub-{secrets.token_hex(8)}"
+    with storing():
+        try:
+            with open(scratch, "wb", opener=partial(os.open, mode=0o600)) as file:  # noqa: ASYNC230 - it is empty
+                info = await _copy(blocks, file, name, limit or limits.get(name, MAX_REPORT_BYTES))
+            now = state.job(uid)
+            if now.digest != job.digest or (job.has_ended and not now.has_ended):
+                raise Refusal(ErrorCode.UNAVAILABLE, f"job {job.name} has changed while {name} arrived; send it again")
+            if (new := now.add_file(info)) is not now:
+                scratch.replace(state.folder.file(uid, info))
+                state.save_job(new)
+        finally:
+            scratch.unlink(missing_ok=True)
+    state.settle()
+
+
+async def _copy(blocks: AsyncIterator[bytes], file: IO[bytes], name: JobFile, limit: int) -> FileInfo:
+    digest, size = hashlib.sha256(), 0
+    while (block := await _next_block(blocks, name)) is not None:
+        if (size := size + len(block)) > limit:
+            raise Refusal(ErrorCode.TOO_LARGE, f"{name} has more than {limit} bytes, which is its limit")
+        digest.update(block)
+        await asyncio.to_thread(file.write, block)
+    file.flush()
+    await asyncio.to_thread(os.fsync, file.fileno())
+    return FileInfo(name=name.value, digest=f"sha256:{digest.hexdigest()}", size=size)
+
+
+async def _next_block(blocks: AsyncIterator[bytes], name: JobFile) -> bytes | None:
+    try:
+        async with asyncio.timeout(IDLE_SECONDS):
+            return await anext(blocks, None)
+    except (OSError, aiohttp.ClientError, ClientDisconnect) as error:
+        raise Refusal(ErrorCode.TRUNCATED, f"{name} did not arrive whole; send it again") from error
+
+
+async def fetch_model(state: HubState, uid: str, origin: ModelOrigin, authority: str | None) -> str | None:
+    """Store the final model of a job; return the cause if that fails."""
+    timeout = aiohttp.ClientTimeout(connect=IDLE_SECONDS, sock_read=IDLE_SECONDS)
+    headers = {TOKEN_HEADER: origin.token} if origin.token else {}
+    try:
+        async with (
+            aiohttp.ClientSession(timeout=timeout, headers=headers, read_bufsize=BLOCK_BYTES) as session,
+            session.get(**verified(origin.model_url, authority), allow_redirects=False) as response,
+        ):
+            if response.status != HTTPStatus.OK:
+                return f"the aggregator answers with status {response.status}"
+            await receive(state, uid, JobFile.MODEL, response.content.iter_any(), origin.max_model_bytes)
+    except Refusal as refusal:
+        return refusal.detail
+    except (OSError, aiohttp.ClientError, TlsError) as error:
+        return str(error) or type(error).__name__
+    return None

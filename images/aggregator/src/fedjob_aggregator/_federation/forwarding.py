@@ -1,0 +1,157 @@
+"""Forward the requests of a job's members to its aggregator. Only listed routes and headers pass."""
+
+import asyncio
+import logging
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from http import HTTPStatus
+from typing import Final
+
+import aiohttp
+from starlette.requests import Request
+from starlette.types import Message, Receive, Scope, Send
+
+from fedjob_aggregator._http.passing import SILENCE_SECONDS, Upstreams
+from fedjob_aggregator._http.proxy import Forwarded
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
+from fedjob_protocol._federation.routes import MEMBERS_ROOT, SITE_HEADER
+from fedjob_protocol._http.application import problem
+
+MAX_BODY_BYTES: Final = 1 << 20
+"""Members send larger uploads in pieces."""
+MAX_OPEN_REQUESTS: Final = 64
+"""Of one member. It needs fewer than 20; the others are for connections that have died without a sign."""
+
+_WORD: Final = "[A-Za-z0-9_-]{1,64}"
+_ROUTES: Final = {
+    "POST": [routes.REGISTER_PATH],
+    "GET": [routes.MODEL_PATH, routes.MODEL_STATE_PATH, routes.QUERY_PATH],
+    "PUT": [
+        routes.CLIENTS_PATH + r"(?:\?wait=[0-9.]{1,16})?",
+        routes.ANSWER_PATH,
+        routes.UPDATE_PATH,
+        routes.FAILURE_PATH,
+        routes.PARTY_READY_PATH,
+        routes.MASKED_PATH,
+        routes.QUERY_PATH,
+    ],
+}
+_ROOT: Final = MEMBERS_ROOT.format(job="([A-Za-z0-9_][A-Za-z0-9._-]{0,62})")
+_TARGETS: Final = {
+    method: re.compile(f"{_ROOT}({re.sub('{[a-z_]+}', _WORD, '|'.join(paths))})") for method, paths in _ROUTES.items()
+}
+"""Patterns of path and query as they were sent. No route has a dot or a percent sign, so none is ambiguous."""
+_REQUEST_HEADERS: Final = re.compile("fedjob-(?!site$|peer$)[a-z-]+|content-(type|length|encoding)|(if-)?range")
+_ANSWER_HEADERS: Final = re.compile(b"fedjob-[a-z-]+|content-(type|length|range)|accept-ranges|etag")
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Passage:
+    """The way of one member to the aggregator of its job."""
+
+    url: str
+    authority: str | None
+    """Of the pod that `url` names, if the job has TLS."""
+    token: str = field(repr=False)
+    """For the member's registration."""
+
+
+class Forwarder:
+    """The application for all paths below ``/jobs/``.
+
+    Args:
+        admit: Returns the passage for a job's id and a member's pass, or raises `Refusal`. It is asked again for each
+            block of an answer, so a site that is removed gets nothing more.
+    """
+
+    def __init__(self, admit: Callable[[str, str], Passage]) -> None:
+        self._admit = admit
+        self._upstreams: Upstreams | None = None
+        self._open: Counter[str] = Counter()
+
+    async def close(self) -> None:
+        """Close the connections to aggregators."""
+        if self._upstreams is not None:
+            await self._upstreams.close()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Forward a request, or refuse it."""
+        request, answer = Request(scope, receive), None
+        try:
+            job, target = _target(scope)
+            shown = _pass_of(request)
+            answer = _Answer(send, partial(self._admit, job, shown))
+            passage = self._admit(job, shown)
+            with self._counted(shown):
+                await self._forward(request, passage, target, answer)
+        except Refusal as refusal:
+            if answer is None or not answer.has_begun:
+                await problem(refusal)(scope, receive, send)
+        except (aiohttp.ClientError, TimeoutError) as error:  # the server closes the connection; the member resumes
+            _log.info("the answer to %s broke off: %r", quote(scope["path"]), error)
+
+    @contextmanager
+    def _counted(self, shown: str) -> Iterator[None]:
+        if self._open[shown] >= MAX_OPEN_REQUESTS:
+            raise Refusal(ErrorCode.UNAVAILABLE, f"this member has {MAX_OPEN_REQUESTS} open requests; try again")
+        self._open[shown] += 1
+        try:
+            yield
+        finally:
+            self._open[shown] -= 1
+            if not self._open[shown]:
+                del self._open[shown]
+
+    async def _forward(self, request: Request, passage: Passage, target: str, send: Send) -> None:
+        if (length := int(request.headers.get("Content-Length", "0"))) > MAX_BODY_BYTES:
+            raise Refusal(ErrorCode.TOO_LARGE, f"the body has {length} bytes, the hub's limit is {MAX_BODY_BYTES}")
+        headers = {name: value for name, value in request.headers.items() if _REQUEST_HEADERS.fullmatch(name)}
+        if target == routes.REGISTER_PATH:
+            headers[routes.TOKEN_HEADER.lower()] = passage.token
+        self._upstreams = self._upstreams or Upstreams()
+        url, name = passage.url.rstrip("/") + target, "the job's aggregator"
+        forwarded = partial(Forwarded, request.method, url, headers, authority=passage.authority, name=name)
+        await self._upstreams.pass_on(request, forwarded, send)
+
+
+class _Answer:
+    """Passes an answer on for as long as its member is admitted."""
+
+    def __init__(self, send: Send, check: Callable[[], object]) -> None:
+        self.has_begun = False
+        self._send, self._check = send, check
+
+    async def __call__(self, message: Message) -> None:
+        is_start = message["type"] == "http.response.start"
+        if is_start or message["body"]:
+            self._check()
+        if is_start:
+            if HTTPStatus.MULTIPLE_CHOICES <= message["status"] < HTTPStatus.BAD_REQUEST:
+                raise Refusal(ErrorCode.UNAVAILABLE, "the address of the job's aggregator answers with a redirect")
+            message["headers"] = [header for header in message["headers"] if _ANSWER_HEADERS.fullmatch(header[0])]
+            self.has_begun = True
+        async with asyncio.timeout(SILENCE_SECONDS):
+            await self._send(message)
+
+
+def _target(scope: Scope) -> tuple[str, str]:
+    """Return the job of a request, and its path and query at the aggregator."""
+    query, pattern = scope["query_string"], _TARGETS.get(scope["method"])
+    asked = (scope["raw_path"] + (b"?" + query if query else b"")).decode("latin-1")
+    if pattern is None or (match := pattern.fullmatch(asked)) is None:
+        raise Refusal(ErrorCode.NOT_FOUND, f"{scope['method']} {quote(asked)} is not a route of members")
+    return match[1], match[2]
+
+
+def _pass_of(request: Request) -> str:
+    if shown := request.headers.get(SITE_HEADER):
+        return shown
+    remedy = "upgrade fedjob-client, ask the coordinator for an invitation, and run `fedjob-client join`"
+    raise Refusal(ErrorCode.BAD_TOKEN, f"this is the hub of a federation, and {SITE_HEADER} is missing: {remedy}")

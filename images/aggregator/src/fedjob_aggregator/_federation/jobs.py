@@ -1,0 +1,268 @@
+"""A job at a hub: its announcements, the decisions of its sites, and who may fetch which file. Time is an argument."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from functools import cached_property
+from typing import Final
+
+from fedjob_aggregator._federation.admission import Demand
+from fedjob_aggregator._federation.membership import Membership
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._federation.admin_api import Announcement, Upstream
+from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._federation.jobs import Decision, FileInfo, JobFile, JobState, Verdict
+from fedjob_protocol._federation.keys import KeyList
+from fedjob_protocol._federation.units import unit_conflicts
+from fedjob_protocol._privacy.settings import secure_aggregation
+
+HUB_VERDICTS: Final = frozenset({Verdict.NOT_JOINED, Verdict.UNANSWERED, Verdict.REMOVED})
+_OUT: Final = frozenset({Verdict.REJECTED, Verdict.REMOVED})
+FILES_TIME: Final = timedelta(days=7)
+"""Time after its end for which a job keeps its files, and longer while a site lacks its results."""
+JOB_TIME: Final = timedelta(days=90)
+"""Time for which a job is kept after it has ended or paused."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SiteDecision:
+    """The latest decision of a site."""
+
+    decision: Decision
+    since: int
+    """As in the site's enrolment."""
+    approved: str | None = None
+    """The analysis whose results it gets: approved before the job's end, and not rejected until then."""
+    has_results: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class HubJob:
+    """A job. A change returns the new value, or raises `Refusal`."""
+
+    uid: str
+    turn: int
+    """Its place in the order of first announcements."""
+    announced_at: datetime
+    changed_at: datetime
+    """Start of its state."""
+    analysis: JobScope
+    term: int = 0
+    state: JobState = JobState.ACTIVE
+    message: str = ""
+    aggregator: Upstream | None = None
+    model: str | None = None
+    """Digest of the final model."""
+    keys: KeyList | None = None
+    """The list at its first admission."""
+    held: frozenset[str] = frozenset()
+    begun: frozenset[str] = frozenset()
+    """The sites that were ever admitted."""
+    without_offer: frozenset[str] = frozenset()
+    other_units: Mapping[str, str] = field(default_factory=dict)
+    """The sites whose columns do not fit those of the others, each with the reason."""
+    decisions: Mapping[str, SiteDecision] = field(default_factory=dict)
+    files: Mapping[JobFile, FileInfo] = field(default_factory=dict)
+    is_pruned: bool = False
+    """True once its files are deleted. They stay listed for the operator, which would send them again."""
+    is_deleted: bool = False
+    """True if it is only kept for sites that have yet to hear of its end."""
+
+    @cached_property
+    def digest(self) -> str:
+        """The digest of its analysis."""
+        return self.analysis.digest
+
+    @cached_property
+    def _pinned_digest(self) -> str | None:
+        return self.keys.digest if self.keys else None
+
+    @cached_property
+    def _needed_keys(self) -> Mapping[str, str] | None:
+        is_secure = secure_aggregation(self.analysis.config.privacy) is not None
+        return self.keys.parties if self.keys and is_secure and not self.has_ended else None
+
+    @property
+    def name(self) -> str:
+        """Its name, for people."""
+        return self.analysis.config.job_name
+
+    @property
+    def has_ended(self) -> bool:
+        """True if it is complete or has failed."""
+        return self.state in {JobState.COMPLETE, JobState.FAILED}
+
+    @property
+    def lacks_model(self) -> bool:
+        """True if the hub has yet to fetch the final model."""
+        return self.model is not None and JobFile.MODEL not in self.files
+
+    @property
+    def stored(self) -> Mapping[JobFile, FileInfo]:
+        """The files that are on disk."""
+        return {} if self.is_pruned else self.files
+
+    @property
+    def results(self) -> tuple[FileInfo, ...]:
+        """Model and reports. They appear together, so that no site takes a part for the whole."""
+        if self.state is not JobState.COMPLETE or JobFile.MODEL not in self.files:
+            return ()
+        return tuple(info for name, info in self.stored.items() if name is not JobFile.CODE)
+
+    def keys_digest(self, members: Membership) -> str:
+        """Return the list of keys that decisions must name."""
+        return self._pinned_digest or members.keys_digest
+
+    def decision_of(self, site: str, members: Membership) -> SiteDecision | None:
+        """Return a site's decision, unless an earlier holder of its name has made it."""
+        found, own = self.decisions.get(site), members.joined.get(site)
+        return found if found and own and found.since == own.since else None
+
+    def verdict(self, site: str, members: Membership) -> tuple[Verdict, str]:
+        """Return where a site stands, and why."""
+        if site not in members.sites or members.sites[site].has_left:
+            return Verdict.REMOVED, f"it {members.absence(site)}"
+        if site not in members.joined:
+            return Verdict.NOT_JOINED, ""
+        if self._needed_keys is not None and self._needed_keys.get(site) != members.joined[site].key:
+            return (
+                Verdict.REMOVED,
+                "its key is not in the list with which the job's secure aggregation began; start a new job",
+            )
+        return self._own_verdict(site, members)
+
+    def _own_verdict(self, site: str, members: Membership) -> tuple[Verdict, str]:
+        found = self.decision_of(site, members)
+        decision = found.decision if found and found.decision.analysis == self.digest else None
+        if decision and decision.verdict is Verdict.REJECTED:  # whatever the keys are
+            return decision.verdict, decision.message
+        if site in self.other_units:
+            return Verdict.REFUSED, self.other_units[site]
+        if site in self.without_offer and (decision is None or decision.verdict is Verdict.APPROVED):
+            return Verdict.UNANSWERED, "its agent has not published its offer"
+        if decision is None or decision.keys != self.keys_digest(members):
+            return Verdict.UNANSWERED, ""
+        if decision.verdict is Verdict.AWAITING_KEYS and decision.keys != members.keys_digest:
+            return Verdict.REFUSED, "the job began with a list of keys that it can no longer confirm; start a new job"
+        return decision.verdict, decision.message
+
+    def approves(self, site: str, members: Membership) -> bool:
+        """Return whether a site approves this analysis, with these keys."""
+        return self.verdict(site, members)[0] is Verdict.APPROVED
+
+    def runs_at(self, site: str, members: Membership) -> bool:
+        """Return whether a site is to run its member."""
+        return site in self.held and self.approves(site, members)
+
+    def needs_key_of(self, site: str, members: Membership) -> bool:
+        """Return whether a site takes part, or may still enter the job's secure sums with its present key."""
+        is_listed = self._needed_keys is not None and site in self.analysis.sites
+        return site in self.held or (is_listed and self.verdict(site, members)[0] not in _OUT)
+
+    def demand(self, members: Membership) -> Demand:
+        """Return the facts that its admission depends on."""
+        approving = frozenset(site for site in self.analysis.sites if self.approves(site, members))
+        return Demand(uid=self.uid, min_sites=self.analysis.min_sites, approving=approving, held=self.held)
+
+    def files_for(self, site: str, members: Membership, *, accepts_code: bool) -> tuple[FileInfo, ...]:
+        """Return the files that one of its sites may fetch."""
+        found, code = self.decision_of(site, members), self.stored.get(JobFile.CODE)
+        results = self.results if found and found.approved == self.digest else ()
+        return (code, *results) if code and accepts_code else results
+
+    def owes(self, site: str, members: Membership) -> bool:
+        """Return whether a site has yet to fetch the results."""
+        found = self.decision_of(site, members)
+        return bool(found and not found.has_results and found.approved == self.digest and self.results)
+
+    def announce(self, told: Announcement, now: datetime) -> "HubJob":
+        """Apply an announcement."""
+        _check(told, self.term)
+        job = self
+        if told.analysis.digest != self.digest:
+            job = _without_results(replace(job, analysis=told.analysis, held=frozenset()))
+        job = job.enter(told.state, told.message, now)
+        if told.state is JobState.COMPLETE and told.model and told.model.digest != job.model:
+            files = {name: info for name, info in job.stored.items() if info.name != JobFile.MODEL}
+            job = replace(_with_files(job, files), model=told.model.digest)
+        aggregator = told.aggregator if told.state is JobState.ACTIVE else None
+        return replace(job, term=told.term, aggregator=aggregator, is_deleted=False)
+
+    def enter(self, state: JobState, message: str, now: datetime) -> "HubJob":
+        """Change the state. The message of an active job is dropped: each new one would wake all its sites."""
+        job = replace(self, message="" if state is JobState.ACTIVE else message)
+        if state is self.state:
+            return job
+        job = replace(job, state=state, changed_at=now, held=frozenset(), aggregator=None)
+        # Reports arrive before the job's end is announced, and its lease may end in between.
+        keeps_results = state is JobState.COMPLETE or (state is JobState.PAUSED and not self.has_ended)
+        return job if keeps_results else _without_results(job)
+
+    def delete(self, now: datetime) -> "HubJob":
+        """Hide it from the coordinator, and end it for the sites."""
+        job = self if self.has_ended else self.enter(JobState.FAILED, "the coordinator has deleted the job", now)
+        return replace(job, is_deleted=True)
+
+    def decide(self, site: str, decision: Decision, members: Membership) -> "HubJob":
+        """Record a site's decision; return this same object if it is known."""
+        before = self.decision_of(site, members)
+        approved = before.approved if before else None
+        if not self.has_ended and decision.verdict in {Verdict.APPROVED, Verdict.REJECTED}:
+            approved = decision.analysis if decision.verdict is Verdict.APPROVED else None
+        has_results = bool(before and before.has_results)
+        if self.results:
+            has_results = decision.has_results and approved == self.digest
+        since = members.enrolment(site).since
+        new = SiteDecision(decision=decision, since=since, approved=approved, has_results=has_results)
+        return self if new == before else replace(self, decisions={**self.decisions, site: new})
+
+    def compare(self, offers: Mapping[str, SiteOffer | None]) -> "HubJob":
+        """Note the sites whose units differ or are unknown. No site can see that itself."""
+        missing = frozenset(site for site, offer in offers.items() if offer is None)
+        return replace(self, without_offer=missing, other_units=unit_conflicts(self.analysis, offers, self.begun))
+
+    def add_file(self, info: FileInfo) -> "HubJob":
+        """List a file, if it is the one that was announced."""
+        name = JobFile(info.name)
+        wanted = {JobFile.CODE: self.analysis.code, JobFile.MODEL: self.model}.get(name, info.digest)
+        if wanted is None:
+            raise Refusal(ErrorCode.BAD_REQUEST, f"job {self.name} has no {name}; announce its digest first")
+        if wanted != info.digest:
+            raise Refusal(ErrorCode.DIGEST_MISMATCH, f"{name} has {info.digest}, but {wanted} was announced")
+        return self if self.files.get(name) == info else _with_files(self, {**self.stored, name: info})
+
+    def prune(self, members: Membership, now: datetime) -> "HubJob | None":
+        """Return what is kept of it."""
+        age = now - self.changed_at
+        if self.state is not JobState.ACTIVE and age >= JOB_TIME:
+            return None
+        if not self.has_ended or age < FILES_TIME or any(self.owes(site, members) for site in self.decisions):
+            return self
+        return None if self.is_deleted else replace(self, is_pruned=True)
+
+
+def _without_results(job: HubJob) -> HubJob:
+    code = job.stored.get(JobFile.CODE)
+    files = {JobFile.CODE: code} if code and code.digest == job.analysis.code else {}
+    return replace(_with_files(job, files), model=None)
+
+
+def _with_files(job: HubJob, files: Mapping[JobFile, FileInfo]) -> HubJob:
+    decisions = {site: replace(each, has_results=False) for site, each in job.decisions.items()}
+    return replace(job, files=files, decisions=decisions, is_pruned=False)
+
+
+def _check(told: Announcement, term: int) -> None:
+    sites = told.analysis.sites
+    if told.term < term:
+        found = f"term {told.term} is over: the job was announced in term {term}"
+        remedy = "if it was restored from a backup and runs nowhere else, restart it until it has reached that term"
+        raise Refusal(ErrorCode.STALE_TERM, f"{found}; {remedy}")
+    if len(set(sites)) < len(sites):
+        raise Refusal(ErrorCode.BAD_REQUEST, "analysis.sites: a site is listed twice")
+    if told.analysis.min_sites > len(sites):
+        problem = f"the job needs {told.analysis.min_sites} sites, but lists {len(sites)}"
+        raise Refusal(ErrorCode.BAD_REQUEST, f"analysis.minSites: {problem}")
+    if told.model and told.model.digest is None:
+        raise Refusal(ErrorCode.BAD_REQUEST, "model.digest is missing; the hub verifies the model with it")

@@ -1,0 +1,81 @@
+"""Challenges, and the credentials of agents and members. Nothing is remembered about a caller without a site's key."""
+
+import hmac
+import secrets
+from collections.abc import Callable
+from typing import Final
+
+from fedjob_aggregator._federation.jobs import HubJob
+from fedjob_aggregator._federation.keyring import Keyring
+from fedjob_aggregator._federation.membership import Membership
+from fedjob_aggregator._members.groups import same_secret
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._federation.keys import HubIdentity, challenge_statement, login_statement
+from fedjob_protocol._federation.routes import SITE_HEADER
+from fedjob_protocol._federation.site_api import Challenge, Login, Session
+from fedjob_protocol._privacy.identities import is_signed_by
+
+CHALLENGE_SECONDS: Final = 60
+
+
+class Logins:
+    """Issues challenges that carry their own expiry, and remembers the used ones until then."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock, self._began = clock, clock()
+        self._secret = secrets.token_hex(32)  # a restart forgets the used challenges, so it ends all
+        self._used: dict[str, float] = {}
+
+    def challenge(self, keyring: Keyring, nonce: str) -> Challenge:
+        """Return a challenge, with the proof of the hub's key."""
+        text = self._sealed(f"{self._clock() - self._began + CHALLENGE_SECONDS:.3f}/{secrets.token_hex(16)}")
+        signature = keyring.key.sign(challenge_statement(keyring.identity.id, nonce, text))
+        return Challenge(challenge=text, history=keyring.history, signature=signature)
+
+    def login(self, request: Login, hub: HubIdentity, members: Membership) -> Session:
+        """Use up a challenge.
+
+        Raises:
+            Refusal: ``bad-token``: it needs a new one. ``forbidden``: this key is not the site's.
+        """
+        now, text = self._clock() - self._began, request.challenge
+        expiry = float(text.partition("/")[0]) if same_secret(self._sealed(text.partition(":")[0]), text) else now
+        if expiry <= now or text in self._used:
+            raise Refusal(ErrorCode.BAD_TOKEN, "the challenge was used or has expired; ask for a new one")
+        key = members.enrolment(request.site).key
+        if not is_signed_by(key, login_statement(hub, request.site, text), request.signature):
+            remedy = "use the --state-dir with which it has joined last, or ask the coordinator for a new invitation"
+            raise Refusal(ErrorCode.FORBIDDEN, f"the hub knows another key for {request.site}; {remedy}")
+        self._used = {used: until for used, until in self._used.items() if until > now} | {text: expiry}
+        return Session(credential=site_credential(members, request.site))
+
+    def _sealed(self, text: str) -> str:
+        return f"{text}:{_mac(self._secret, text)}"
+
+
+def site_credential(members: Membership, site: str, job: HubJob | None = None) -> str:
+    """Return the credential of a site's agent, or the pass of its member for one analysis of one job."""
+    purpose = f"member/{job.uid}/{job.digest}" if job else "agent"
+    return f"{site}:{_mac(members.enrolment(site).secret, purpose)}"
+
+
+def claimed_site(shown: str) -> str:
+    """Return the name in a credential or pass, without verifying it."""
+    return shown.rpartition(":")[0]
+
+
+def authenticate(members: Membership, shown: str, job: HubJob | None = None) -> str:
+    """Return the site of a credential, or of a pass for this job.
+
+    Raises:
+        Refusal: ``bad-token``; ``forbidden``: the site is not in the federation.
+    """
+    site = claimed_site(shown)
+    if not site or not same_secret(site_credential(members, site, job), shown):
+        remedy = "only the site's agent can start a member for this job" if job else "log in again"
+        raise Refusal(ErrorCode.BAD_TOKEN, f"{SITE_HEADER} is missing or not valid; {remedy}")
+    return site
+
+
+def _mac(secret: str, text: str) -> str:
+    return hmac.digest(secret.encode(), text.encode(), "sha256").hex()

@@ -1,0 +1,186 @@
+"""The sites of a federation: invitations, joining, changes of keys, and removal. Times and secrets are arguments."""
+
+import hashlib
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from functools import cached_property
+
+from fedjob_aggregator._members.groups import same_secret
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._federation.admin_api import SiteState, SiteView
+from fedjob_protocol._federation.keys import MAX_SUCCESSIONS, KeyList, SiteKey, Succession, join_statement
+from fedjob_protocol._federation.names import MAX_SITES
+from fedjob_protocol._federation.site_api import INVITATION_TIME, Join
+from fedjob_protocol._privacy.identities import is_signed_by
+
+_REMEDY = "ask the coordinator for a new invitation"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Enrolment:
+    """A site that has joined."""
+
+    key: str
+    successions: tuple[Succession, ...] = ()
+    since: int
+    """Number of the list that it entered. Offers and decisions with another one are those of a predecessor."""
+    secret: str = field(repr=False)
+    """Key of its credential and passes, which end with it."""
+    invitation: str
+    """Hash of the one that it has used."""
+    version: str | None = None
+    confirmed: str | None = None
+    max_jobs: int | None = None
+    last_contact: datetime | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListedSite:
+    """A name in a federation."""
+
+    enrolment: Enrolment | None = None
+    invitation: str | None = None
+    """Hash of the unused one."""
+    invited_until: datetime | None = None
+    has_left: bool = False
+
+    def is_invited(self, now: datetime) -> bool:
+        """Return whether it has an invitation that it can still use."""
+        return self.invited_until is not None and now < self.invited_until
+
+
+@dataclass(frozen=True, kw_only=True)
+class Membership:
+    """All sites, in the order in which they were listed. A change returns the new value, or raises `Refusal`."""
+
+    hub: str
+    number: int = 0
+    """Of the list of keys."""
+    sites: Mapping[str, ListedSite] = field(default_factory=dict)
+
+    @cached_property
+    def joined(self) -> Mapping[str, Enrolment]:
+        """The sites that have a key."""
+        return {name: site.enrolment for name, site in self.sites.items() if site.enrolment}
+
+    @cached_property
+    def keys(self) -> KeyList:
+        """The newest list of keys."""
+        sites = tuple(SiteKey(name=name, key=own.key, successions=own.successions) for name, own in self.joined.items())
+        return KeyList(hub=self.hub, number=self.number, sites=sites)
+
+    @cached_property
+    def keys_digest(self) -> str:
+        """Its digest."""
+        return self.keys.digest
+
+    def enrolment(self, name: str) -> Enrolment:
+        """Return a site that has joined, or refuse with the reason."""
+        if name in self.joined:
+            return self.joined[name]
+        raise Refusal(ErrorCode.FORBIDDEN, f"{name[:40]} {self.absence(name)}; {_REMEDY}")
+
+    def absence(self, name: str) -> str:
+        """Say why a name has no key."""
+        if name not in self.sites:
+            return "was removed from the federation, or was never invited"
+        return "has left the federation" if self.sites[name].has_left else "has not joined the federation"
+
+    def invited(self, now: datetime) -> tuple[str, ...]:
+        """Return the sites that can use an invitation."""
+        return tuple(name for name, site in self.sites.items() if site.is_invited(now))
+
+    def view(self, name: str, now: datetime, *, is_connected: bool) -> SiteView:
+        """Describe a site for the coordinator."""
+        site = self.sites[name]
+        until = site.invited_until if site.is_invited(now) else None
+        if (own := site.enrolment) is None:
+            state = SiteState.LEFT if site.has_left else SiteState.INVITED if until else SiteState.LISTED
+            return SiteView(name=name, state=state, invited_until=until)
+        return SiteView(
+            name=name,
+            state=SiteState.CONNECTED if is_connected else SiteState.ABSENT,
+            key=own.key,
+            version=own.version,
+            last_contact=own.last_contact,
+            has_confirmed=own.confirmed == self.keys_digest,
+            invited_until=until,
+        )
+
+    def keep_only(self, names: Iterable[str]) -> "Membership":
+        """List new names at the end and remove all others. The order stays, since the sites' code depends on it."""
+        wanted = {name: self.sites.get(name, ListedSite()) for name in names}
+        return self._with({name: site for name, site in self.sites.items() if name in wanted} | wanted)
+
+    def invite(self, name: str, secret: str, now: datetime) -> "Membership":
+        """Replace a site's invitation. It keeps its key until it uses the new one."""
+        until = now + INVITATION_TIME
+        site = ListedSite(enrolment=self.joined.get(name), invitation=_hashed(secret), invited_until=until)
+        return self._with({**self.sites, name: site})
+
+    def join(self, request: Join, secret: str, now: datetime) -> "Membership":
+        """Use up an invitation; ``secret`` is for the site's credentials."""
+        name, shown, before = request.site, _hashed(request.secret), self.joined.get(request.site)
+        if not is_signed_by(request.key, join_statement(self.hub, name, request.secret), request.signature):
+            raise Refusal(ErrorCode.FORBIDDEN, f"the request is not signed by its key for this federation; {_REMEDY}")
+        if before and same_secret(before.invitation, shown):
+            if before.key == request.key:
+                return self
+            problem = f"the invitation of {name} was already used, with another key"
+            raise Refusal(ErrorCode.FORBIDDEN, f"{problem}; {_REMEDY}, and say so if that was not you")
+        self._check_invitation(name, shown, now)
+        if before and before.key == request.key:
+            return self.update({name: replace(before, secret=secret, invitation=shown)}, uses_invitation=True)
+        self._check_unused(request.key, [other for other in self.joined if other != name])
+        new = Enrolment(key=request.key, since=self.number + 1, secret=secret, invitation=shown, last_contact=now)
+        return self.update({name: new}, uses_invitation=True)
+
+    def change_key(self, name: str, change: Succession, secret: str) -> "Membership":
+        """Replace a site's key by one that it has signed."""
+        before = self.enrolment(name)
+        if change.old != before.key or not change.is_valid(self.hub, name):
+            raise Refusal(ErrorCode.BAD_REQUEST, f"the current and the new key of {name} must both sign the change")
+        self._check_unused(change.new, self.joined, ErrorCode.BAD_REQUEST)
+        successions = (*before.successions, change)[-MAX_SUCCESSIONS:]
+        return self.update({name: replace(before, key=change.new, successions=successions, secret=secret)})
+
+    def leave(self, name: str) -> "Membership":
+        """Drop a site's key and invitation. Its name stays, so that the coordinator sees it."""
+        return self._with({**self.sites, name: ListedSite(has_left=True)})
+
+    def update(self, enrolments: Mapping[str, Enrolment], *, uses_invitation: bool = False) -> "Membership":
+        """Replace the enrolments of listed sites."""
+        changed = {
+            name: replace(ListedSite() if uses_invitation else self.sites[name], enrolment=own)
+            for name, own in enrolments.items()
+        }
+        return self._with({**self.sites, **changed})
+
+    def _with(self, sites: Mapping[str, ListedSite]) -> "Membership":
+        if len(sites) > MAX_SITES:
+            raise Refusal(ErrorCode.BAD_REQUEST, f"a federation has at most {MAX_SITES} sites; remove one first")
+        keys = {name: site.enrolment.key for name, site in sites.items() if site.enrolment}
+        is_new_list = keys != {name: own.key for name, own in self.joined.items()}
+        return replace(self, sites=sites, number=self.number + is_new_list)
+
+    def _check_invitation(self, name: str, shown: str, now: datetime) -> None:
+        site = self.sites.get(name)
+        if site is None or site.has_left:
+            problem = f"is not valid: {name} {self.absence(name)}"
+        elif not same_secret(shown, site.invitation):
+            problem = "is not valid: it is damaged, or a newer one has replaced it"
+        elif not site.is_invited(now):
+            problem = f"expired on {site.invited_until:%Y-%m-%d at %H:%M %Z}"
+        else:
+            return
+        raise Refusal(ErrorCode.FORBIDDEN, f"the invitation of {name} {problem}; {_REMEDY}")
+
+    def _check_unused(self, key: str, names: Iterable[str], code: ErrorCode = ErrorCode.FORBIDDEN) -> None:
+        for name in names:
+            if key in (self.joined[name].key, *(each.old for each in self.joined[name].successions)):
+                raise Refusal(code, f"{name} has or had this key; each site needs its own key, in its own --state-dir")
+
+
+def _hashed(secret: str) -> str:
+    return hashlib.sha256(secret.encode()).hexdigest()

@@ -1,0 +1,127 @@
+"""The routes of the public port, apart from those that are forwarded."""
+
+from typing import Final, TypeVar
+
+from fastapi import APIRouter
+from pydantic import BaseModel
+from starlette.requests import Request
+from starlette.responses import FileResponse, Response
+
+from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, described_as
+from fedjob_aggregator._federation.logins import Logins
+from fedjob_aggregator._federation.rates import RateLimit
+from fedjob_aggregator._federation.site_service import SiteService
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.routes import DIGEST_HEADER, REGISTER_PATH, __version__
+from fedjob_protocol._federation import routes
+from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._federation.keys import KeyList, Succession
+from fedjob_protocol._federation.site_api import AgentPoll, Challenge, ChallengeRequest, Join, Login, Notice, Session
+from fedjob_protocol._http.application import answer, described, parameter, read_message, wait_seconds, while_connected
+from fedjob_protocol._messages.registration import POLL_SECONDS
+
+MAX_LOGIN_BYTES: Final = 4 << 10
+MAX_AGENT_BYTES: Final = 1 << 20
+TAG: Final = "public port"
+
+M = TypeVar("M", bound=BaseModel)
+
+
+def login_routes(service: SiteService) -> APIRouter:
+    """Return the routes whose bodies are read before the caller is known."""
+    router, state = APIRouter(tags=[TAG]), service.state
+    logins, rate = Logins(state.timing.clock), RateLimit(state.timing.clock)
+
+    async def read(request: Request, kind: type[M]) -> M:
+        rate.count(request.client.host if request.client else "")
+        return await read_message(request, kind, limit=MAX_LOGIN_BYTES)
+
+    @router.post(routes.CHALLENGE_PATH, **described(Challenge, takes=ChallengeRequest))
+    async def challenge(request: Request) -> Response:
+        """Prove the hub's key, and return a challenge for one login."""
+        nonce = (await read(request, ChallengeRequest)).nonce
+        return answer(logins.challenge(state.keyring, nonce))
+
+    @router.post(routes.JOIN_PATH, **described_as(None, takes=Join))
+    async def join(request: Request) -> Response:
+        """Register a site's key with its invitation."""
+        service.join(await read(request, Join))
+        return Response(status_code=204)
+
+    @router.post(routes.LOGIN_PATH, **described(Session, takes=Login))
+    async def login(request: Request) -> Response:
+        """Return the credential for the header `Fedjob-Site`, which all further routes of this port need."""
+        return answer(logins.login(await read(request, Login), state.keyring.identity, state.members))
+
+    @router.put(routes.KEY_PATH, **described_as(None, takes=Succession))
+    async def change_key(request: Request) -> Response:
+        """Replace the site's key between its jobs. That ends its credential."""
+        service.change_key(_shown(request), await read(request, Succession))
+        return Response(status_code=204)
+
+    @router.post(REGISTER_PATH, include_in_schema=False)
+    @router.post("/client", include_in_schema=False)
+    async def register(_request: Request) -> Response:
+        remedy = f"upgrade to fedjob {__version__} or later, and run `fedjob-client join` with an invitation"
+        raise Refusal(ErrorCode.FORBIDDEN, f"this is the hub of a federation; {remedy} from its coordinator")
+
+    return router
+
+
+def agent_routes(service: SiteService) -> APIRouter:
+    """Return the routes of agents that have logged in."""
+    router, state, rate = APIRouter(tags=[TAG]), service.state, RateLimit(service.state.timing.clock)
+    wait = parameter("wait", "query", f"Seconds to wait for a new notice, at most {POLL_SECONDS:g}.")
+
+    def counted(request: Request) -> str:
+        rate.count(site := service.site_of(_shown(request)))
+        return site
+
+    @router.put(routes.POLL_PATH, **described(Notice, takes=AgentPoll, parameters=[wait]))
+    async def poll(request: Request) -> Response:
+        """Record the site's state and decisions, and return its jobs."""
+        counted(request)
+        told = await read_message(request, AgentPoll, limit=MAX_AGENT_BYTES)
+        seconds = wait_seconds(request, POLL_SECONDS)
+        return answer(await while_connected(request, service.poll(_shown(request), told, seconds)))
+
+    @router.delete(routes.POLL_PATH, **described_as(None))
+    async def leave(request: Request) -> Response:
+        """Leave the federation."""
+        service.leave(_shown(request))
+        return Response(status_code=204)
+
+    @router.get(routes.KEYS_PATH, **described(KeyList))
+    async def list_keys(request: Request) -> Response:
+        """Return the newest list of keys."""
+        counted(request)
+        return answer(state.members.keys)
+
+    @router.put(routes.OFFER_PATH, **described_as(None, takes=SiteOffer))
+    async def publish_offer(request: Request) -> Response:
+        """Replace the site's part of the catalogue."""
+        counted(request)
+        offer = await read_message(request, SiteOffer, limit=MAX_AGENT_BYTES)
+        state.save_offer(service.site_of(_shown(request)), offer)  # it may have been removed meanwhile
+        state.settle()
+        return Response(status_code=204)
+
+    @router.get(routes.SITE_ANALYSIS_PATH, **described(JobScope, parameters=[JOB]))
+    async def get_analysis(request: Request) -> Response:
+        """Return a job's analysis without its defaults, so that an older site only refuses new fields in use."""
+        analysis = state.job(request.path_params["job"], counted(request)).analysis
+        return Response(analysis.model_dump_json(by_alias=True, exclude_defaults=True), media_type="application/json")
+
+    @router.get(routes.SITE_FILE_PATH, **described_as(BYTES, parameters=[JOB, FILE]))
+    async def get_file(request: Request) -> Response:
+        """Return a file that the site's notice lists, or the part in the header `Range`."""
+        path, info = service.file(_shown(request), request.path_params["job"], request.path_params["file"])
+        headers = {DIGEST_HEADER: info.digest, "ETag": f'"{info.digest}"', "Cache-Control": "no-store"}
+        return FileResponse(path, headers=headers, media_type="application/octet-stream")
+
+    return router
+
+
+def _shown(request: Request) -> str:
+    return request.headers.get(routes.SITE_HEADER, "")

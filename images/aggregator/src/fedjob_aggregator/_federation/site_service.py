@@ -1,0 +1,133 @@
+"""The requests of sites. Each method raises `Refusal`; ``shown`` is the caller's credential."""
+
+import math
+import secrets
+from dataclasses import replace
+from pathlib import Path
+
+from fedjob_aggregator._federation.forwarding import Passage
+from fedjob_aggregator._federation.jobs import HUB_VERDICTS
+from fedjob_aggregator._federation.logins import authenticate, claimed_site
+from fedjob_aggregator._federation.presence import MAX_OPEN_POLLS
+from fedjob_aggregator._federation.state import HubState
+from fedjob_aggregator._federation.views import UNTAGGED, job_notices, tagged
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote, shortened
+from fedjob_protocol._federation.jobs import FileInfo
+from fedjob_protocol._federation.keys import Succession
+from fedjob_protocol._federation.site_api import AgentPoll, Join, Notice
+from fedjob_protocol._messages.registration import LOST_SECONDS, RETURN_SECONDS
+from fedjob_protocol._runtime.concurrency import wait_while
+
+
+class SiteService:
+    """Serves agents, and admits the requests of their members."""
+
+    def __init__(self, state: HubState) -> None:
+        self.state = state
+
+    def site_of(self, shown: str) -> str:
+        """Return the site of an agent."""
+        return authenticate(self.state.members, shown)
+
+    def join(self, request: Join) -> None:
+        """Register a site's key."""
+        state = self.state
+        if state.save_members(state.members.join(request, secrets.token_hex(32), state.timing.wall_clock())):
+            state.log("site joined", site=request.site, key=request.key, list=state.members.number)
+        state.settle()
+
+    def leave(self, shown: str) -> None:
+        """End a site's membership."""
+        state, site = self.state, self.site_of(shown)
+        state.save_members(state.members.leave(site))
+        state.log("site left", site=site, list=state.members.number)
+        state.settle()
+
+    def change_key(self, shown: str, change: Succession) -> None:
+        """Replace a site's key between its jobs."""
+        state, own = self.state, self.state.members.joined.get(claimed_site(shown))
+        if own and own.successions[-1:] == (change,):
+            return  # the answer was lost, and the change has ended the credential
+        site = self.site_of(shown)
+        if running := [job.name for job in state.active_jobs() if job.needs_key_of(site, state.members)]:
+            problem = f"{site} cannot change its key while it takes part in {shortened(running, 3)}"
+            raise Refusal(ErrorCode.TRAINING_IN_PROGRESS, f"{problem}; try again between jobs")
+        state.save_members(state.members.change_key(site, change, secrets.token_hex(32)))
+        state.log("key changed", site=site, key=change.new, list=state.members.number)
+        state.settle()
+
+    async def poll(self, shown: str, poll: AgentPoll, seconds: float) -> Notice:
+        """Record an agent's state, and wait for a notice that it has not seen."""
+        state, site = self.state, self.site_of(shown)
+        if claimed := HUB_VERDICTS.intersection(each.verdict for each in poll.decisions.values()):
+            raise Refusal(ErrorCode.BAD_REQUEST, f"decisions: only the hub gives the verdict {min(claimed)}")
+        presence, clock = state.presence[site], state.timing.clock
+        number = presence.begin(poll, state.timing.wall_clock())
+        presence.connected_until = -math.inf if poll.is_stopping else clock() + seconds + LOST_SECONDS
+        self._record(site, poll)
+
+        def current() -> Notice:
+            state.check_running()
+            self.site_of(shown)
+            presence.check(poll.boot_id)
+            presence.notice = presence.notice or self._notice(site)
+            return presence.notice
+
+        def has_no_news() -> bool:
+            return current().tag == poll.seen and not poll.is_stopping and presence.polls - number < MAX_OPEN_POLLS
+
+        grace = RETURN_SECONDS  # if the connection is cut
+        try:
+            await wait_while(has_no_news, presence.changed, seconds)
+            grace = LOST_SECONDS
+            return current()
+        finally:
+            if presence.polls == number:
+                presence.connected_until = min(presence.connected_until, clock() + grace)
+
+    def file(self, shown: str, uid: str, name: str) -> tuple[Path, FileInfo]:
+        """Return a file that the site may fetch."""
+        site = self.site_of(shown)
+        job = self.state.job(uid, site)
+        for info in job.files_for(site, self.state.members, accepts_code=self._accepts_code(site)):
+            if info.name == name:
+                return self.state.folder.file(uid, info), info
+        rule = "code goes to sites that accept code, and results to those that have approved the job"
+        raise Refusal(ErrorCode.NOT_FOUND, f"job {job.name} has no file {quote(name)} for {site}; {rule}")
+
+    def admit(self, uid: str, member_pass: str) -> Passage:
+        """Return the way to a job's aggregator for one request of a member."""
+        job, members = self.state.job(uid), self.state.members
+        site = authenticate(members, member_pass, job)
+        if job.has_ended:
+            raise Refusal(ErrorCode.FORBIDDEN, f"job {job.name} has ended")
+        if not job.runs_at(site, members):
+            raise Refusal(ErrorCode.UNAVAILABLE, f"job {job.name} is paused, or not admitted at {site}")
+        if job.aggregator is None or site not in job.aggregator.tokens:
+            raise Refusal(ErrorCode.UNAVAILABLE, f"the aggregator of job {job.name} is starting; try again")
+        return Passage(url=job.aggregator.url, authority=job.aggregator.authority, token=job.aggregator.tokens[site])
+
+    def _record(self, site: str, poll: AgentPoll) -> None:
+        state, own = self.state, self.state.members.joined[site]
+        told = replace(own, version=poll.version, confirmed=poll.confirmed, max_jobs=poll.max_jobs)
+        if told != own:
+            state.save_members(state.members.update({site: told}))
+        for uid, decision in poll.decisions.items():
+            job = state.jobs.get(uid)  # an agent may know of a job that is pruned
+            if job and site in job.analysis.sites and (new := job.decide(site, decision, state.members)) is not job:
+                state.save_job(new, [site])
+                if new.verdict(site, state.members)[0] != job.verdict(site, state.members)[0]:
+                    state.log("site decided", site=site, verdict=decision.verdict, job=job.name, uid=uid)
+        if poll.is_stopping or site not in state.connected:
+            state.refresh_connected()
+        state.settle()
+
+    def _notice(self, site: str) -> Notice:
+        state = self.state
+        jobs = job_notices(state.jobs.values(), site, state.members, accepts_code=self._accepts_code(site))
+        number, keys = state.keyring.identity.number, state.members.keys_digest
+        return tagged(Notice(tag=UNTAGGED, hub=number, keys=keys, invited=state.invited, jobs=jobs))
+
+    def _accepts_code(self, site: str) -> bool:
+        offer = self.state.offer_of(site)
+        return offer is not None and offer.accepts_code

@@ -1,0 +1,225 @@
+"""The state of a running hub: it stores each change, admits jobs, and wakes the requests that the change concerns.
+
+Changes are rare and small, so they are written on the event loop. No request then sees one before it is durable.
+"""
+
+import asyncio
+import logging
+import math
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Final
+
+from fedjob_aggregator._federation.admission import Grant, admit
+from fedjob_aggregator._federation.folder import HubFolder, HubRecord, OfferRecord
+from fedjob_aggregator._federation.jobs import HubJob
+from fedjob_aggregator._federation.keyring import Keyring, advice_after_move
+from fedjob_aggregator._federation.membership import Membership
+from fedjob_aggregator._federation.presence import Presence
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
+from fedjob_protocol._federation.admin_api import LEASE_SECONDS
+from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol._runtime.process import utc_now
+
+TIDY_SECONDS: Final = 3600.0
+"""Interval at which old jobs are pruned, and the times of the last contacts are stored."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Timing:
+    """The clocks of a hub, and the length of a job's lease."""
+
+    wall_clock: Callable[[], datetime] = utc_now
+    clock: Callable[[], float] = time.monotonic
+    lease_seconds: float = LEASE_SECONDS
+
+
+class HubState:
+    """Creates or resumes the federation in a folder. Call `settle` after the changes of a request.
+
+    Raises:
+        FolderError: The folder is damaged, newer, or that of another federation.
+    """
+
+    def __init__(self, folder: HubFolder, name: str, url: str, *, has_authority: bool, timing: Timing) -> None:
+        self.folder, self.timing = folder, timing
+        record, self._offers, self.jobs = folder.read(name), folder.read_offers(), folder.read_jobs()
+        folder.prepare()
+        self.keyring = record.keyring if record else Keyring.create(name, url, has_authority=has_authority)
+        self.members = record.members if record else Membership(hub=self.keyring.identity.id)
+        self.invited = self.members.invited(timing.wall_clock())
+        self.presence: defaultdict[str, Presence] = defaultdict(Presence)
+        self.connected: frozenset[str] = frozenset()
+        self.grants: dict[str, Grant] = {}
+        self._compared: dict[str, object] = {}
+        self.job_changed: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
+        self.renewed_at = dict.fromkeys(self.jobs, timing.clock())
+        self._is_settled, self._is_stopping, self._tidied_at = False, False, -math.inf
+        before, moved = self.keyring, self.keyring.move(url, has_authority=has_authority)
+        if record is None:
+            self.save_keyring(self.keyring, "federation created")
+        elif moved is not before:
+            self.save_keyring(moved, "hub moved")
+            _log.warning("%s", advice_after_move(before.identity, moved.identity))
+        self.settle()
+
+    def job(self, uid: str, site: str | None = None) -> HubJob:
+        """Return a job, or raise `Refusal`. For a site, the jobs of others do not exist."""
+        job = self.jobs.get(uid)
+        if job is None or (site is not None and site not in job.analysis.sites):
+            raise Refusal(ErrorCode.NOT_FOUND, f"no job {quote(uid)} was announced to {site or 'this hub'}")
+        return job
+
+    def active_jobs(self) -> list[HubJob]:
+        """Return the active jobs, in the order of their announcements."""
+        return [job for job in self.jobs.values() if job.state is JobState.ACTIVE]
+
+    def offer_of(self, site: str) -> SiteOffer | None:
+        """Return a site's offer, unless an earlier holder of its name has made it."""
+        found, own = self._offers.get(site), self.members.joined.get(site)
+        return found.offer if found and own and found.since == own.since else None
+
+    def with_contacts(self) -> Membership:
+        """Return the sites with the times of their latest polls."""
+        heard = {site: each.last_contact for site, each in self.presence.items() if each.last_contact}
+        joined = self.members.joined
+        return self.members.update({site: replace(joined[site], last_contact=at) for site, at in heard.items()})
+
+    def log(self, change: str, **facts: object) -> None:
+        """Add a line to the log of changes."""
+        self.folder.log(self.timing.wall_clock(), change, **facts)
+
+    def save_keyring(self, keyring: Keyring, change: str) -> None:
+        """Store a new identity of the hub."""
+        self.folder.write(HubRecord(keyring=keyring, members=self.members))
+        self.keyring, identity = keyring, keyring.identity
+        self.log(change, url=identity.url, key=identity.key, number=identity.number)
+        self._wake(self.presence)
+
+    def save_members(self, members: Membership) -> bool:
+        """Store the sites, and return whether they have changed."""
+        if members == self.members:
+            return False
+        self.folder.write(HubRecord(keyring=self.keyring, members=members))
+        before, self.members, self._is_settled = self.members, members, False
+        for site in tuple(self.presence):
+            if site not in members.joined or members.joined[site].secret != before.joined[site].secret:
+                self.presence.pop(site).wake()
+        if members.number != before.number:
+            self._wake(self.presence)
+        self._refresh_invited()
+        self.refresh_connected()
+        return True
+
+    def save_offer(self, site: str, offer: SiteOffer) -> None:
+        """Store a site's offer, if it has changed."""
+        record = OfferRecord(since=self.members.enrolment(site).since, offer=offer)
+        if record != self._offers.get(site):
+            self.folder.write_offer(site, record)
+            self._offers[site], self._is_settled = record, False
+            self.log("offer changed", site=site, data=list(offer.data))
+            self._wake([site])
+
+    def save_job(self, job: HubJob, concerned: Iterable[str] | None = None) -> None:
+        """Store a job, if it has changed. By default, that concerns all its sites."""
+        before = self.jobs.get(job.uid)
+        if job == before:
+            return
+        self.folder.write_job(job)
+        self.jobs[job.uid], self._is_settled = job, False
+        if before is None or (before.state, before.digest) != (job.state, job.digest):
+            self.log(f"job {job.state.lower()}", job=job.name, uid=job.uid, analysis=job.digest)
+        self._wake({*job.analysis.sites, *(before or job).analysis.sites} if concerned is None else concerned)
+
+    def refresh_connected(self) -> None:
+        """Notice the sites that have come or gone."""
+        now = self.timing.clock()
+        connected = frozenset(site for site, each in self.presence.items() if now < each.connected_until)
+        if connected != self.connected:
+            self.connected, self._is_settled = connected, False
+
+    def settle(self) -> None:
+        """Draw the consequences of the latest changes. If the disk fails, the next call continues."""
+        if self._is_settled:
+            return
+        self._compared = {job.uid: self._compare(job) for job in self.active_jobs()}
+        active, members = self.active_jobs(), self.members
+        limits = {site: own.max_jobs for site, own in members.joined.items() if own.max_jobs}
+        self.grants = admit([job.demand(members) for job in active], limits, self.connected)
+        # Places are given up first, so that a crash leaves no site above its limit.
+        for job in active:
+            self._hold(job, job.held & self.grants[job.uid].held)
+        for job in active:
+            self._hold(self.jobs[job.uid], self.grants[job.uid].held)
+        for site in [site for site in self._offers if self.offer_of(site) is None]:
+            self.folder.delete_offer(site)
+            del self._offers[site]
+        self._is_settled = True
+        for changed in self.job_changed.values():
+            changed.set()
+
+    def tick(self) -> None:
+        """Apply the passing of time: to invitations, connections, leases and old jobs."""
+        now, lease = self.timing.clock(), self.timing.lease_seconds
+        self._refresh_invited()
+        self.refresh_connected()
+        for job in self.active_jobs():
+            if now - self.renewed_at[job.uid] >= lease:
+                message = f"the coordinator has not announced the job for {lease:g} s"
+                self.save_job(job.enter(JobState.PAUSED, message, self.timing.wall_clock()))
+        if now - self._tidied_at >= TIDY_SECONDS:
+            self._tidied_at = now
+            self._prune()
+            self.save_members(self.with_contacts())
+        self.settle()
+
+    def stop(self) -> None:
+        """End the waiting requests, and store the times of the last contacts."""
+        self._is_stopping = True
+        self._wake(self.presence)
+        for changed in self.job_changed.values():
+            changed.set()
+        self.save_members(self.with_contacts())
+
+    def check_running(self) -> None:
+        """Refuse to wait while the hub stops."""
+        if self._is_stopping:
+            raise Refusal(ErrorCode.UNAVAILABLE, "the hub is stopping; try again")
+
+    def _compare(self, job: HubJob) -> object:
+        """Compare the offers of a job's sites if something has changed, and return what was compared."""
+        offers = {site: self.offer_of(site) for site in job.analysis.sites}
+        if (inputs := (job.digest, job.begun, offers)) != self._compared.get(job.uid):
+            self.save_job(job.compare(offers), job.held)
+        return inputs
+
+    def _hold(self, job: HubJob, sites: frozenset[str]) -> None:
+        if sites != job.held:
+            new = replace(job, held=sites, begun=job.begun | sites, keys=job.keys or self.members.keys)
+            self.save_job(new, sites ^ job.held)
+            self.log("job admitted" if sites else "job waits", job=job.name, uid=job.uid, sites=sorted(sites))
+
+    def _prune(self) -> None:
+        for job in tuple(self.jobs.values()):
+            if kept := job.prune(self.members, self.timing.wall_clock()):
+                self.save_job(kept)
+                continue
+            self.folder.delete_job(job.uid)
+            del self.jobs[job.uid], self.renewed_at[job.uid]
+            self.job_changed.pop(job.uid, None)
+            self._wake(job.analysis.sites)
+
+    def _refresh_invited(self) -> None:
+        if (invited := self.members.invited(self.timing.wall_clock())) != self.invited:
+            self.invited = invited
+            self._wake(self.presence)
+
+    def _wake(self, sites: Iterable[str]) -> None:
+        for site in self.presence.keys() & sites:
+            self.presence[site].wake()

@@ -1,0 +1,81 @@
+"""The jobs as a site and as the coordinator see them. Tags follow from the content, so a restart changes none."""
+
+from collections.abc import Iterable
+from collections.abc import Set as AbstractSet
+from typing import Final, TypeVar
+
+from fedjob_aggregator._federation.jobs import HubJob
+from fedjob_aggregator._federation.logins import site_credential
+from fedjob_aggregator._federation.membership import Membership
+from fedjob_protocol._federation.admin_api import JobView, Participation
+from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol._federation.site_api import MAX_JOBS, JobNotice, Notice
+from fedjob_protocol._privacy.secure_api import digest_of
+
+LATEST_JOBS: Final = 50
+"""Number of jobs that are listed though nothing is left to do for them."""
+UNTAGGED: Final = "-"
+
+Tagged = TypeVar("Tagged", Notice, JobView)
+
+
+def tagged(view: Tagged) -> Tagged:
+    """Return a view with the tag of its content."""
+    return view.model_copy(update={"tag": digest_of("tag", view)[-32:]})
+
+
+def listed(jobs: Iterable[HubJob], owed: AbstractSet[str] = frozenset()) -> list[HubJob]:
+    """Choose the active jobs, then those with results to fetch, then the latest others; return them oldest first."""
+    latest = sorted(jobs, key=lambda job: (job.state is JobState.ACTIVE, job.uid in owed, job.changed_at, job.turn))
+    count = sum(job.state is JobState.ACTIVE or job.uid in owed for job in latest) + LATEST_JOBS
+    return sorted(latest[-min(count, MAX_JOBS) :], key=lambda job: job.turn)
+
+
+def job_notices(jobs: Iterable[HubJob], site: str, members: Membership, *, accepts_code: bool) -> tuple[JobNotice, ...]:
+    """Describe a site's jobs for its agent."""
+    own = [job for job in jobs if site in job.analysis.sites]
+    return tuple(
+        JobNotice(
+            uid=job.uid,
+            name=job.name,
+            announced_at=job.announced_at,
+            state=job.state,
+            message=job.message,
+            analysis=job.digest,
+            keys=job.keys_digest(members),
+            member_pass=site_credential(members, site, job) if job.runs_at(site, members) else None,
+            files=job.files_for(site, members, accepts_code=accepts_code),
+        )
+        for job in listed(own, {job.uid for job in own if job.owes(site, members)})
+    )
+
+
+def job_view(job: HubJob, members: Membership, connected: AbstractSet[str], busy: AbstractSet[str]) -> JobView:
+    """Describe a job for the coordinator."""
+
+    def participation(site: str) -> Participation:
+        (verdict, message), decided = job.verdict(site, members), job.decision_of(site, members)
+        return Participation(
+            name=site,
+            verdict=verdict,
+            message=message,
+            is_connected=site in connected,
+            is_admitted=job.runs_at(site, members),
+            is_busy=site in busy,
+            has_results=bool(decided and decided.has_results),
+        )
+
+    sites = tuple(map(participation, job.analysis.sites))
+    view = JobView(
+        tag=UNTAGGED,
+        uid=job.uid,
+        name=job.name,
+        announced_at=job.announced_at,
+        state=job.state,
+        analysis=job.digest,
+        keys=job.keys_digest(members),
+        is_admitted=sum(site.is_admitted for site in sites) >= job.analysis.min_sites,
+        sites=sites,
+        files=tuple(job.files.values()),
+    )
+    return tagged(view)

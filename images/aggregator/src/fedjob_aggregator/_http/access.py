@@ -1,0 +1,122 @@
+"""Authorization: which holder of a credential may use which route."""
+
+import hmac
+import re
+from collections.abc import Callable
+from types import MappingProxyType
+from typing import Final
+
+from starlette.datastructures import Headers
+from starlette.routing import compile_path
+
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
+from fedjob_protocol._http.server import check_host
+from fedjob_protocol._privacy.credentials import AGGREGATOR, READER, holder_of, member_boot_id, named_range
+
+_CLIENTS: Final = "client/*"
+_OWN_CLIENT: Final = "client/{client}"
+
+RIGHTS: Final = MappingProxyType(
+    {
+        ("PUT", routes.ROUND_PATH): (),
+        ("GET", routes.ROUND_PATH): (),
+        ("PUT", routes.EVALUATION_PATH): (),
+        ("PUT", routes.UPDATE_PATH): (_OWN_CLIENT,),
+        ("PUT", routes.FAILURE_PATH): (_OWN_CLIENT,),
+        ("PUT", routes.SUM_PATH): ("client/{clients}",),
+        ("PUT", routes.QUERY_PATH): ("client/{clients}",),
+        ("GET", routes.QUERY_PATH): ("client/{clients}",),
+        ("PUT", routes.PARTY_READY_PATH): (_OWN_CLIENT,),
+        ("PUT", routes.MASKED_PATH): (_OWN_CLIENT,),
+        ("PUT", routes.SEEDS_PATH): (),
+        ("GET", routes.ROUNDS_PATH): (READER, AGGREGATOR),
+        ("GET", routes.FAILURES_PATH): (READER,),
+        ("GET", routes.STATE_PATH): (),
+        ("GET", routes.MODEL_PATH): (_CLIENTS, "evaluator/*", "server/*", READER, "model/{which}"),
+        ("GET", routes.MODEL_STATE_PATH): (_CLIENTS,),
+        ("GET", routes.CLIENTS_PATH): (),
+        ("POST", routes.CLIENTS_PATH): (),
+        ("PUT", routes.CLIENTS_PATH): (_CLIENTS,),
+        ("PUT", routes.ANSWER_PATH): (_CLIENTS,),
+        ("GET", f"{routes.MEMBER_PATH}/{{path}}"): (),
+        ("PUT", f"{routes.MEMBER_PATH}/{{path}}"): (),
+        ("POST", f"{routes.MEMBER_PATH}/{{path}}"): (),
+        ("DELETE", routes.CLIENT_PATH): (),
+        ("PUT", routes.SESSIONS_PATH): (),
+        ("PUT", routes.LEADERSHIP_PATH): (),
+        ("PUT", routes.STANDBY_PATH): (AGGREGATOR,),
+        ("GET", routes.COPY_PATH): (AGGREGATOR,),
+    }
+)
+"""Holders that may use each route of ``/v1``; the operator may use all. Braces refer to a part of the path, ``*`` is
+any index. A member counts as the client with its index, and a host as each client of its range."""
+
+_PATTERNS: Final = tuple(
+    (method, compile_path(path)[0], holders) for (method, path), holders in RIGHTS.items() if holders
+)
+
+
+class Access:
+    """Checks the credential of each request to ``/v1``.
+
+    Args:
+        token: Credential of the operator; ``None``: no request needs one.
+        key: Key of all other credentials; ``None``: there are none.
+        member_index: Returns the index of a member, from its boot id.
+        polling_index: The same for polls, whose route checks the member's token itself; by default ``member_index``.
+    """
+
+    def __init__(
+        self,
+        token: str | None,
+        key: str | None,
+        member_index: Callable[[str], int | None],
+        polling_index: Callable[[str], int | None] | None = None,
+    ) -> None:
+        self._token, self._key = token, key
+        self._member_index, self._polling_index = member_index, polling_index or member_index
+
+    def check(self, method: str, path: str, headers: Headers) -> None:
+        """Check the credential of a request, or its ``Host`` if the aggregator has no token.
+
+        Raises:
+            Refusal: ``bad-token``: it is not valid for this job. ``forbidden``: its holder may not do this.
+        """
+        if self._token is None:
+            check_host(headers.get("Host", ""))
+            return
+        shown = headers.get(routes.TOKEN_HEADER, "")
+        if not path.startswith("/v1") or hmac.compare_digest(shown.encode(), self._token.encode()):
+            return
+        is_poll = (method, path) == ("PUT", routes.CLIENTS_PATH)
+        holder = self._holder(shown, self._polling_index if is_poll else self._member_index)
+        if holder is None:
+            raise Refusal(ErrorCode.BAD_TOKEN, f"{routes.TOKEN_HEADER} is missing or not valid for this job")
+        if not may(holder, method, path):
+            raise Refusal(ErrorCode.FORBIDDEN, f"{holder} may not {method} {quote(path)}")
+
+    def _holder(self, shown: str, index_of: Callable[[str], int | None]) -> str | None:
+        holder = None if self._key is None else holder_of(self._key, shown)
+        boot_id = None if holder is None else member_boot_id(holder)
+        if boot_id is None:
+            return holder
+        index = index_of(boot_id)
+        return None if index is None else f"client/{index}"
+
+
+def may(holder: str, method: str, path: str) -> bool:
+    """Return whether the holder of a credential may make a request."""
+    for known, pattern, holders in _PATTERNS:
+        if known == method and (match := pattern.match(path)):
+            return any(_fits(holder, name, match) for name in holders)
+    return False
+
+
+def _fits(holder: str, name: str, match: re.Match[str]) -> bool:
+    if name.endswith("/*"):
+        return holder.startswith(name[:-1])
+    if name == _OWN_CLIENT and (hosted := named_range(holder.removeprefix("client/"))):
+        client = match["client"]
+        return client.isascii() and client.isdigit() and len(client) < 10 and int(client) in hosted
+    return holder == name.format(**match.groupdict())

@@ -1,0 +1,356 @@
+"""The status page and other routes for people: health, training sessions, and forms that work with curl.
+
+The page loads nothing from other servers and runs no scripts; it reloads itself every few seconds.
+"""
+
+from collections.abc import Sequence
+from fractions import Fraction
+from functools import lru_cache
+from types import MappingProxyType
+from typing import Annotated, Final, TypeAlias
+from urllib.parse import parse_qsl
+
+from fastapi import APIRouter
+from jinja2 import Environment, PackageLoader, StrictUndefined
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse, RedirectResponse, Response
+
+from fedjob_aggregator._service import Service
+from fedjob_aggregator._sessions import TrainingDesk
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._http.application import (
+    Status,
+    answer,
+    describe,
+    described,
+    parameter,
+    problem,
+    read_body,
+    read_message,
+    wait_seconds,
+)
+from fedjob_protocol._http.server import check_reader, check_same_origin
+from fedjob_protocol._messages.registration import (
+    ListedClient,
+    SessionInstruction,
+    SessionReport,
+    SessionState,
+    SessionSummary,
+    TrainingRequest,
+)
+from fedjob_protocol.aggregator_api import MAX_EXAMPLES, AggregatorState, RoundRecord
+
+MAX_ENTRIES: Final = 10_000
+MAX_FORM_BYTES: Final = 16 << 10
+MAX_PREDICT_BYTES: Final = 32 << 20
+
+# Messages
+
+Finite = Annotated[float, Field(strict=True, allow_inf_nan=False)]
+
+
+class _Simple(BaseModel):
+    model_config = ConfigDict(extra="allow")
+
+
+class Entry(_Simple):
+    """The model that one client trained."""
+
+    w: Finite
+    b: Finite
+    num_examples: Annotated[int, Field(strict=True, ge=0, le=MAX_EXAMPLES)] | None = None
+    """Weight in the mean; in all entries or in none."""
+
+
+class AggregateRequest(_Simple):
+    """Body of ``POST /aggregate``."""
+
+    clients: Annotated[list[Entry], Field(min_length=1, max_length=MAX_ENTRIES)]
+
+
+class AggregateAnswer(_Simple):
+    """The mean."""
+
+    global_w: float
+    global_b: float
+
+
+class ListedClients(_Simple):
+    """Answer of ``GET /clients``."""
+
+    clients: list[ListedClient]
+
+
+class TrainingStarted(BaseModel):
+    """Answer of ``POST /training``."""
+
+    session: int
+    status: str
+    clients: int
+    """Connected clients; participants are selected for each round."""
+
+
+class TrainingStopped(BaseModel):
+    """Answer of ``POST /training/stop``."""
+
+    session: int
+
+
+def plain_mean(body: bytes) -> dict[str, float]:
+    """Answer ``POST /aggregate``: return the mean of the clients' w and b, weighted by ``num_examples`` if given.
+
+    The sums are exact, so that the order of the entries does not matter and nothing can overflow.
+
+    Raises:
+        Refusal: ``bad-request``, with the wrong fields.
+    """
+    try:
+        entries = AggregateRequest.model_validate_json(body).clients
+    except ValidationError as error:
+        raise Refusal(ErrorCode.BAD_REQUEST, describe(error)) from None
+    given = sum(entry.num_examples is not None for entry in entries)
+    if given not in {0, len(entries)}:
+        raise Refusal(
+            ErrorCode.BAD_REQUEST, f"num_examples must be in all entries or in none, it is in {given} of {len(entries)}"
+        )
+    weights = [1 if entry.num_examples is None else entry.num_examples for entry in entries]
+    if not sum(weights):
+        raise Refusal(ErrorCode.BAD_REQUEST, "num_examples must not be 0 in all entries")
+    return {
+        "global_w": _mean([entry.w for entry in entries], weights),
+        "global_b": _mean([entry.b for entry in entries], weights),
+    }
+
+
+def _mean(values: Sequence[float], weights: Sequence[int]) -> float:
+    total = sum((Fraction(value) * weight for value, weight in zip(values, weights, strict=True)), start=Fraction(0))
+    return float(total / sum(weights))
+
+
+# Pages
+
+SHOWN_ROUNDS: Final = 50
+PAGE_HEADERS: Final = MappingProxyType(
+    {
+        "Content-Security-Policy": (
+            "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+        ),
+        "X-Content-Type-Options": "nosniff",
+        "Referrer-Policy": "same-origin",
+    }
+)
+_TEMPLATES: Final = Environment(loader=PackageLoader(__package__), autoescape=True, undefined=StrictUndefined)
+
+Cells: TypeAlias = tuple[object, ...]
+
+
+def _render(template: str, status: int = 200, **values: object) -> HTMLResponse:
+    """Return a page from the folder ``templates``, with all values escaped."""
+    return HTMLResponse(_TEMPLATES.get_template(template).render(routes=routes, **values), status, PAGE_HEADERS)
+
+
+def status_line(state: AggregatorState) -> str:
+    """Return the state in one line for terminals."""
+    committed = "no round committed" if state.committed is None else f"round {state.committed.round} committed"
+    current = "" if state.current is None or state.current.record is not None else f", {_now(state)}"
+    return f"fedjob-aggregator {state.version}: job {state.job_uid or 'none'}, {committed}{current}\n"
+
+
+def _now(state: AggregatorState) -> str:
+    view = state.current
+    if view is None:
+        return "waiting for the first round"
+    if view.record is not None:
+        return f"round {view.round} {view.state}"
+    left = "" if view.seconds_left is None else f", {view.seconds_left:.0f} s left"
+    storage = "" if view.storage is None else f", storage: {view.storage.message}"
+    return f"round {view.round} {view.state}, {len(view.reported)} reports, attempt {view.attempt}{left}{storage}"
+
+
+def round_row(record: RoundRecord) -> Cells:
+    """Return the table row of a round."""
+    metrics = ", ".join(f"{name} {value:.4g}" for name, value in sorted((record.metrics or {}).items()))
+    return (
+        f"{record.round}{' ★' if record.best else ''}",
+        f"{len(record.contributors)}/{len(record.participants)}",
+        record.examples,
+        len(record.refused),
+        f"{record.duration_seconds:.2f}",
+        metrics or record.evaluation_problem,
+    )
+
+
+def _session_row(summary: SessionSummary) -> Cells:
+    metric = ""
+    if summary.metric is not None and summary.after is not None:
+        before = "" if summary.before is None else f"{summary.before:.4g} → "
+        metric = f"{summary.metric} {before}{summary.after:.4g}"
+    settings = f"learning rate {summary.learning_rate:g}, {summary.epochs} epochs, batches of {summary.batch_size}"
+    return summary.number, summary.state, summary.clients, summary.rounds, metric, settings
+
+
+def training_page(state: SessionState, refusal: Refusal | None = None) -> HTMLResponse:
+    """Return the page with the form that starts a session, and the refusal of the last request."""
+    status, detail = (200, None) if refusal is None else (refusal.code.status, refusal.detail)
+    return _render("training.html", status, state=state, fields=TrainingRequest.model_fields, problem=detail)
+
+
+# Routes
+
+
+def health_routes(service: Service) -> APIRouter:
+    """Return the routes that never need a credential."""
+    router = APIRouter(tags=["simple"])
+
+    @router.get(routes.HEALTH_PATH, **described(Status))
+    async def health(_request: Request) -> Response:
+        """Check that the process is alive."""
+        return JSONResponse({"status": "ok", "version": routes.__version__, "boot_id": service.state.boot_id})
+
+    @router.get(routes.READY_PATH, **described(Status))
+    async def ready(_request: Request) -> Response:
+        """Check that rounds can be opened."""
+        return JSONResponse({"status": "ready", "committed": service.state.committed})
+
+    return router
+
+
+def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
+    """Return the routes of an aggregator that is not part of a job; ``desk`` on a server of training sessions."""
+    router, registrations = APIRouter(tags=["simple"]), service.registrations
+
+    @lru_cache(2 * SHOWN_ROUNDS)
+    def logged_row(number: int) -> Cells:
+        record = service.store.log.record(number)
+        return () if record is None else round_row(record)
+
+    def newest_rows() -> list[Cells]:
+        last = service.state.last
+        logged = service.store.log.last_round  # read once: another thread appends to the log
+        newer = [] if last is None or last.record.round <= logged else [round_row(last.record)]
+        return [*newer, *map(logged_row, range(logged, max(-1, logged - SHOWN_ROUNDS), -1))]
+
+    @router.get("/", include_in_schema=False)
+    async def page(request: Request) -> Response:
+        """Return the page of a server of sessions; otherwise, and for ``Accept: text/plain``, one line."""
+        check_reader(request.headers)
+        state = service.overview()
+        if desk is None:
+            return PlainTextResponse(status_line(state))
+        await desk.first_report()
+        accepted = request.headers.get("Accept", "")
+        summary = f"Federated Learning server running. Status: {desk.state}"
+        if "text/plain" in accepted and "text/html" not in accepted:
+            return PlainTextResponse(summary)
+        listed = registrations.shown()
+        return _render(
+            "status.html",
+            summary=summary,
+            desk=desk,
+            state=state,
+            now=_now(state),
+            clients=[(item.client_url or item.host, item.client, item.state, item.since) for item in listed],
+            sessions=map(_session_row, reversed(desk.report.history)),
+            rounds=newest_rows(),
+        )
+
+    @router.get(routes.REGISTER_PATH, **described(ListedClients))
+    async def clients(request: Request) -> Response:
+        """Return the registered clients, oldest first."""
+        check_reader(request.headers)
+        return answer(ListedClients(clients=registrations.shown()))
+
+    @router.post("/aggregate", **described(AggregateAnswer, takes=AggregateRequest))
+    async def aggregate(request: Request) -> Response:
+        """Return the mean of the clients' models, weighted by `num_examples` if given."""
+        return JSONResponse(plain_mean(await read_body(request)))
+
+    return router
+
+
+def roster_routes(service: Service) -> APIRouter:
+    """Return the list of a job's members. Its aggregator may be public, so the list needs a token."""
+    router, registrations = APIRouter(tags=["simple"]), service.registrations
+
+    @router.get(routes.REGISTER_PATH, **described(ListedClients))
+    async def clients(request: Request) -> Response:
+        """Return the registered clients without their addresses, to a caller that may register."""
+        token = request.headers.get(routes.TOKEN_HEADER)
+        if registrations.admits(None):
+            check_reader(request.headers)
+        elif not registrations.admits(token):
+            raise Refusal(ErrorCode.BAD_TOKEN, f"send a registration token in the header {routes.TOKEN_HEADER}")
+        hidden = {"client_url": None, "host": ""}
+        return answer(ListedClients(clients=[item.model_copy(update=hidden) for item in registrations.shown()]))
+
+    return router
+
+
+def training_routes(desk: TrainingDesk) -> APIRouter:
+    """Return the routes of a server of training sessions."""
+    router = APIRouter(tags=["training"])
+    wait = parameter("wait", "query", "Seconds to wait for an instruction.")
+
+    @router.put(routes.SESSIONS_PATH, **described(SessionInstruction, takes=SessionReport, parameters=[wait]))
+    async def sessions(request: Request) -> Response:
+        """Report the state of the sessions, and return the next one that was requested."""
+        return answer(await desk.exchange(await read_message(request, SessionReport), wait_seconds(request)))
+
+    @router.get(routes.TRAINING_PATH, include_in_schema=False)
+    async def form(_request: Request) -> Response:
+        """Return the page with the form."""
+        await desk.first_report()
+        return training_page(desk.state)
+
+    @router.post(routes.PREDICT_PATH, **described(_Simple, takes=_Simple))
+    async def predict(request: Request) -> Response:
+        """Predict with the model of the last training session, as `/predict` of a client does."""
+        from fedjob_aggregator._http.proxy import Forwarded  # noqa: PLC0415 - aiohttp takes a while to import
+
+        await desk.first_report()
+        check_same_origin(request.headers)
+        headers = {"Content-Type": request.headers.get("Content-Type", "application/json")}
+        body = await read_body(request, MAX_PREDICT_BYTES)
+        query = f"?{request.url.query}" if request.url.query else ""
+        return Forwarded("POST", f"{desk.predictor}{routes.PREDICT_PATH}{query}", headers, body)
+
+    @router.post(routes.TRAINING_PATH, **described(TrainingStarted, takes=TrainingRequest, status=202))
+    async def start(request: Request) -> Response:
+        """Start a training session with the registered clients, unless one is in progress."""
+        body = await read_body(request, MAX_FORM_BYTES)
+        is_browser = "text/html" in request.headers.get("Accept", "")
+        try:
+            check_same_origin(request.headers)
+            instruction = await desk.ask(_training_request(body, request.headers.get("Content-Type", "")))
+        except Refusal as refusal:
+            return training_page(desk.state, refusal) if is_browser else problem(refusal)
+        if is_browser:
+            return RedirectResponse("/", 303)
+        return JSONResponse({"session": instruction.session, "status": desk.state, "clients": instruction.clients}, 202)
+
+    @router.post(routes.STOP_PATH, **described(TrainingStopped, status=202))
+    async def stop(request: Request) -> Response:
+        """Stop the running session. Its last model is kept, and the next session continues with it."""
+        check_same_origin(request.headers)
+        number = await desk.stop()
+        if "text/html" in request.headers.get("Accept", ""):
+            return RedirectResponse("/", 303)
+        return JSONResponse({"session": number}, 202)
+
+    return router
+
+
+def _training_request(body: bytes, content_type: str) -> TrainingRequest:
+    """Parse a form or JSON; empty fields of a form are left to the server."""
+    media_type = content_type.partition(";")[0].strip().lower()
+    try:
+        if media_type != "application/x-www-form-urlencoded" or body.lstrip().startswith(b"{"):
+            return TrainingRequest.model_validate_json(body.strip() or b"{}")
+        return TrainingRequest.model_validate(dict(parse_qsl(body.decode("ascii"), max_num_fields=20)))
+    except ValidationError as error:
+        known = ", ".join(TrainingRequest.model_fields)
+        raise Refusal(ErrorCode.BAD_REQUEST, f"{describe(error)}; the settings are {known}") from None
+    except ValueError as error:
+        raise Refusal(ErrorCode.BAD_REQUEST, f"the form cannot be read: {error}") from None

@@ -1,0 +1,369 @@
+"""The ``/v1`` API: parse a request, call the service, answer."""
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from fastapi import APIRouter
+from pydantic import ValidationError
+from starlette.datastructures import Headers
+from starlette.requests import Request
+from starlette.responses import FileResponse, Response
+
+from fedjob_aggregator._aggregation.next_model import tensors_in
+from fedjob_aggregator._http.chunked_upload import PiecewiseUploads
+from fedjob_aggregator._http.server import BODY_EXTENSION
+from fedjob_aggregator._service import Service
+from fedjob_aggregator._uploads.reception import RequestBody, UploadHeaders
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._http.application import (
+    MAX_ROUND,
+    ROUND,
+    UPLOAD_BODY,
+    Status,
+    answer,
+    describe,
+    described,
+    parameter,
+    read_body,
+    read_message,
+    round_of,
+    wait_seconds,
+    whole_number,
+)
+from fedjob_protocol._messages.chunked_upload import LENGTH_HEADER, PIECE_HEADER
+from fedjob_protocol._messages.partial_sums import SUM_MEDIA_TYPE, SumReceipt
+from fedjob_protocol._messages.party_api import ReadyWithReports
+from fedjob_protocol._numerics.tensors import BLOCK_BYTES, sha256_of
+from fedjob_protocol._privacy.credentials import named_range
+from fedjob_protocol._privacy.secure_api import MASKED_MEDIA_TYPE, Seeds
+from fedjob_protocol._steps.checkpoint import SHARED_KEY
+from fedjob_protocol.aggregator_api import (
+    STATE_KEY,
+    AggregatorState,
+    EvaluationReport,
+    FailureReport,
+    Holdings,
+    InitialModel,
+    Leadership,
+    LoggedFailures,
+    Progress,
+    RoundLog,
+    RoundSpec,
+    RoundView,
+    checkpoint_name,
+    state_name,
+)
+from fedjob_protocol.wire import Answer
+
+INLINE_BYTES: Final = 256 << 10
+"""Up to this size a file is read on the event loop: faster than the switch to a thread."""
+MAX_READY_BYTES: Final = 8 << 20
+"""A host sends a report for each of up to 10,000 clients."""
+MAX_CLIENT: Final = 1_000_000
+DEFAULT_PAGE: Final = 100
+LARGEST_PAGE: Final = 1000
+
+CLIENT: Final = parameter("client", "path", "Index of the client.")
+UPLOAD_HEADERS: Final = [
+    parameter(str(field.alias), "header", field.description, required=name != "training", kind="string")
+    for name, field in UploadHeaders.model_fields.items()
+    if field.description
+]
+_PIECE_HEADERS: Final = [
+    *UPLOAD_HEADERS,
+    parameter(LENGTH_HEADER, "header", "Length of an upload in pieces. Without a piece, 202 tells which have arrived."),
+    parameter(PIECE_HEADER, "header", "Number of the piece in the body, from 0; the answer is 204."),
+]
+
+SUM_BODY: Final[Mapping[str, Any]] = {
+    "required": True,
+    "content": {SUM_MEDIA_TYPE: {"schema": {"type": "string", "format": "binary"}}},
+}
+
+
+class Accepted(Answer):
+    """Answer of ``PUT /v1/rounds/{r}/updates/{client}``: the update is in the sums, once, however often it was sent."""
+
+    round: int
+    client: int
+    digest: str
+    examples: int
+
+
+# Models
+
+
+def file_response(path: Path, request: Request, headers: Mapping[str, str]) -> Response:
+    """Return a file with tensors, or a part of it.
+
+    Raises:
+        FileNotFoundError: It is gone.
+    """
+    etag = headers.get("ETag")
+    if etag is not None and etag in request.headers.get("If-None-Match", ""):
+        return Response(None, 304, headers)
+    status = path.stat()
+    if status.st_size <= INLINE_BYTES and "Range" not in request.headers:
+        return Response(path.read_bytes(), 200, headers, routes.SAFETENSORS_MEDIA_TYPE)
+    response = FileResponse(path, 200, headers, routes.SAFETENSORS_MEDIA_TYPE, stat_result=status)
+    response.chunk_size = BLOCK_BYTES
+    return response
+
+
+def model_headers(digest: str, round_number: int) -> dict[str, str]:
+    """Return the headers of a model."""
+    return {routes.DIGEST_HEADER: digest, routes.ROUND_HEADER: str(round_number), "ETag": f'"{digest}"'}
+
+
+# Uploads
+
+
+def parse_headers(headers: Headers) -> UploadHeaders:
+    """Parse the headers of an upload.
+
+    Raises:
+        Refusal: ``bad-request``.
+    """
+    if len(headers.get(routes.TRAINING_HEADER, "")) > routes.MAX_REPORT_BYTES:
+        raise Refusal(ErrorCode.BAD_REQUEST, f"{routes.TRAINING_HEADER} has more than {routes.MAX_REPORT_BYTES} bytes")
+    try:
+        return UploadHeaders.model_validate(dict(reversed(headers.items())))  # of a repeated one, the first
+    except ValidationError as error:
+        raise Refusal(ErrorCode.BAD_REQUEST, describe(error)) from None
+
+
+def body_of(request: Request) -> RequestBody:
+    """Return the ways to receive the body of an upload."""
+    large = request.scope.get("extensions", {}).get(BODY_EXTENSION)
+    return RequestBody(read=partial(read_body, request), move=None if large is None else large["body"].into)
+
+
+async def _take_update(
+    service: Service, number: int, client: int, headers: UploadHeaders, body: RequestBody
+) -> Response:
+    update = await service.upload(number, client, headers, body)
+    return answer(Accepted(round=number, client=client, digest=update.digest, examples=update.examples))
+
+
+async def _take_masked(
+    service: Service, number: int, party: int, headers: UploadHeaders, body: RequestBody
+) -> Response:
+    await service.upload_masked(number, party, headers, body)
+    return answer(Status(status="added"))
+
+
+# Routes
+
+
+def v1_routes(service: Service) -> APIRouter:
+    """Return the routes of ``/v1``."""
+    router = APIRouter(tags=["v1"])
+    pieces = PiecewiseUploads()
+    _add_client_routes(router, service, pieces)
+    _add_secure_routes(router, service, pieces)
+    for add in (_add_reading_routes, _add_operator_routes, _add_replication_routes):
+        add(router, service)
+    return router
+
+
+def client_of(request: Request) -> int:
+    """Return the client in the path of a request, which has the parameter `CLIENT`."""
+    return whole_number(request.path_params["client"], "the client", MAX_CLIENT)
+
+
+def _add_operator_routes(router: APIRouter, service: Service) -> None:
+    @router.put(routes.ROUND_PATH, **described(RoundView, takes=RoundSpec, parameters=[ROUND]))
+    async def open_round(request: Request) -> Response:
+        """Open a round. The same request again changes nothing; for a committed round it returns the record."""
+        spec = await read_message(request, RoundSpec)
+        return answer(await service.open_round(round_of(request), spec))
+
+    @router.put(routes.EVALUATION_PATH, **described(RoundView, takes=EvaluationReport, parameters=[ROUND]))
+    async def evaluate(request: Request) -> Response:
+        """Close the record of the committed round with its evaluation."""
+        evaluation = await read_message(request, EvaluationReport)
+        return answer(await service.evaluate(round_of(request), evaluation))
+
+
+def _add_client_routes(router: APIRouter, service: Service, pieces: PiecewiseUploads) -> None:
+    @router.put(
+        routes.UPDATE_PATH, **described(Accepted, body=UPLOAD_BODY, parameters=[ROUND, CLIENT, *_PIECE_HEADERS])
+    )
+    async def upload(request: Request) -> Response:
+        """Upload a delta in float32, or in round 0 the initial model. The same bytes again change nothing."""
+        take = partial(_take_update, service, round_of(request), client_of(request))
+        return await pieces.serve(request, parse_headers(request.headers), body_of(request), take)
+
+    hosted = parameter("clients", "path", "First and last client of the host, such as `250-499`.", kind="string")
+
+    @router.put(routes.SUM_PATH, **described(SumReceipt, body=SUM_BODY, parameters=[ROUND, hosted, *UPLOAD_HEADERS]))
+    async def upload_sum(request: Request) -> Response:
+        """Upload the exact sum of the updates of several clients. It counts whole or not at all."""
+        clients = named_range(request.path_params["clients"])
+        if clients is None:
+            raise Refusal(ErrorCode.BAD_REQUEST, "the clients must be a range such as 250-499")
+        headers = parse_headers(request.headers)
+        return answer(await service.upload_sum(round_of(request), clients, headers, body_of(request)))
+
+    @router.put(routes.FAILURE_PATH, **described(RoundView, takes=FailureReport, parameters=[ROUND, CLIENT]))
+    async def report_failure(request: Request) -> Response:
+        """Report that a participant will not upload in this attempt."""
+        report = await read_message(request, FailureReport)
+        if report.reason not in {reason.value for reason in Reason}:
+            raise Refusal(ErrorCode.BAD_REQUEST, f"reason: {report.reason[:80]!r} is not known")
+        round_number = round_of(request)
+        service.report_failure(round_number, client_of(request), report)
+        return answer(service.view(round_number))
+
+
+def _add_secure_routes(router: APIRouter, service: Service, pieces: PiecewiseUploads) -> None:
+    party = parameter("client", "path", "Index of the party: of the client, or of a host's first one.")
+    body = {"required": True, "content": {MASKED_MEDIA_TYPE: SUM_BODY["content"][SUM_MEDIA_TYPE]}}
+
+    @router.put(routes.PARTY_READY_PATH, **described(Status, takes=ReadyWithReports, parameters=[ROUND, party]))
+    async def report_ready(request: Request) -> Response:
+        """Report that a party has its input for a secure sum. The same request again changes nothing."""
+        report = await read_message(request, ReadyWithReports, limit=MAX_READY_BYTES)
+        if report.ready.party != client_of(request):
+            raise Refusal(ErrorCode.FORBIDDEN, f"the report is that of party {report.ready.party}")
+        service.report_ready(round_of(request), report)
+        return answer(Status(status="ready"))
+
+    @router.put(routes.MASKED_PATH, **described(Status, body=body, parameters=[ROUND, party, *_PIECE_HEADERS]))
+    async def upload_masked(request: Request) -> Response:
+        """Upload a party's masked input. The same bytes again change nothing."""
+        take = partial(_take_masked, service, round_of(request), client_of(request))
+        return await pieces.serve(request, parse_headers(request.headers), body_of(request), take)
+
+    @router.put(routes.SEEDS_PATH, **described(RoundView, takes=Seeds, parameters=[ROUND]))
+    async def unmask(request: Request) -> Response:
+        """Remove the self masks of a secure sum, and commit it."""
+        return answer(await service.unmask(round_of(request), await read_message(request, Seeds)))
+
+
+def _add_reading_routes(router: APIRouter, service: Service) -> None:
+    which = parameter(
+        "which",
+        "path",
+        "`latest`, `best` or the number of a round whose model is kept; in round 0 also `initial`.",
+        kind="string",
+    )
+
+    @router.get(routes.MODEL_PATH, **described(None, parameters=[which]))
+    async def read_model(request: Request) -> Response:
+        """Return a committed model as safetensors. Supports `Range`, `If-Range` and `If-None-Match`."""
+        name, opened = request.path_params["which"], service.state.current
+        if name == routes.INITIAL and opened is not None and opened.spec.initial_model is not None:
+            return await _initial_model(opened.spec.initial_model, request)
+        info = service.find(name)
+        try:
+            if info is not None:
+                path = service.store.folder / checkpoint_name(info.round)
+                return file_response(path, request, model_headers(info.digest, info.round))
+        except FileNotFoundError:  # pruned in the meantime
+            pass
+        kept = "only the newest, the previous and the best model are kept"
+        raise Refusal(ErrorCode.NOT_FOUND, f"there is no model {name[:80]!r}: {kept}")
+
+    @router.get(routes.MODEL_STATE_PATH, **described(None, parameters=[which]))
+    async def read_model_state(request: Request) -> Response:
+        """Return the arrays that an algorithm has committed with a model, if it runs at the sites."""
+        return _shared_state(service, request)
+
+    wait = parameter("wait", "query", "Seconds to wait while the round is open or being committed, at most 60.")
+    settled = parameter(
+        "settled", "query", "Wait only while exactly this number of participants has reported or failed."
+    )
+
+    phase = parameter("phase", "query", "`Masking` or `Unmasking`: wait in this state, too.", kind="string")
+
+    @router.get(routes.ROUND_PATH, **described(RoundView, parameters=[ROUND, wait, settled, phase]))
+    async def read_round(request: Request) -> Response:
+        """Return the state of a round."""
+        known = request.query_params.get("settled")
+        count = None if known is None else whole_number(known, "settled", MAX_CLIENT)
+        seen = request.query_params.get("phase")
+        return answer(await service.wait(round_of(request), wait_seconds(request), count, seen))
+
+    since = parameter("since", "query", "First round; default 0.")
+    limit = parameter("limit", "query", f"Number of records; default {DEFAULT_PAGE}, at most {LARGEST_PAGE}.")
+
+    @router.get(routes.ROUNDS_PATH, **described(RoundLog, parameters=[since, limit]))
+    async def read_rounds(request: Request) -> Response:
+        """Return the round log, oldest first."""
+        query = request.query_params
+        first = whole_number(query.get("since", "0"), "since", MAX_ROUND)
+        most = whole_number(query.get("limit", str(DEFAULT_PAGE)), "limit", LARGEST_PAGE)
+        lines, more = service.records(first, most)
+        body = b'{"rounds":[%b],"more":%b}' % (b",".join(lines), b"true" if more else b"false")
+        return Response(body, media_type="application/json")
+
+    @router.get(routes.FAILURES_PATH, **described(LoggedFailures))
+    async def read_failures(_request: Request) -> Response:
+        """Return the last failures of clients with their tracebacks, oldest first."""
+        return Response(b'{"failures":[%b]}' % b",".join(service.store.failures.lines()), media_type="application/json")
+
+    @router.get(routes.STATE_PATH, **described(AggregatorState))
+    async def read_state(_request: Request) -> Response:
+        """Return the state of this aggregator."""
+        return answer(service.overview())
+
+
+def _shared_state(service: Service, request: Request) -> Response:
+    name, store = request.path_params["which"], service.store
+    if (info := service.find(name)) is not None:
+        with suppress(FileNotFoundError):  # pruned in the meantime
+            _, metadata = tensors_in(store, checkpoint_name(info.round), info.bytes)
+            if SHARED_KEY in metadata:
+                headers = model_headers(metadata[STATE_KEY], info.round)
+                return file_response(store.folder / state_name(info.round), request, headers)
+    raise Refusal(ErrorCode.NOT_FOUND, f"there is no model {name[:80]!r} with a state for the sites")
+
+
+async def _initial_model(model: InitialModel, request: Request) -> Response:
+    """Return the model that a member starts the job with, from a file or another job's aggregator."""
+    if model.location.startswith(("http://", "https://")):
+        from fedjob_aggregator._http.proxy import Forwarded  # noqa: PLC0415 - aiohttp takes a while to import
+
+        headers = {} if model.token is None else {routes.TOKEN_HEADER: model.token}
+        headers |= {name: request.headers[name] for name in ("Range", "If-Range") if name in request.headers}
+        return Forwarded("GET", model.location, headers, authority=model.authority, name="the server of initFrom")
+    try:
+        digest = await asyncio.to_thread(sha256_of, Path(model.location))
+        return file_response(Path(model.location), request, model_headers(digest, 0))
+    except OSError as error:
+        raise Refusal(ErrorCode.NOT_FOUND, f"{model.location}: {error.strerror or error}") from error
+
+
+def _add_replication_routes(router: APIRouter, service: Service) -> None:
+    @router.put(routes.LEADERSHIP_PATH, **described(AggregatorState, takes=Leadership))
+    async def appoint(request: Request) -> Response:
+        """Appoint the leader of a term. The same request again changes nothing."""
+        leadership = await read_message(request, Leadership)
+        return answer(await service.appoint(leadership))
+
+    name = parameter("name", "path", "Name of the standby.", kind="string")
+    wait = parameter("wait", "query", "Seconds to wait while the leader has nothing new, at most 60.")
+
+    @router.put(routes.STANDBY_PATH, **described(Holdings, takes=Progress, parameters=[name, wait]))
+    async def report_standby(request: Request) -> Response:
+        """Report the progress of a standby, and return that of the leader."""
+        progress = await read_message(request, Progress)
+        return answer(await service.report_standby(request.path_params["name"], progress, wait_seconds(request)))
+
+    file = parameter("file", "path", "Name of the file of a checkpoint or of a strategy's state.", kind="string")
+
+    @router.get(routes.COPY_PATH, **described(None, parameters=[file]))
+    async def copy(request: Request) -> Response:
+        """Return a file of a checkpoint or of a strategy's state, acknowledged or not."""
+        path = service.store.staging_folder / request.path_params["file"]
+        try:
+            return file_response(path, request, {})
+        except (OSError, ValueError):  # ValueError: the name has a null character
+            raise Refusal(ErrorCode.NOT_FOUND, f"there is no file {path.name[:80]!r}") from None

@@ -1,0 +1,407 @@
+"""Follow a leader: fetch its checkpoints and make this folder equal to its own.
+
+The request for the leader's state is also the acknowledgement and the heartbeat. Errors are retried with the next
+answer. After a crash at any moment the folder is as it was before the current step, or as it is after it; an unfinished
+copy is started again.
+"""
+
+import asyncio
+import http.client
+import logging
+import shutil
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any, Final, TypeVar
+from urllib.parse import urlsplit
+
+from pydantic import BaseModel, ValidationError
+from tenacity import RetryCallState, retry, retry_if_exception_type, wait_exponential
+from typing_extensions import override
+
+from fedjob_aggregator._members.registry import Registrations
+from fedjob_aggregator._storage.checkpoints import CheckpointStore
+from fedjob_aggregator._storage.disk import Disk
+from fedjob_aggregator._writer import Writer
+from fedjob_protocol._codes.errors import FedJobError, ProblemDetails
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.routes import (
+    COPY_PATH,
+    PROTOCOL_HEADER,
+    PROTOCOL_VERSION,
+    ROUNDS_PATH,
+    STANDBY_PATH,
+    TOKEN_HEADER,
+)
+from fedjob_protocol._numerics.tensors import BLOCK_BYTES, Digest
+from fedjob_protocol._privacy.tls import TlsError, require_https, split_name, trusting
+from fedjob_protocol._storage.job_folder import LOCK_FILE, FolderError
+from fedjob_protocol.aggregator_api import (
+    CheckpointInfo,
+    Commit,
+    Holdings,
+    Leadership,
+    Progress,
+    RoundLog,
+    RoundRecord,
+    checkpoint_name,
+    state_name,
+)
+
+CONNECT_SECONDS: Final = 3.0
+IDLE_SECONDS: Final = 10.0
+"""Longest time without a byte of an answer, in addition to the requested wait."""
+MAX_ANSWER_BYTES: Final = 64 << 20
+PAGE_ROUNDS: Final = 100
+"""Records per request."""
+HEARTBEAT_SECONDS: Final = 2.0
+"""The leader answers after this time at the latest."""
+FIRST_PAUSE_SECONDS: Final = 0.1
+LAST_PAUSE_SECONDS: Final = 2.0
+"""Delay before a failed request is repeated: doubled from the first to the last."""
+DAMAGED_FOLDER: Final = "damaged"
+"""Folder for unusable content, for inspection; only the last one is kept."""
+
+Answer = TypeVar("Answer", bound=BaseModel)
+
+_log = logging.getLogger(__name__)
+
+
+class PeerError(FedJobError):
+    """A request to the leader failed."""
+
+
+class _VerifiedConnection(http.client.HTTPConnection):
+    """A connection with TLS to the pod that a URL names; `http.client.HTTPSConnection` would verify its address."""
+
+    def __init__(self, url: str, authority: str) -> None:
+        parts = urlsplit(url)
+        super().__init__(parts.hostname or "", parts.port, timeout=CONNECT_SECONDS)
+        self._url, self._authority = url, authority
+
+    @override
+    def connect(self) -> None:
+        require_https(self._url)
+        super().connect()
+        name = split_name(self._url)[1] or self.host
+        self.sock = trusting(self._authority).wrap_socket(self.sock, server_hostname=name)
+
+
+class Peer:
+    """Client of a leader's API. Every method raises `PeerError` if there is no usable answer."""
+
+    def __init__(self, url: str, token: str | None, authority: str | None = None) -> None:
+        self._url, parts = url, urlsplit(url)
+        self._headers = {PROTOCOL_HEADER: str(PROTOCOL_VERSION), "Accept-Encoding": "identity"}
+        if token is not None:
+            self._headers[TOKEN_HEADER] = token
+        self._connection = (
+            http.client.HTTPConnection(parts.hostname or "", parts.port, timeout=CONNECT_SECONDS)
+            if authority is None
+            else _VerifiedConnection(url, authority)
+        )
+        self._is_closed = False
+
+    def report(self, name: str, progress: Progress, wait_seconds: float) -> Holdings:
+        """Report what this standby holds; return when the leader has something new, or after the wait."""
+        path = f"{STANDBY_PATH.format(name=name)}?wait={wait_seconds:g}"
+        body = progress.model_dump_json(by_alias=True).encode()
+        return self._message(Holdings, "PUT", path, body=body, wait_seconds=wait_seconds)
+
+    def records(self, since: int) -> RoundLog:
+        """Return complete records from a round on."""
+        return self._message(RoundLog, "GET", f"{ROUNDS_PATH}?since={since}&limit={PAGE_ROUNDS}")
+
+    def file(self, name: str, info: CheckpointInfo) -> Iterator[memoryview]:
+        """Yield the blocks of a file with this size and digest; each is valid until the next one."""
+        with self._answer("GET", COPY_PATH.format(file=Path(name).name)) as response:
+            if response.length != info.bytes:
+                raise PeerError(f"the response has {response.length} bytes, expected {info.bytes}")
+            hasher, memory, left = Digest(), memoryview(bytearray(BLOCK_BYTES)), info.bytes
+            while left:
+                count = response.readinto(memory[: min(left, BLOCK_BYTES)])
+                if not count:
+                    raise PeerError(f"the connection ended {left} bytes before the file")
+                hasher.update(memory[:count])
+                left -= count
+                yield memory[:count]
+            if hasher.digest() != info.digest:
+                raise PeerError(f"received {hasher.digest()}, expected {info.digest}")
+
+    def close(self) -> None:
+        """Interrupt the current request, and refuse others; may be called in another thread."""
+        self._is_closed = True
+        if (opened := self._connection.sock) is not None:
+            with suppress(OSError):
+                # Not the method of `ssl.SSLSocket`: it first turns TLS off, while the other thread may be sending.
+                socket.socket.shutdown(opened, socket.SHUT_RDWR)
+
+    def _message(self, kind: type[Answer], method: str, path: str, **options: Any) -> Answer:
+        with self._answer(method, path, **options) as response:
+            if (response.length or 0) > MAX_ANSWER_BYTES:
+                raise PeerError(f"the answer has {response.length} bytes, more than {MAX_ANSWER_BYTES}")
+            return kind.model_validate_json(response.read())
+
+    @contextmanager
+    def _answer(self, method: str, path: str, **options: Any) -> Iterator[http.client.HTTPResponse]:
+        """Send a request and yield the successful answer. After any error, the next request opens a new connection."""
+        try:
+            yield self._send(method, path, **options)
+        except BaseException as error:
+            self._connection.close()
+            if isinstance(error, OSError | http.client.HTTPException | ValidationError | PeerError | TlsError):
+                raise PeerError(f"{method} {self._url}{path}: {str(error) or repr(error)}") from error
+            raise
+
+    def _send(
+        self, method: str, path: str, *, body: bytes | None = None, wait_seconds: float = 0.0
+    ) -> http.client.HTTPResponse:
+        if self._connection.sock is None:
+            self._connection.connect()
+        if self._is_closed:
+            raise PeerError("this aggregator no longer follows the leader")
+        self._connection.sock.settimeout(wait_seconds + IDLE_SECONDS)
+        self._connection.request(method, path, body, self._headers)
+        response = self._connection.getresponse()
+        if response.length is None or response.getheader("Content-Encoding", "identity") != "identity":
+            raise PeerError(f"the answer with status {response.status} has no length, or is encoded")
+        if response.status != HTTPStatus.OK:
+            problem = ProblemDetails.model_validate_json(response.read(MAX_ANSWER_BYTES))
+            raise PeerError(f"{problem.code}: {problem.detail}")
+        return response
+
+
+class ReplicaStore(CheckpointStore):
+    """`CheckpointStore` that can be made equal to a leader's. All methods may be repeated after an error."""
+
+    is_replica = True
+
+    @property
+    def newest(self) -> Commit | None:
+        """The newest checkpoint with the term of its stamp."""
+        info = self.manifest.committed
+        if info is None:
+            return None
+        return Commit(round=info.round, digest=info.digest, parent=info.parent, term=self.manifest.stamp)
+
+    def stamp(self, term: int) -> None:
+        """Vouch for the newest checkpoint in another term."""
+        if self.manifest.committed is not None and self.manifest.stamp != term:
+            self._update_manifest(stamp=term)
+
+    def settle_log(self) -> None:
+        """Remove the lines that were copied without their checkpoints."""
+        self.log.truncate(self.last_round)
+
+    def copy(self, peer: Peer, holdings: Holdings) -> None:
+        """Make the folder equal to the leader's.
+
+        Raises:
+            PeerError: The leader does not send what it holds.
+            OSError: The storage failed.
+        """
+        newest, record = holdings.newest, holdings.record
+        if newest is None or record is None:
+            if self.newest is not None:
+                self._replace(log_ends=-1, committed=None, previous=None, pending=None, best=None)
+            return
+        self._drop_other_rounds(peer, record, closed=holdings.closed)
+        before = self.manifest.committed
+        if before is None or before.round < newest.round:
+            info = CheckpointInfo(round=newest.round, digest=newest.digest, parent=newest.parent, bytes=holdings.bytes)
+            self._copy_files(peer, info)
+            self._copy_log(peer, info.round - 1)
+            previous = before if before is not None and before.digest == info.parent else None
+            self._replace(committed=info, previous=previous, pending=record, stamp=newest.term)
+            _log.info("copied round %d", info.round)
+        if holdings.closed >= record.round:
+            self.keep(record)
+        self.stamp(newest.term)
+        if holdings.best not in (None, self.manifest.best):  # the leader may have lost its own
+            if holdings.best not in (self.manifest.committed, self.manifest.previous):
+                self._copy_files(peer, holdings.best)
+            self._replace(best=holdings.best)
+
+    def _drop_other_rounds(self, peer: Peer, record: RoundRecord, *, closed: int) -> None:
+        """Keep only the checkpoints and complete records that the leader has, too.
+
+        Args:
+            peer: The leader.
+            record: Record of its newest round.
+            closed: Its last complete record.
+        """
+        own = [info for info in (self.manifest.committed, self.manifest.previous) if info is not None]
+        theirs = {record.round: record}
+        if own and own[0].digest == record.digest:
+            del own[1:]  # only the record may differ
+        elif own:
+            theirs |= {item.round: item for item in peer.records(own[-1].round).rounds}
+        shared = (info for info in own if info.round in theirs and theirs[info.round].digest == info.digest)
+        kept = next(shared, None)
+        last = -1 if kept is None else kept.round
+        ends = min(self.log.last_round, last, closed)
+        while own and ends >= own[-1].round and self.log.record(ends) != theirs.get(ends):
+            ends -= 1
+        if ends < last - 1:
+            kept, last, ends = None, -1, -1
+        if kept != self.manifest.committed:
+            _log.warning("dropping the checkpoints after round %d: the leader has others", last)
+        if (kept, ends) != (self.manifest.committed, self.log.last_round):
+            best = self.manifest.best
+            self._replace(
+                log_ends=ends,
+                committed=kept,
+                previous=self.manifest.previous if kept == self.manifest.committed else None,
+                pending=theirs.get(last),
+                best=best if best and best.round <= last else None,
+            )
+
+    def _copy_files(self, peer: Peer, info: CheckpointInfo) -> None:
+        """Copy a checkpoint and the strategy's state, which count once the manifest names them."""
+        name = checkpoint_name(info.round)
+        self._disk.write_new(self.folder / name, peer.file(name, info))
+        state = self.state_of(info)
+        if state is not None:
+            name = state_name(info.round)
+            self._disk.write_new(self.folder / name, peer.file(name, state))
+
+    def _copy_log(self, peer: Peer, last: int) -> None:
+        """Copy the complete records up to a round."""
+        while self.log.last_round < last:
+            first = self.log.last_round + 1
+            records = [record for record in peer.records(first).rounds if record.round <= last]
+            if [record.round for record in records] != list(range(first, first + len(records))) or not records:
+                raise PeerError(f"the leader's round log has a gap at round {first}")
+            for record in records:
+                self.log.append(record)
+
+    def _replace(self, *, log_ends: int | None = None, **changes: Any) -> None:
+        """Change the manifest, then remove what does not count any more; ``log_ends``: the last line to keep."""
+        self._update_manifest(**changes)
+        if log_ends is not None:
+            self.log.truncate(log_ends)
+        self.tensors = self._read_tensors()
+        self._prune()
+
+    @override
+    def _repair(self) -> None:
+        self.settle_log()
+        super()._repair()
+
+
+def open_replica(folder: Path, disk: Disk | None = None, *, job_uid: str | None) -> ReplicaStore:
+    """Open the folder of one of several aggregators; move damaged content away, since the others have it, too.
+
+    Raises:
+        FolderError: As `CheckpointStore`, except ``CheckpointLost``.
+    """
+    try:
+        return ReplicaStore(folder, disk, job_uid=job_uid)
+    except FolderError as error:
+        if error.reason is not Reason.CHECKPOINT_LOST:
+            raise
+        _log.error("%s; moving the content to %s and copying it from the leader", error, folder / DAMAGED_FOLDER)
+    damaged = folder / DAMAGED_FOLDER
+    try:
+        shutil.rmtree(damaged, ignore_errors=True)
+        damaged.mkdir()
+        for path in folder.iterdir():
+            if path.name not in {DAMAGED_FOLDER, LOCK_FILE} and not path.name.startswith("."):
+                path.rename(damaged / path.name)
+    except OSError as error:
+        raise FolderError(Reason.CHECKPOINT_FAILED, f"cannot move files to {damaged}: {error}") from error
+    return ReplicaStore(folder, disk, job_uid=job_uid)
+
+
+class Follower:
+    """Follows one leader at a time; ``name`` and ``token`` identify this aggregator to it.
+
+    With ``authority``, the certificate of the job's authority, it only follows a leader that proves its name.
+
+    It uses the writer's thread, which has nothing else to do on a standby.
+    """
+
+    def __init__(
+        self,
+        store: ReplicaStore,
+        writer: Writer,
+        registrations: Registrations,
+        *,
+        name: str,
+        token: str | None,
+        authority: str | None = None,
+    ) -> None:
+        self._store = store
+        self._writer = writer
+        self._registrations = registrations
+        self._name = name
+        self._token = token
+        self._authority = authority
+        self._peer: Peer | None = None
+        self._task: asyncio.Task[None] | None = None
+
+    def follow(self, leadership: Leadership, copied: Callable[[], None]) -> None:
+        """Follow a leader, and call ``copied`` when the folder may have changed; call `leave` before."""
+        assert self._task is None
+        assert leadership.leader_url is not None
+        self._peer = Peer(leadership.leader_url, self._token, self._authority)
+        self._task = asyncio.create_task(self._keep_following(leadership, self._peer, copied))
+
+    async def leave(self) -> None:
+        """Stop following; return when nothing is written for the old leader any more."""
+        if self._task is None:
+            return
+        self.stop()
+        task, self._task = self._task, None
+        await asyncio.wait([task])
+        await self._writer.perform(self._store.settle_log)
+
+    def stop(self) -> None:
+        """Stop all work without waiting for it."""
+        if self._task is not None:
+            self._task.cancel()
+        if self._peer is not None:
+            self._peer.close()
+
+    async def _keep_following(self, leadership: Leadership, peer: Peer, copied: Callable[[], None]) -> None:
+        """Copy what the leader holds, again and again; a standby has to go on after any error."""
+
+        @retry(
+            retry=retry_if_exception_type(Exception),
+            wait=wait_exponential(FIRST_PAUSE_SECONDS, max=LAST_PAUSE_SECONDS),
+            before_sleep=_log_failure,
+        )
+        async def catch_up() -> None:
+            holdings = await self._writer.perform(lambda: self._ask(leadership, peer))
+            await self._registrations.adopt(holdings.members)
+            done, _ = await asyncio.wait([self._writer.perform(partial(self._store.copy, peer, holdings))])
+            copied()  # also after an error
+            done.pop().result()  # a variable would keep the error, and its buffers, alive
+
+        while True:
+            await catch_up()
+
+    def _ask(self, leadership: Leadership, peer: Peer) -> Holdings:
+        """Report what this standby holds, and return what the leader holds."""
+        best = self._store.manifest.best
+        progress = Progress(
+            job_uid=leadership.job_uid,
+            term=leadership.term,
+            boot_id=leadership.leader_boot_id or "-",
+            newest=self._store.newest,
+            closed=self._store.log.last_round,
+            best=best.digest if best else None,
+        )
+        holdings = peer.report(self._name, progress, HEARTBEAT_SECONDS)
+        seen, expected = (holdings.term, holdings.boot_id), (leadership.term, leadership.leader_boot_id)
+        if seen != expected:
+            raise PeerError(f"term and boot id of the leader are {seen}, expected {expected}")
+        return holdings
+
+
+def _log_failure(state: RetryCallState) -> None:
+    level = logging.WARNING if state.attempt_number == 1 else logging.DEBUG
+    _log.log(level, "cannot follow the leader: %r", state.outcome and state.outcome.exception())

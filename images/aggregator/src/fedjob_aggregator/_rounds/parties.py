@@ -1,0 +1,61 @@
+"""The parties of an attempt that is a secure sum. Pure; `fedjob_aggregator._rounds.machine` moves them on."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from fedjob_protocol._privacy.secure_api import Ready
+from fedjob_protocol.aggregator_api import Contribution, Participant, TrainingReport
+
+NO_DIGEST: Final = "xxh3-128:" + "0" * 32
+"""In a record, in place of a digest with which guesses about an update could be tested."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Parties:
+    """Progress of the parties, by their index."""
+
+    least: int
+    """Parties with examples that the roster needs."""
+    ready: Mapping[int, Ready] = field(default_factory=dict)
+    offered: Mapping[int, str] = field(default_factory=dict)
+    """Digests of the masked inputs that are added, or being added."""
+    added: frozenset[int] = frozenset()
+    seeds: tuple[str, ...] = field(default=(), repr=False)
+
+    @property
+    def roster(self) -> tuple[Ready, ...]:
+        """The parties that are ready, in order."""
+        return tuple(self.ready[party] for party in sorted(self.ready))
+
+    @property
+    def covering(self) -> int:
+        """The number of parties that have examples."""
+        return sum(ready.has_examples for ready in self.ready.values())
+
+    @property
+    def missing_clients(self) -> list[int]:
+        """The clients of the parties whose masked input has not arrived."""
+        return [client for party, ready in self.ready.items() if party not in self.offered for client in ready.examples]
+
+
+def announced(
+    ready: Ready,
+    participants: Mapping[int, Participant],
+    seconds: float,
+    reports: Mapping[int, TrainingReport] | None = None,
+) -> dict[int, Contribution]:
+    """Return the records of a party's clients, before its input has arrived."""
+    return {
+        client: Contribution(
+            client=client,
+            name=participants[client].name,
+            examples=examples,
+            bytes=0,
+            digest=NO_DIGEST,
+            received_seconds=seconds,
+            transfer_seconds=0.0,
+            **dict((reports or {}).get(client, ())) | {"spending": ready.spending},
+        )
+        for client, examples in ready.examples.items()
+    }

@@ -1,0 +1,125 @@
+"""The state of the rounds: the last committed round and the current attempt."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from enum import StrEnum
+
+from fedjob_aggregator._rounds.parties import Parties
+from fedjob_aggregator._rounds.queries import Queries
+from fedjob_protocol._records.round_states import RoundState
+from fedjob_protocol.aggregator_api import (
+    CheckpointInfo,
+    Contribution,
+    FailedClient,
+    ModelReference,
+    Participant,
+    RefusedUpdate,
+    RoundRecord,
+    RoundSpec,
+    StorageProblem,
+    SumRule,
+    update_weight,
+)
+
+
+class CloseReason(StrEnum):
+    """Reason why a round accepts no further reports."""
+
+    CLIENTS_PER_ROUND = "ClientsPerRound"
+    ALL_REPORTED = "AllReported"
+    DEADLINE = "Deadline"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Attempt:
+    """One try at a round, until it is committed or replaced."""
+
+    round: int
+    spec: RoundSpec
+    participants: Mapping[int, Participant]
+    """By client index, like the mappings below."""
+    state: RoundState
+    started: float
+    """Monotonic seconds."""
+    started_at: datetime
+    folding: Mapping[int, Contribution] = field(default_factory=dict)
+    """Verified updates that the writer is adding to the sums."""
+    folded: Mapping[int, Contribution] = field(default_factory=dict)
+    """Updates in the sums."""
+    failed: Mapping[int, FailedClient] = field(default_factory=dict)
+    refused: tuple[RefusedUpdate, ...] = ()
+    """The last `KEPT_REFUSALS`."""
+    closing: CloseReason | None = None
+    """Reason why no more reports are accepted. Folds in progress finish before the round closes."""
+    storage: StorageProblem | None = None
+    sum_rule: SumRule | None = None
+    """Set if the attempt takes partial sums, or is a secure sum."""
+    parties: Parties | None = None
+    """Set if it is a secure sum. Then `folded` has the clients that are ready."""
+    queries: Queries | None = None
+    """Set if the algorithm has queries."""
+
+    @property
+    def deadline(self) -> float:
+        """Monotonic seconds."""
+        return self.started + self.spec.deadline_seconds
+
+    @property
+    def settled(self) -> set[int]:
+        """The participants that have reported or failed."""
+        return {*self.folding, *self.folded, *self.failed}
+
+    @property
+    def accepts(self) -> bool:
+        """True if further reports can count."""
+        is_full = len(self.folding) + len(self.folded) >= self.spec.clients_per_round
+        return self.state is RoundState.OPEN and self.closing is None and not is_full
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LastRound:
+    """The round that was committed last."""
+
+    record: RoundRecord
+    state: RoundState
+    """Committed or Evaluated."""
+
+    @property
+    def is_complete(self) -> bool:
+        """True if the record will not change any more."""
+        return self.state is RoundState.EVALUATED or not self.record.expects_evaluation
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class State:
+    """State of the machine."""
+
+    boot_id: str
+    """Identity of this run of the program."""
+    job_uid: str | None = None
+    term: int = 0
+    """The highest term seen."""
+    last: LastRound | None = None
+    best: ModelReference | None = None
+    """The best model, if one is kept; a round may start from it."""
+    current: Attempt | None = None
+
+    @property
+    def committed(self) -> int:
+        """The last committed round, or -1."""
+        return -1 if self.last is None else self.last.record.round
+
+
+def restored(state: State, record: RoundRecord | None, *, is_closed: bool, best: CheckpointInfo | None = None) -> State:
+    """Return the machine's state after a start, from the last record; an attempt that was open is lost."""
+    last = None
+    if record is not None:
+        last = LastRound(record=record, state=RoundState.EVALUATED if is_closed else RoundState.COMMITTED)
+    kept = None if best is None else ModelReference(round=best.round, digest=best.digest)
+    return replace(state, last=last, best=kept, current=None)
+
+
+def weight(spec: RoundSpec, examples: int) -> int:
+    """Return the weight of an update in the sums."""
+    return update_weight(spec.weighting, spec.max_weight, examples)

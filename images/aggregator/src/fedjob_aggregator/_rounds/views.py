@@ -1,0 +1,161 @@
+"""Build the views and records of rounds from the state of the machine. Pure."""
+
+from collections.abc import Iterable
+from datetime import datetime
+from operator import attrgetter
+from typing import Final
+
+from fedjob_aggregator._rounds.machine import Attempt, State
+from fedjob_aggregator._rounds.parties import NO_DIGEST
+from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._messages.report_privacy import disclosed
+from fedjob_protocol._numerics.tensor_description import ModelDescription
+from fedjob_protocol._privacy.secure_api import seal_of
+from fedjob_protocol._privacy.settings import Spending, most_spent
+from fedjob_protocol._records.round_states import WITH_ROSTER, RoundState
+from fedjob_protocol._tables.fit import Fit
+from fedjob_protocol.aggregator_api import (
+    AggregatorState,
+    CheckpointInfo,
+    Contribution,
+    Judgement,
+    RoundRecord,
+    RoundSpec,
+    RoundView,
+    Verdict,
+    Weighting,
+)
+from fedjob_protocol.algorithms import Result
+
+MAX_JUDGEMENTS: Final = 1000
+"""Maximum number of judgements in one record."""
+
+
+def current_view(state: State, attempt: Attempt, now: float) -> RoundView:
+    """Return the view of a round that is not committed; ``now`` is in monotonic seconds."""
+    is_open = attempt.state is RoundState.OPEN
+    return RoundView(
+        round=attempt.round,
+        state=attempt.state,
+        term=attempt.spec.term,
+        attempt=attempt.spec.attempt,
+        boot_id=state.boot_id,
+        reported=sorted(attempt.folded),
+        failed=[attempt.failed[client] for client in sorted(attempt.failed)],
+        refused=list(attempt.refused),
+        seconds_left=max(0.0, attempt.deadline - now) if is_open else None,
+        storage=attempt.storage,
+        sum_rule=attempt.sum_rule if is_open else None,
+        roster=attempt.parties.roster if attempt.parties and attempt.state in WITH_ROSTER else None,
+        restarted=attempt.queries.restarted if attempt.queries else None,
+    )
+
+
+def committed_view(boot_id: str, record: RoundRecord, round_state: RoundState) -> RoundView:
+    """Return the view of a committed round, without the metrics of each epoch: they are most of a record."""
+    contributors = [item.model_copy(update={"epochs": ()}) for item in record.contributors]
+    return RoundView(
+        round=record.round,
+        state=round_state,
+        term=record.term,
+        attempt=record.attempt,
+        boot_id=boot_id,
+        reported=[contribution.client for contribution in record.contributors],
+        failed=record.failed,
+        refused=record.refused,
+        record=record.model_copy(update={"contributors": contributors}),
+    )
+
+
+def overview(
+    state: State, *, now: float, committed: CheckpointInfo | None, best: CheckpointInfo | None = None
+) -> AggregatorState:
+    """Return the answer of ``GET /v1/state``; ``now`` is in monotonic seconds."""
+    current = None
+    if state.current is not None:
+        current = current_view(state, state.current, now)
+    elif state.last is not None:
+        current = committed_view(state.boot_id, state.last.record, state.last.state)
+    return AggregatorState(
+        version=__version__,
+        job_uid=state.job_uid,
+        term=state.term,
+        boot_id=state.boot_id,
+        committed=committed,
+        best=best,
+        current=current,
+    )
+
+
+def make_record(  # noqa: PLR0913 - the parts of a record
+    attempt: Attempt,
+    info: CheckpointInfo,
+    *,
+    committed_at: datetime,
+    commit_seconds: float,
+    fingerprint: dict[str, str],
+    judgements: Iterable[Judgement] = (),
+    fit: Fit | None = None,
+    conclusion: str | None = None,
+    results: tuple[Result, ...] = (),
+    description: ModelDescription | None = None,
+    spending: Spending | None = None,
+) -> RoundRecord:
+    """Return the record of a committed attempt; ``judgements`` are the strategy's, ``spending`` that of its noise."""
+    spec = attempt.spec
+    assert attempt.closing is not None
+    contributors = [attempt.folded[client] for client in sorted(attempt.folded)]
+    contributors = [item.model_copy(update={"meaning": None}) if item.meaning else item for item in contributors]
+    if spec.privacy is not None and attempt.round:
+        judgements = ()
+        contributors = [
+            _without_details(disclosed(item, spec.privacy), is_masked=attempt.parties is not None)
+            for item in contributors
+        ]
+    return RoundRecord(
+        round=attempt.round,
+        attempt=spec.attempt,
+        resample=spec.resample,
+        term=spec.term,
+        parent=info.parent,
+        base=spec.base if spec.base and spec.base.digest != info.parent else None,
+        digest=info.digest,
+        model_bytes=info.bytes,
+        participants=sorted(attempt.participants),
+        contributors=contributors,
+        refused=list(attempt.refused),
+        failed=[attempt.failed[client] for client in sorted(attempt.failed)],
+        judgements=sorted([*judgements, *_limited(contributors, spec)], key=attrgetter("client"))[:MAX_JUDGEMENTS],
+        examples=sum(contribution.examples for contribution in contributors),
+        started_at=attempt.started_at,
+        committed_at=committed_at,
+        duration_seconds=max(0.0, (committed_at - attempt.started_at).total_seconds()),
+        commit_seconds=commit_seconds,
+        close_reason=attempt.closing,
+        expects_evaluation=spec.expects_evaluation,
+        fingerprint=fingerprint,
+        survey=spec.survey and spec.survey.model_copy(update={"provenance": None}),
+        provenance=spec.survey.provenance if spec.survey else None,
+        fit=fit,
+        conclusion=conclusion,
+        results=results or None,
+        description=description,
+        spending=spending or most_spent(item.spending for item in contributors),
+        seal=seal_of(attempt.parties.roster) if attempt.parties else None,
+    )
+
+
+def _without_details(item: Contribution, *, is_masked: bool) -> Contribution:
+    """Remove what the aggregator has added to a private report. The digest of a masked input tells nothing."""
+    digest = item.digest if is_masked else NO_DIGEST
+    return item.model_copy(update={"digest": digest, "labels": None})
+
+
+def _limited(contributors: Iterable[Contribution], spec: RoundSpec) -> list[Judgement]:
+    """Return the judgements of updates that count with fewer examples than they have."""
+    limit = spec.max_weight if spec.weighting is Weighting.EXAMPLES else None
+    return [
+        Judgement(client=item.client, verdict=Verdict.LIMITED, evidence={"examples": item.examples, "limit": limit})
+        for item in contributors
+        if limit is not None and item.examples > limit
+    ]

@@ -1,0 +1,350 @@
+"""The folder of a job: checkpoints, ``manifest.json`` and the logs.
+
+After a crash at any moment the folder is as it was before the current step, or as it is after it.
+
+A checkpoint's metadata hold its round and the digest of its parent, and nothing that differs between equal runs. So the
+SHA-256 of the file identifies the model and its whole history. If a strategy has state, it is in a second file, whose
+digest is in the metadata as well.
+
+Order of a commit: state, checkpoint, and the manifest with the round's record, each written, fsynced and
+renamed, and its folder fsynced. Only then are old checkpoints removed. A checkpoint counts once the manifest names it.
+"""
+
+import logging
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from itertools import chain
+from operator import attrgetter
+from pathlib import Path
+from typing import IO, Any, ClassVar, NamedTuple
+
+from filelock import FileLock, Timeout
+
+from fedjob_aggregator._storage.disk import TEMPORARY_SUFFIX, Disk
+from fedjob_aggregator._storage.failure_log import FailureLog
+from fedjob_aggregator._storage.round_log import RoundLogFile
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._numerics.tensor_description import statistics_among
+from fedjob_protocol._numerics.tensors import Digest, TensorSchema, header_bytes
+from fedjob_protocol._storage.job_folder import (
+    LOCK_FILE,
+    LOCK_SECONDS,
+    MANIFEST_FILE,
+    FolderError,
+    check_format,
+    checkpoint_problem,
+    file_header,
+    inspect_folder,
+    with_checksum,
+)
+from fedjob_protocol._tables.preparation import PREPARATION_KEY
+from fedjob_protocol.aggregator_api import (
+    BASE_KEY,
+    CHECKPOINT_FOLDER,
+    PARENT_KEY,
+    ROUND_KEY,
+    ROUND_LOG_NAME,
+    STATE_BYTES_KEY,
+    STATE_KEY,
+    CheckpointInfo,
+    ClientReplacements,
+    ModelReference,
+    RoundRecord,
+    checkpoint_name,
+    state_name,
+)
+
+_log = logging.getLogger(__name__)
+
+
+class NewState(NamedTuple):
+    """State of a strategy after a round, to be written."""
+
+    tensors: TensorSchema
+    data: Iterable[bytes | memoryview]
+    """In the order of `TensorSchema.placements`; written as it comes."""
+
+
+class CheckpointStore:
+    """The only writer of the folder. One thread at a time; checkpoints may be read in any thread.
+
+    Creates the folder if it does not exist. ``job_uid`` is the expected owner; ``None`` accepts any.
+
+    Raises:
+        FolderError: ``FolderInUse``, ``ForeignVolume``, ``CheckpointLost``: a file is damaged or missing;
+            ``CheckpointFailed``: the folder cannot be written; ``UnsupportedFormat``.
+    """
+
+    is_replica: ClassVar[bool] = False
+
+    def __init__(self, folder: Path, disk: Disk | None = None, *, job_uid: str | None = None) -> None:
+        self.folder = folder
+        self._inherited: tuple[str, dict[str, str]] = "", {}
+        self._statistics: frozenset[str] | None = None
+        self.possible_variances: tuple[str, ...] = ()
+        """Those of the model's description, once `statistics` has read it."""
+        self._disk = disk or Disk()
+        self.staging_folder = folder / CHECKPOINT_FOLDER
+        """Folder of the checkpoints; uploads may be staged there, too."""
+        self._manifest_file = folder / MANIFEST_FILE
+        check_format(self._manifest_file)  # even the lock is a write
+        try:
+            folder.mkdir(parents=True, exist_ok=True)
+            self._lock = _locked(folder / LOCK_FILE)
+            try:
+                self.manifest = inspect_folder(folder, job_uid, is_replica=self.is_replica)
+                self.staging_folder.mkdir(exist_ok=True)
+                self._drop_damaged()
+                self.tensors = self._read_tensors()
+                """Tensors of the committed model; ``None`` before round 0."""
+                self.log = RoundLogFile(folder / ROUND_LOG_NAME, self._disk)
+                self._repair()
+                self.failures = FailureLog(folder)
+                self._remove(folder / (MANIFEST_FILE + TEMPORARY_SUFFIX))
+                self._prune()
+            except BaseException:
+                self._lock.release()
+                raise
+        except OSError as error:
+            raise FolderError(Reason.CHECKPOINT_FAILED, f"cannot use the folder {folder}: {error}") from error
+
+    @property
+    def last_round(self) -> int:
+        """The committed round, or -1."""
+        return -1 if self.manifest.committed is None else self.manifest.committed.round
+
+    @property
+    def record(self) -> RoundRecord | None:
+        """Record of the committed round, complete or not."""
+        pending = self.manifest.pending
+        return pending if pending is None or pending.round > self.log.last_round else self.log.record(pending.round)
+
+    def find(self, which: str) -> CheckpointInfo | None:
+        """Return the checkpoint called ``best`` or by a round's number, if it is kept."""
+        manifest = self.manifest
+        if which == "best":
+            return manifest.best
+        kept = (manifest.committed, manifest.previous, manifest.best)
+        return next((info for info in kept if info is not None and str(info.round) == which), None)
+
+    def open(self, name: str) -> IO[bytes]:
+        """Open a file called `checkpoint_name` or `state_name`; it stays readable when it is removed in the meantime.
+
+        Raises:
+            OSError: It is gone.
+        """
+        return open(f"{self.folder}/{name}", "rb", buffering=0)  # noqa: PTH123 - a `Path` costs more than the call
+
+    def state_of(self, info: CheckpointInfo) -> CheckpointInfo | None:
+        """Return round, digest and size of the strategy's state that belongs to a checkpoint, if there is any.
+
+        Raises:
+            OSError: The checkpoint cannot be read.
+        """
+        with self.open(checkpoint_name(info.round)) as file:
+            metadata = file_header(file, info.bytes).metadata
+        if STATE_KEY not in metadata:
+            return None
+        size = int(metadata[STATE_BYTES_KEY])
+        return CheckpointInfo(round=info.round, digest=metadata[STATE_KEY], parent=None, bytes=size)
+
+    def inherited(self) -> dict[str, str]:
+        """Return the metadata that every checkpoint takes over from round 0.
+
+        Raises:
+            OSError: The committed checkpoint cannot be read.
+        """
+        committed = self.manifest.committed
+        if committed is None:
+            return {}
+        if self._inherited[0] != committed.digest:
+            with self.open(checkpoint_name(committed.round)) as file:
+                self._inherited = committed.digest, inheritable(file_header(file, committed.bytes).metadata)
+        return self._inherited[1]
+
+    def statistics(self) -> frozenset[str]:
+        """Return the names of the tensors that are measured, not learned.
+
+        Raises:
+            OSError: The round log cannot be read.
+        """
+        assert self.tensors is not None
+        if self._statistics is None:
+            first = self.log.record(0) or self.record
+            names = (tensor.name for tensor in self.tensors.tensors)
+            description = first.description if first else None
+            self._statistics = statistics_among(names, description)
+            self.possible_variances = (description.possible_variances if description else None) or ()
+        return self._statistics
+
+    def claim(self, job_uid: str, term: int) -> None:
+        """Store the owner of the folder and the highest term seen.
+
+        Raises:
+            OSError: The manifest could not be written.
+        """
+        self._update_manifest(job_uid=job_uid, term=term)
+
+    def replace_client(self, request: ClientReplacements) -> None:
+        """Store the newest request to replace a client.
+
+        Raises:
+            OSError: The manifest could not be written.
+        """
+        others = (known for known in self.manifest.replaced if known.client != request.client)
+        self._update_manifest(replaced=sorted([*others, request], key=attrgetter("client")))
+
+    def commit(
+        self,
+        round_number: int,
+        tensors: TensorSchema,
+        data: Iterable[bytes | memoryview],
+        make_record: Callable[[CheckpointInfo], RoundRecord],
+        *,
+        term: int | None = None,
+        base: ModelReference | None = None,
+        state: NewState | None = None,
+        extra: Mapping[str, str] | None = None,
+    ) -> RoundRecord:
+        """Make the next model durable together with its record.
+
+        Args:
+            round_number: The committed round + 1.
+            tensors: Description of the data.
+            data: In the order of `TensorSchema.placements`; written as it comes.
+            make_record: Called when the checkpoint is written.
+            term: Term in which this aggregator leads; ``None`` without standbys.
+            base: Model that the round started from; ``None`` in round 0.
+            state: The strategy's state. It is written before ``data`` is read, so that the data may depend on it.
+            extra: Further metadata.
+
+        Raises:
+            OSError: The storage failed; nothing changed, and it may be tried again.
+            Refusal: ``stale-term``: a higher term was seen.
+        """
+        if term is not None and term != self.manifest.term:
+            raise Refusal(ErrorCode.STALE_TERM, f"term {term} is outdated: the current term is {self.manifest.term}")
+        committed = self.manifest.committed
+        assert round_number == self.last_round + 1  # compare-and-set
+        if self.manifest.pending is not None:
+            self.log.append(self.manifest.pending)  # a record leaves the manifest only after it is in the log
+        parent = None if committed is None else committed.digest
+        metadata = {ROUND_KEY: str(round_number)} | ({} if parent is None else {PARENT_KEY: parent})
+        metadata |= {**self.inherited(), **(extra or {})}
+        if base is not None and base.digest != parent:
+            metadata[BASE_KEY] = base.digest
+        if state is not None:
+            name = state_name(round_number)
+            written, size = self._write(name, state.tensors, {ROUND_KEY: str(round_number)}, state.data)
+            metadata |= {STATE_KEY: written, STATE_BYTES_KEY: str(size)}
+        digest, total_bytes = self._write(checkpoint_name(round_number), tensors, metadata, data)
+        info = CheckpointInfo(round=round_number, digest=digest, parent=parent, bytes=total_bytes)
+        record = make_record(info)
+        self._update_manifest(committed=info, previous=committed, pending=record, stamp=self.manifest.term)
+        self.tensors, self._inherited = tensors, (digest, inheritable(metadata))
+        self._prune()
+        return record
+
+    def keep(self, record: RoundRecord) -> None:
+        """Append the complete record of the committed round to the log; keep its checkpoint if it is the best.
+
+        Raises:
+            OSError: The storage failed; may be tried again.
+        """
+        self.log.append(record)
+        self._keep_best(record)
+
+    def close(self) -> None:
+        """Release the folder."""
+        self._lock.release()
+
+    def _write(
+        self, name: str, tensors: TensorSchema, metadata: Mapping[str, str], data: Iterable[bytes | memoryview]
+    ) -> tuple[str, int]:
+        """Write a file with tensors, and return its digest and size."""
+        head, digest = header_bytes(tensors, metadata), Digest()
+
+        def blocks() -> Iterator[bytes | memoryview]:
+            for block in chain([head], data):
+                digest.update(block)
+                yield block
+
+        self._disk.write_new(self.folder / name, blocks())
+        return digest.digest(), len(head) + tensors.total_bytes
+
+    def _keep_best(self, record: RoundRecord) -> None:
+        committed, best = self.manifest.committed, self.manifest.best
+        is_new = best is None or best.digest != record.digest
+        if record.best and is_new and committed is not None and committed.digest == record.digest:
+            self._update_manifest(best=committed)
+            self._prune()
+
+    def _update_manifest(self, **changes: Any) -> None:
+        manifest = self.manifest.model_copy(update=changes)
+        self._disk.write_new(self._manifest_file, [with_checksum(manifest.model_dump_json(by_alias=True).encode())])
+        self.manifest = manifest
+
+    def _drop_damaged(self) -> None:
+        """Forget older checkpoints that are damaged: only the newest is required."""
+        committed = self.manifest.committed
+        for name in ("previous", "best"):
+            info: CheckpointInfo | None = getattr(self.manifest, name)
+            problem = None if info is None or info == committed else checkpoint_problem(self.folder, info)
+            if problem is not None:
+                _log.warning("dropping the %s checkpoint: %s", name, problem)
+                self.manifest = self.manifest.model_copy(update={name: None})
+
+    def _read_tensors(self) -> TensorSchema | None:
+        committed = self.manifest.committed
+        if committed is None:
+            return None
+        with self.open(checkpoint_name(committed.round)) as file:
+            return file_header(file, committed.bytes).schema
+
+    def _repair(self) -> None:
+        """Make log and manifest agree: after a crash either may be one step behind."""
+        log, last, pending = self.log, self.last_round, self.manifest.pending
+        if pending is not None and log.last_round < last and not pending.expects_evaluation:
+            log.append(pending)
+        if last >= 0 and log.last_round == last:
+            record = log.record(last)
+            assert record is not None
+            self._keep_best(record)
+
+    def _prune(self) -> None:
+        """Remove files that the manifest does not name: old checkpoints and leftovers of crashes."""
+        kept = {
+            name(info.round)
+            for info in (self.manifest.committed, self.manifest.previous, self.manifest.best)
+            if info is not None
+            for name in (checkpoint_name, state_name)
+        }
+        with suppress(OSError):
+            for name in os.listdir(self.staging_folder):  # noqa: PTH208 - as in `open`
+                if name.startswith("round-") and ".safetensors" in name and f"{CHECKPOINT_FOLDER}/{name}" not in kept:
+                    self._remove(self.staging_folder / name)
+
+    def _remove(self, path: Path) -> None:
+        try:
+            self._disk.remove(path)
+        except OSError as error:  # harmless: tried again at the next commit
+            _log.warning("cannot remove %s: %s", path, error)
+
+
+def inheritable(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Return the part of a model's metadata that stays with it in all rounds."""
+    return {name: text for name, text in metadata.items() if name == PREPARATION_KEY}
+
+
+def _locked(path: Path) -> FileLock:
+    lock = FileLock(path)
+    try:
+        lock.acquire(timeout=LOCK_SECONDS)
+    except Timeout:
+        raise FolderError(
+            Reason.FOLDER_IN_USE,
+            f"the folder {path.parent} is used by another aggregator; stop it or use another folder",
+        ) from None
+    return lock

@@ -1,0 +1,33 @@
+"""Find the clients that have lost their state. A new process cannot know that, but the round log does."""
+
+from collections.abc import Iterable
+
+from fedjob_aggregator._storage.round_log import RoundLogFile
+from fedjob_protocol.aggregator_api import Contribution, RoundRecord
+
+
+class StateHistory:
+    """The last ``stateSince`` of each client. It reads each line of the log once."""
+
+    def __init__(self) -> None:
+        self._since: dict[int, int] = {}
+        self._next_round = 0
+
+    def lost(self, log: RoundLogFile, contributors: Iterable[Contribution]) -> tuple[int, ...]:
+        """Return the contributors of the next round whose state is not the one that they had in their last."""
+        if self._next_round > log.last_round + 1:  # it was a standby, and has removed rounds
+            self._since, self._next_round = {}, 0
+        # Most jobs have no state, and parse nothing.
+        for record in log.records(self._next_round, lambda line: bool(self._since) or b'"stateSince"' in line):
+            self._note(record)
+            self._next_round = record.round + 1
+        self._next_round = log.last_round + 1
+        had_state = (item for item in contributors if item.client in self._since)
+        return tuple(sorted(item.client for item in had_state if item.state_since != self._since[item.client]))
+
+    def _note(self, record: RoundRecord) -> None:
+        for item in record.contributors:
+            if item.state_since is None:
+                self._since.pop(item.client, None)
+            else:
+                self._since[item.client] = item.state_since

@@ -1,0 +1,70 @@
+"""Verify an update with 16 or 8 bits (`_numerics.quantization`) as the float32 update that it stands for."""
+
+from bisect import bisect_right
+from itertools import islice
+from typing import Protocol
+
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._numerics.accumulator import Values
+from fedjob_protocol._numerics.quantization import SCALES, is_narrow, scales_by_tensor, wide_schema, widened
+from fedjob_protocol._numerics.tensors import Header, Placement
+
+
+class WideCheck(Protocol):
+    """The check of an update in float32."""
+
+    max_header_bytes: int
+
+    def header(self, header: Header) -> None:
+        """Refuse unexpected tensors."""
+
+    def values(self, header: Header, begin: int, data: memoryview) -> None:
+        """Refuse bad values; ``begin`` is an offset in the data section."""
+
+
+class NarrowCheck:
+    """Widens the values of one upload for another check. It keeps the factors: 4 bytes for 512 values of the model."""
+
+    def __init__(self, check: WideCheck) -> None:
+        self.max_header_bytes = check.max_header_bytes
+        self._check = check
+        self._wide: Header | None = None
+        """``None`` if the upload has no narrow tensor."""
+        self._begins: dict[str, int] = {}
+        self._factors = bytearray()
+        self._scales: dict[str, Values] = {}
+
+    def header(self, header: Header) -> None:
+        """Refuse unexpected tensors, and an order in which values would be unaligned or precede their factors."""
+        if (schema := wide_schema(header.schema)) is header.schema:
+            self._check.header(header)
+            return
+        self._wide = Header(schema=schema, placements=schema.placements, metadata=header.metadata, data_begin=0)
+        self._check.header(self._wide)
+        if set(header.placements) != set(header.schema.placements):
+            raise Refusal(ErrorCode.MALFORMED_WEIGHTS, "order the tensors' data by type, widest first, then by name")
+        self._begins = {place.spec.name: place.begin for place in schema.placements}
+
+    def values(self, header: Header, begin: int, data: memoryview) -> None:
+        """Refuse bad values; ``begin`` is an offset in the data section."""
+        if self._wide is None:
+            self._check.values(header, begin, data)
+            return
+        end, first = begin + len(data), bisect_right(header.placements, begin, key=lambda place: place.end)
+        for place in islice(header.placements, first, None):
+            if place.begin >= end:
+                break
+            start = max(begin, place.begin)
+            if part := data[start - begin : place.end - begin]:
+                self._tensor(header, place, (start - place.begin) // place.spec.dtype.bytes, part)
+
+    def _tensor(self, header: Header, place: Placement, element: int, data: memoryview) -> None:
+        assert self._wide is not None
+        spec, width = place.spec, max(place.spec.dtype.bytes, 4)
+        if spec.name == SCALES:
+            self._factors += data
+            return
+        if is_narrow(spec):
+            self._scales = self._scales or scales_by_tensor(header.schema, self._factors)
+            data = widened(data, spec.dtype, self._scales[spec.name], element).data.cast("B")
+        self._check.values(self._wide, self._begins[spec.name] + width * element, data)

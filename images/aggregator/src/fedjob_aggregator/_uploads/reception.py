@@ -1,0 +1,665 @@
+"""Receive uploads: check their headers, stage them, and verify them while they arrive.
+
+Each client has one upload at a time. A new one replaces an older one, so that a client that restarts after a crash need
+not wait for its dead connection.
+"""
+
+import asyncio
+import math
+import os
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from itertools import islice
+from typing import Annotated, Final, Protocol, TypeAlias, TypeVar
+
+import numpy as np
+import numpy.typing as npt
+from pydantic import BaseModel, ConfigDict, Field, Json
+
+from fedjob_aggregator._aggregation.accumulator import KernelChoice
+from fedjob_aggregator._aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
+from fedjob_aggregator._aggregation.totals import masked_bytes
+from fedjob_aggregator._rounds.machine import Attempt, TaskReference, weight
+from fedjob_aggregator._storage.disk import Sink, StagingArea
+from fedjob_aggregator._uploads.quantized import NarrowCheck
+from fedjob_aggregator._uploads.sums import MaskedVerifier, SumVerifier, check_digest
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
+from fedjob_protocol._codes.routes import EXAMPLES_HEADER, SAFETENSORS_MEDIA_TYPE
+from fedjob_protocol._messages.partial_sums import MAX_ENTRY_BYTES, SUM_BYTES, SUM_MEDIA_TYPE, SumEntry
+from fedjob_protocol._messages.query_api import ANSWER_MEDIA_TYPE
+from fedjob_protocol._numerics import sums
+from fedjob_protocol._numerics.accumulator import Kernels, largest_value
+from fedjob_protocol._numerics.fixed_point import LARGEST, MAX_LARGE, fitting
+from fedjob_protocol._numerics.quantization import DTYPES
+from fedjob_protocol._numerics.tensor_description import DESCRIPTION_KEY, description_of
+from fedjob_protocol._numerics.tensors import (
+    ALIGNMENT,
+    LENGTH_BYTES,
+    MAX_HEADER_BYTES,
+    Digest,
+    DType,
+    Header,
+    TensorSchema,
+    compare_schema,
+    header_bytes,
+    header_end,
+    parse_header,
+)
+from fedjob_protocol._privacy.secure_api import MASKED_MEDIA_TYPE
+from fedjob_protocol._steps.layout import Layout
+from fedjob_protocol._tables.preparation import PREPARATION_KEY, preparation_of
+from fedjob_protocol.aggregator_api import MAX_EXAMPLES, Contribution, RoundSpec, TrainingReport
+from fedjob_protocol.wire import Xxh3Digest
+
+SMALL_BODY_BYTES: Final = 256 << 10
+"""Bodies up to this are received whole and verified on the event loop: faster than the switch to a thread."""
+INLINE_ANSWER_BYTES: Final = 4 << 20
+"""The same for answers to queries, which are only hashed and added."""
+PIECE_BYTES: Final = 512 << 10
+"""Size of the pieces that are hashed and then scanned: small enough to stay in the CPU's cache."""
+BLOCKS_PER_TURN: Final = 8
+"""Blocks of one upload after which a worker thread turns to the next upload."""
+HEADER_SLACK_BYTES: Final = 64 << 10
+"""Room in the header of an update for padding, metadata and spaces."""
+_PAUSE_FACTOR: Final = 5
+"""An upload in pieces may pause for this many times the idle time, which outlasts the restart of a hub."""
+
+
+# Headers
+
+_Digits = Annotated[str, Field(pattern=r"^[0-9]{1,19}$")]
+
+
+class UploadHeaders(BaseModel):
+    """Headers of ``PUT /v1/rounds/{r}/updates/{client}``.
+
+    Errors in ``length``, ``examples``, ``media_type`` and ``content_encoding`` are reported by
+    `UploadReceiver.receive`, once it is known that the upload belongs to an attempt.
+    """
+
+    model_config = ConfigDict(
+        frozen=True, use_attribute_docstrings=True, alias_generator=lambda name: f"fedjob-{name.replace('_', '-')}"
+    )
+
+    job_uid: str = ""
+    """The job's uid."""
+    term: _Digits
+    """The operator's term, from the task."""
+    attempt: _Digits
+    """The attempt, from the task."""
+    boot_id: str = ""
+    """The aggregator's boot id, from the task."""
+    digest: Xxh3Digest
+    """`xxh3-128:` and 32 hexadecimal digits."""
+    examples: str = ""
+    """Number of training examples."""
+    training: Json[TrainingReport] = Field(default_factory=TrainingReport)
+    """Details of the training for the round log: a `TrainingReport` as JSON."""
+    length: _Digits | None = Field(default=None, alias="content-length")
+    transfer_encoding: str | None = Field(default=None, alias="transfer-encoding")
+    media_type: str = Field(default=SAFETENSORS_MEDIA_TYPE, alias="content-type")
+    content_encoding: str = Field(default="identity", alias="content-encoding")
+
+    @property
+    def reference(self) -> TaskReference:
+        """The task that the upload belongs to."""
+        return TaskReference(job_uid=self.job_uid, term=int(self.term), attempt=int(self.attempt), boot_id=self.boot_id)
+
+
+def _check_headers(headers: UploadHeaders, max_bytes: int, expected: str = SAFETENSORS_MEDIA_TYPE) -> tuple[int, int]:
+    """Return the length of the body and the number of examples, or refuse the upload."""
+    media_type = headers.media_type.partition(";")[0].strip().lower()
+    is_known = media_type in {expected, "application/octet-stream"}
+    if headers.content_encoding != "identity" or not is_known:
+        raise Refusal(
+            ErrorCode.UNSUPPORTED_MEDIA,
+            f"an update is {expected} without encoding, not {quote(media_type)} with encoding "
+            f"{quote(headers.content_encoding)}",
+        )
+    if headers.length is None or headers.transfer_encoding is not None:
+        raise Refusal(ErrorCode.LENGTH_REQUIRED, "an update needs Content-Length and must not be chunked")
+    length, examples = int(headers.length), headers.examples
+    if length > max_bytes:
+        raise Refusal(ErrorCode.TOO_LARGE, f"the body has {length} bytes, the limit is {max_bytes}")
+    if not (examples.isascii() and examples.isdigit() and len(examples) <= 19) or int(examples) > MAX_EXAMPLES:
+        raise Refusal(ErrorCode.BAD_EXAMPLES, f"{EXAMPLES_HEADER} must be a whole number from 0 to {MAX_EXAMPLES}")
+    return length, int(examples)
+
+
+# Verification
+
+
+def max_header_bytes(delta: TensorSchema) -> int:
+    """Return the longest accepted header of an update: twice the canonical one, and some room."""
+    return 2 * len(header_bytes(delta)) + HEADER_SLACK_BYTES
+
+
+class DeltaCheck:
+    """Requires the model's tensors in float32, up to `LARGEST`; at most `MAX_LARGE` values may exceed the sums."""
+
+    def __init__(self, delta: TensorSchema, kernels: Kernels, max_summable: float) -> None:
+        self.max_header_bytes = max_header_bytes(delta)
+        self._expected = delta
+        self._kernels = kernels
+        self._max_summable = max_summable
+        self._num_large = 0
+        self.limit = math.inf
+        """Largest absolute value that fits into the 64-bit sums; infinity while all values do."""
+
+    def header(self, header: Header) -> None:
+        """Refuse unexpected tensors."""
+        compare_schema(self._expected, header.schema)
+
+    def values(self, header: Header, begin: int, data: memoryview) -> None:
+        """Refuse bad values; ``begin`` is an offset in the data section."""
+        values = np.frombuffer(data, dtype="<f4")
+        largest = largest_value(self._kernels, values)
+        if largest == math.inf:
+            element = int(np.flatnonzero(~np.isfinite(values))[0])
+            raise _non_finite(header, begin + 4 * element, values[element])
+        if largest > self._max_summable:
+            self._count_large(header, begin, np.abs(values))
+
+    def _count_large(self, header: Header, begin: int, sizes: npt.NDArray[np.float32]) -> None:
+        self.limit = self._max_summable
+        self._num_large += int(np.count_nonzero(sizes > self._max_summable))
+        element = int(sizes.argmax())
+        if sizes[element] > LARGEST or self._num_large > MAX_LARGE:
+            name, index = _where(header, begin + 4 * element)
+            raise Refusal(
+                ErrorCode.VALUE_OUT_OF_RANGE,
+                f"tensor {name} has the absolute value {sizes[element]:.4g} at {index}, and {self._num_large} values "
+                f"are larger than {self._max_summable:.4g}: use a smaller learning rate, or scale the features",
+            )
+
+
+class InitialCheck:
+    """Requires at least one value, and only finite ones."""
+
+    max_header_bytes = MAX_HEADER_BYTES
+    limit = math.inf
+
+    def header(self, header: Header) -> None:
+        """Refuse an empty model, and tensors that are not aligned."""
+        if header.schema.elements == 0:
+            raise Refusal(ErrorCode.MALFORMED_WEIGHTS, "the initial model has no values")
+        for key, read in ((PREPARATION_KEY, preparation_of), (DESCRIPTION_KEY, description_of)):
+            try:
+                read(header.metadata)
+            except ValueError:
+                raise Refusal(ErrorCode.MALFORMED_WEIGHTS, f"the metadata {key} are not valid") from None
+        for placement in header.placements:
+            if placement.begin % placement.spec.dtype.bytes:
+                raise Refusal(
+                    ErrorCode.MALFORMED_WEIGHTS,
+                    f"tensor {quote(placement.spec.name)} begins at byte {placement.begin}, not at a multiple of "
+                    "its element's size; put the F64 tensors first",
+                )
+
+    def values(self, header: Header, begin: int, data: memoryview) -> None:
+        """Refuse bad values; ``begin`` is an offset in the data section."""
+        end = begin + len(data)
+        for placement in header.placements:
+            first, last = max(begin, placement.begin), min(end, placement.end)
+            if first < last:
+                values = np.frombuffer(data[first - begin : last - begin], dtype=placement.spec.dtype.numpy)
+                finite = np.isfinite(values)
+                if not finite.all():
+                    element = int(np.flatnonzero(~finite)[0])
+                    raise _non_finite(header, first + placement.spec.dtype.bytes * element, values[element])
+
+
+class SumsCheck:
+    """Requires float64 tensors within the range that can be added; ``weighted`` checks float32 ones after them."""
+
+    def __init__(self, expected: TensorSchema, weighted: DeltaCheck | None = None) -> None:
+        self.max_header_bytes = max_header_bytes(expected)
+        self._expected, self._weighted = expected, weighted
+        self._end = sum(spec.nbytes for spec in expected.tensors if spec.dtype is DType.F64)
+
+    @property
+    def limit(self) -> float:
+        """As `DeltaCheck.limit`."""
+        return self._weighted.limit if self._weighted else math.inf
+
+    def header(self, header: Header) -> None:
+        """Refuse unexpected tensors."""
+        compare_schema(self._expected, header.schema)
+        if any(place.spec.dtype is DType.F64 and place.end > self._end for place in header.placements):
+            raise Refusal(ErrorCode.MALFORMED_WEIGHTS, "an F32 tensor comes before an F64 one; put those first")
+
+    def values(self, header: Header, begin: int, data: memoryview) -> None:
+        """Refuse bad values; ``begin`` is an offset in the data section."""
+        size = max(self._end - begin, 0)
+        if self._weighted and len(data) > size:
+            self._weighted.values(header, begin + size, data[size:])
+        values = np.frombuffer(data[:size], dtype="<f8")
+        for element in np.flatnonzero(~(np.abs(values) <= sums.LARGEST))[:1].tolist():
+            name, index = _where(header, begin + 8 * element)
+            raise Refusal(ErrorCode.VALUE_OUT_OF_RANGE, f"the sum {name} has the value {values[element]} at {index}")
+
+
+Check: TypeAlias = DeltaCheck | InitialCheck | SumsCheck
+
+
+Content_co = TypeVar("Content_co", covariant=True)
+
+
+class BodyVerifier(Protocol[Content_co]):
+    """Verifies one body while it arrives."""
+
+    def feed(self, block: memoryview) -> None:
+        """Take the next bytes."""
+
+    def finish(self, announced: str) -> Content_co:
+        """Return what the complete body says about itself, or refuse it."""
+
+
+class Verifier:
+    """Verifies one body while it arrives.
+
+    Errors in the content are reported only at the end, and only if the digest is right: otherwise a bit that flipped in
+    transit could look like a NaN, and the client would count as failed. ``narrow`` has the types that a tensor may
+    have instead of float32.
+    """
+
+    def __init__(self, check: Check, total_bytes: int, narrow: Collection[DType] = ()) -> None:
+        self._check, self._narrow = NarrowCheck(check) if narrow else check, narrow
+        self._total_bytes = total_bytes
+        self._digest = Digest("xxh3-128")
+        self._head = bytearray()
+        self._header: Header | None = None
+        self._position = 0
+        self._refusal: Refusal | None = None
+
+    def feed(self, block: memoryview) -> None:
+        """Take the next bytes; the length of all blocks but the last is a multiple of 8."""
+        for begin in range(0, len(block), PIECE_BYTES):
+            piece = block[begin : begin + PIECE_BYTES]
+            self._digest.update(piece)
+            if self._refusal is None:
+                try:
+                    self._look_at(piece)
+                except Refusal as refusal:
+                    self._refusal = Refusal(refusal.code, refusal.detail)  # its traceback would hold the block
+
+    def finish(self, announced: str) -> Header:
+        """Return the header of the complete body if its digest is the announced one.
+
+        Raises:
+            Refusal: ``digest-mismatch``, otherwise the error in the header or the values.
+        """
+        check_digest(self._digest, announced)
+        if self._refusal is not None:
+            raise self._refusal
+        if self._header is None:
+            raise Refusal(ErrorCode.MALFORMED_WEIGHTS, f"these {self._total_bytes} bytes are not a safetensors file")
+        return self._header
+
+    def _look_at(self, block: memoryview) -> None:
+        if self._header is None:
+            block = self._take_head(block)
+        if self._header is not None and block:
+            self._check.values(self._header, self._position, block)
+            self._position += len(block)
+
+    def _take_head(self, block: memoryview) -> memoryview:
+        """Collect the header; return the part of the block after it."""
+        before, limit = len(self._head), self._check.max_header_bytes
+        self._head += block[: LENGTH_BYTES + limit - before]
+        if len(self._head) < min(LENGTH_BYTES, self._total_bytes):
+            return block[:0]
+        end = header_end(self._head, self._total_bytes, max_header_bytes=limit)
+        if end % ALIGNMENT:
+            raise Refusal(
+                ErrorCode.MALFORMED_WEIGHTS, f"the header ends at byte {end}: pad it with spaces to a multiple of 8"
+            )
+        if len(self._head) < end:
+            return block[:0]
+        header = parse_header(memoryview(self._head)[:end], self._total_bytes, narrow=self._narrow)
+        self._check.header(header)
+        self._header = header
+        self._head = bytearray()
+        return block[end - before :]
+
+
+def _non_finite(header: Header, position: int, value: float) -> Refusal:
+    name, index = _where(header, position)
+    return Refusal(ErrorCode.NON_FINITE, f"tensor {name} has the value {value} at {index}")
+
+
+def _where(header: Header, position: int) -> tuple[str, list[int]]:
+    """Return the name of the tensor at an offset in the data section, and the index of the element."""
+    placement = next(placement for placement in header.placements if placement.begin <= position < placement.end)
+    element = (position - placement.begin) // placement.spec.dtype.bytes
+    index = np.unravel_index(element, placement.spec.shape) if placement.spec.shape else ()
+    return quote(placement.spec.name), [int(part) for part in index]
+
+
+# Reception
+
+
+class Reception:
+    """Moves a body through a sink and a verifier, in threads of ``workers``; without any, on the event loop."""
+
+    def __init__(self, sink: Sink, verifier: BodyVerifier[object], workers: Executor | None) -> None:
+        self.received_bytes = 0
+        self._sink = sink
+        self._verifier = verifier
+        self._workers = workers
+        self._loop = asyncio.get_running_loop()
+        self._progress = asyncio.Event()
+        self._working: Future[None] | None = None
+        self._error: BaseException | None = None
+        self._is_discarded = False
+
+    def space(self) -> memoryview:
+        """Return the memory for the next bytes; empty while there is no room (see `room`)."""
+        return self._sink.space()
+
+    def advance(self, count: int) -> None:
+        """Process bytes that were written to `space`."""
+        self.received_bytes += count
+        self._sink.advance(count)
+        self._work()
+
+    async def room(self) -> None:
+        """Wait until `space` is not empty; at the end of the body, until all of it is verified and stored.
+
+        Raises:
+            Refusal: ``storage-full``.
+        """
+        while self._working is not None and not self._sink.space():
+            self._progress.clear()
+            await self._progress.wait()
+        if isinstance(self._error, OSError):
+            raise Refusal(ErrorCode.STORAGE_FULL, f"the upload cannot be staged: {self._error}") from self._error
+        if self._error is not None:
+            raise self._error
+
+    def discard(self) -> None:
+        """Start no further work, and close the sink as soon as no thread uses it."""
+        self._is_discarded, self._error = True, None  # an error's traceback would hold a block
+        if self._working is None or self._working.cancel():
+            self._sink.close()
+
+    def _work(self) -> None:
+        if self._workers is None:
+            for block in iter(self._sink.take, None):
+                self._verifier.feed(block)
+        elif self._working is None and self._error is None and self._sink.ready_bytes():
+            self._working = self._workers.submit(self._take)
+            asyncio.wrap_future(self._working).add_done_callback(self._worked)
+
+    def _take(self) -> None:
+        """Process blocks in a worker thread, also those that fill meanwhile, without waiting for the event loop."""
+        for block in islice(iter(self._sink.take, None), BLOCKS_PER_TURN):
+            self._verifier.feed(block)
+            self._sink.store(block)
+            self._loop.call_soon_threadsafe(self._progress.set)
+
+    def _worked(self, working: "asyncio.Future[None]") -> None:
+        self._working = None
+        self._error = None if working.cancelled() else working.exception()
+        self._progress.set()
+        if self._is_discarded:
+            self.discard()
+        else:
+            self._work()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RequestBody:
+    """The two ways to receive the body of an upload. Both refuse it with ``truncated`` if the connection ends."""
+
+    read: Callable[[], Awaitable[bytes]]
+    """Returns a small body."""
+    move: Callable[[Reception, int], Awaitable[None]] | None
+    """Moves a body of this length into a reception; ``None`` while an earlier request of the connection is answered."""
+    is_resumable: bool = False
+    """True if it comes in pieces, and so outlasts its connections."""
+
+
+class Incoming:
+    """An upload in progress; can be interrupted until it is verified."""
+
+    def __init__(self) -> None:
+        self.received_bytes = 0
+        self._task = asyncio.current_task()
+        self._refusal: Refusal | None = None
+
+    def interrupt(self, refusal: Refusal) -> None:
+        """Cancel the upload and answer with this refusal."""
+        if self._refusal is None and self._task is not None:
+            self._refusal = refusal
+            self._task.cancel()
+
+    def interrupted(self) -> Refusal | None:
+        """Return the refusal if `interrupt` cancelled the task, which then continues."""
+        if self._refusal is not None and self._task is not None:
+            self._task.uncancel()
+        return self._refusal
+
+
+class UploadReceiver:
+    """Receives and verifies uploads.
+
+    Args:
+        area: For bodies in progress.
+        kernels: Scan the values.
+        max_uploads: Concurrent uploads; further ones wait with their bodies unread.
+        idle_seconds: An upload that receives nothing for this long is cancelled.
+    """
+
+    def __init__(self, area: StagingArea, kernels: KernelChoice, *, max_uploads: int, idle_seconds: float) -> None:
+        self._area = area
+        self._kernels = kernels
+        self._upload_limit = asyncio.Semaphore(max_uploads)
+        self._max_uploads = max_uploads
+        self._idle_seconds = idle_seconds
+        self._workers = ThreadPoolExecutor(max_workers=os.cpu_count() or 1, thread_name_prefix="verify")
+        self._incoming: dict[int | range, Incoming] = {}
+        self._delta: TensorSchema | None = None
+        self._max_delta_bytes = 0
+        self._masked_bytes = 0
+        self._has_exact_sums = False
+
+    def expect(self, tensors: TensorSchema) -> None:
+        """Prepare for updates of this model, before a round says what it asks for."""
+        self._expect(tensors.as_delta())
+        self._masked_bytes, self._has_exact_sums = SUM_BYTES * (tensors.elements + 1), False
+
+    def expect_answers(self, layout: Layout) -> None:
+        """Prepare for the uploads of a round."""
+        self._expect(layout.schema)
+        self._masked_bytes, self._has_exact_sums = sum(masked_bytes(layout)), bool(layout.exact.tensors)
+
+    def _expect(self, upload: TensorSchema) -> None:
+        if upload != self._delta:
+            self._delta, self._max_delta_bytes = upload, LENGTH_BYTES + max_header_bytes(upload) + upload.total_bytes
+            self._area.expect(self._max_delta_bytes)
+            self._kernels.prepare(upload.total_bytes)
+
+    def stop_all(self, refusal: Refusal) -> None:
+        """Cancel all uploads in progress and answer with this refusal."""
+        for incoming in list(self._incoming.values()):
+            incoming.interrupt(refusal)
+
+    async def receive(
+        self, client: int, headers: UploadHeaders, attempt: Attempt, body: RequestBody, incoming: Incoming
+    ) -> tuple[Contribution, VerifiedUpload]:
+        """Receive and verify an upload that was admitted to an attempt.
+
+        Raises:
+            Refusal: A header or the body is wrong, or the upload was interrupted.
+        """
+        most = attempt.spec.max_model_bytes if attempt.round == 0 else self._max_delta_bytes
+        length, examples = _check_headers(headers, most)
+        async with self._turn(client, incoming):
+            started = time.monotonic()
+            check = self._check(attempt.spec, examples)
+            kind = attempt.spec.update_type if attempt.round else None
+            verifier = Verifier(check, length, [DTYPES[kind]] if kind else [])
+            header, staged = await self._verified(headers.digest, verifier, length, body, incoming)
+        participant = attempt.participants[client]
+        update = Contribution(
+            client=client,
+            name=participant.name,
+            examples=examples,
+            bytes=length,
+            digest=headers.digest,
+            received_seconds=0.0,  # set when it is folded
+            transfer_seconds=time.monotonic() - started,
+            labels=participant.labels,
+            **dict(headers.training),
+        )
+        return update, VerifiedUpload(header=header, staged=staged, limit=check.limit)
+
+    async def receive_sum(
+        self, clients: range, headers: UploadHeaders, attempt: Attempt, body: RequestBody, incoming: Incoming
+    ) -> tuple[tuple[Contribution, ...], VerifiedSum]:
+        """Receive and verify the partial sum of a host, which was admitted to an attempt.
+
+        Raises:
+            Refusal: A header or the body is wrong, or the upload was interrupted.
+        """
+        assert self._delta is not None
+        assert attempt.sum_rule is not None
+        most = SUM_BYTES * self._delta.elements + MAX_ENTRY_BYTES * min(len(clients), len(attempt.participants))
+        length, _ = _check_headers(headers, most, SUM_MEDIA_TYPE)
+        async with self._turn(clients, incoming):
+            started, verifier = time.monotonic(), SumVerifier(self._delta.elements, attempt.sum_rule, clients)
+            entries, staged = await self._verified(headers.digest, verifier, length, body, incoming)
+        seconds = time.monotonic() - started
+        updates = tuple(_contribution(entry, attempt, seconds) for entry in entries)
+        return updates, VerifiedSum(entries=entries, staged=staged)
+
+    async def receive_masked(
+        self, party: int, headers: UploadHeaders, attempt: Attempt, body: RequestBody, incoming: Incoming
+    ) -> MaskedUpload:
+        """Receive the masked input of a party, which was admitted to an attempt.
+
+        Raises:
+            Refusal: A header or the length is wrong, or the upload was interrupted.
+        """
+        expected = self._masked_bytes
+        length, _ = _check_headers(headers, expected, MASKED_MEDIA_TYPE)
+        if length != expected:
+            detail = f"the masked input has {length} bytes, round {attempt.round} needs {expected}"
+            raise Refusal(ErrorCode.WRONG_SHAPE, detail)
+        async with self._turn(party, incoming):
+            _, staged = await self._verified(headers.digest, MaskedVerifier(), length, body, incoming)
+        return MaskedUpload(staged=staged)
+
+    async def receive_answer(
+        self, party: int, headers: UploadHeaders, expected: int, body: RequestBody, incoming: Incoming
+    ) -> Sink:
+        """Receive a party's answer to a query, of which only length and digest can be verified.
+
+        Raises:
+            Refusal: A header or the length is wrong, or the upload was interrupted.
+        """
+        length, _ = _check_headers(headers, expected, ANSWER_MEDIA_TYPE)
+        if length != expected:
+            raise Refusal(ErrorCode.WRONG_SHAPE, f"the answer has {length} bytes, its query needs {expected}")
+        async with self._turn(party, incoming):
+            is_inline = length <= INLINE_ANSWER_BYTES
+            verified = self._verified(headers.digest, MaskedVerifier(), length, body, incoming, is_inline=is_inline)
+            return (await verified)[1]
+
+    @asynccontextmanager
+    async def _turn(self, sender: int | range, incoming: Incoming) -> AsyncIterator[None]:
+        """Replace an older upload of a client or host, and wait until there is room for this one."""
+        older = self._incoming.get(sender)
+        if older is not None:
+            older.interrupt(Refusal(ErrorCode.TRUNCATED, "a newer upload of this client replaced it"))
+        self._incoming[sender] = incoming
+        try:
+            async with self._upload_limit:
+                yield
+        except asyncio.CancelledError:
+            refusal = incoming.interrupted()
+            if refusal is None:
+                raise
+            raise refusal from None
+        finally:
+            if self._incoming.get(sender) is incoming:
+                del self._incoming[sender]
+
+    def _check(self, spec: RoundSpec, examples: int) -> Check:
+        if self._delta is None:
+            return InitialCheck()
+        limit = fitting(weight(spec, examples), len(spec.participants), spec.scale_bits)
+        check = DeltaCheck(self._delta, self._kernels.current, limit)
+        return SumsCheck(self._delta, check) if self._has_exact_sums else check
+
+    async def _verified(
+        self,
+        digest: str,
+        verifier: BodyVerifier[Content_co],
+        length: int,
+        body: RequestBody,
+        incoming: Incoming,
+        *,
+        is_inline: bool = False,
+    ) -> tuple[Content_co, Sink]:
+        if length <= SMALL_BODY_BYTES:
+            content = memoryview(await body.read())
+            incoming.received_bytes = length
+            verifier.feed(content)
+            return verifier.finish(digest), Sink(length, content)
+        if body.move is None:
+            raise Refusal(ErrorCode.BAD_REQUEST, "send a large update after the answer to the previous request")
+        try:
+            sink = self._area.open(length)
+        except OSError as error:
+            raise Refusal(ErrorCode.STORAGE_FULL, f"the upload cannot be staged: {error}") from error
+        reception = Reception(sink, verifier, None if is_inline and len(sink.space()) == length else self._workers)
+        watch = asyncio.create_task((self._watch_pieces if body.is_resumable else self._watch)(reception, incoming))
+        try:
+            await body.move(reception, length)
+            await reception.room()
+            return verifier.finish(digest), sink
+        except BaseException:
+            reception.discard()
+            raise
+        finally:
+            incoming.received_bytes = reception.received_bytes
+            watch.cancel()
+
+    async def _watch(self, reception: Reception, incoming: Incoming) -> None:
+        """Cancel an upload that receives nothing for a whole interval although there is room for more."""
+        seen, had_room = 0, False
+        while reception.received_bytes != seen or not had_room:
+            seen, had_room = reception.received_bytes, bool(reception.space())
+            await asyncio.sleep(self._idle_seconds)
+        detail = f"nothing arrived for {self._idle_seconds:g} s after {seen} bytes"
+        incoming.interrupt(Refusal(ErrorCode.TRUNCATED, detail))
+
+    async def _watch_pieces(self, reception: Reception, incoming: Incoming) -> None:
+        """Cancel an upload whose pieces have stopped; much sooner if another one waits for its place."""
+        seen, silence, step = 0, 0.0, self._idle_seconds / 4
+        while silence < self._idle_seconds * (0.5 if len(self._incoming) > self._max_uploads else _PAUSE_FACTOR):
+            await asyncio.sleep(step)
+            silence = silence + step if reception.received_bytes == seen and reception.space() else 0.0
+            seen = reception.received_bytes
+        incoming.interrupt(Refusal(ErrorCode.TRUNCATED, f"no piece arrived for {silence:g} s after {seen} bytes"))
+
+
+def _contribution(entry: SumEntry, attempt: Attempt, transfer_seconds: float) -> Contribution:
+    """Return the record of an update in a partial sum. The machine refuses a client that is no participant."""
+    participant = attempt.participants.get(entry.client)
+    return Contribution(
+        client=entry.client,
+        name=participant.name if participant else "",
+        examples=entry.examples,
+        bytes=entry.bytes,
+        digest=entry.digest,
+        received_seconds=0.0,
+        transfer_seconds=transfer_seconds,
+        labels=participant.labels if participant else None,
+        **vars(entry.training),
+    )

@@ -1,0 +1,299 @@
+"""The only user of sums, spool and folder: performs one step at a time, in the order of the calls.
+
+Steps run in a thread, except those on the sums of a small model, which take less time than the switch to it. Called on
+the event loop only.
+"""
+
+import asyncio
+import platform
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
+from typing import Final, TypeVar
+
+import numpy as np
+
+from fedjob_aggregator._aggregation.accumulator import SMALL_MODEL_BYTES, KernelChoice
+from fedjob_aggregator._aggregation.agreement import agreed
+from fedjob_aggregator._aggregation.budget import ClientBudget
+from fedjob_aggregator._aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
+from fedjob_aggregator._aggregation.folding import WeightedSums
+from fedjob_aggregator._aggregation.next_model import files_of, initial_data, step_from
+from fedjob_aggregator._aggregation.own_class import OwnClass
+from fedjob_aggregator._aggregation.query_totals import QueryTotal
+from fedjob_aggregator._aggregation.round_warnings import is_zero_total, negative_variances
+from fedjob_aggregator._aggregation.spooling import Spool
+from fedjob_aggregator._aggregation.strategy_loader import load_for_round
+from fedjob_aggregator._aggregation.totals import AttemptTotals
+from fedjob_aggregator._rounds.machine import AddSum, Attempt, Fold, weight
+from fedjob_aggregator._rounds.views import make_record
+from fedjob_aggregator._storage.checkpoints import CheckpointStore, inheritable
+from fedjob_aggregator._storage.provenance_history import ProvenanceHistory
+from fedjob_aggregator._storage.state_history import StateHistory
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, shortened
+from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._numerics.tensor_description import description_of
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._records.provenance import Discrepancy
+from fedjob_protocol._steps.averaging import Averaging, as_algorithm
+from fedjob_protocol._steps.step import NextCheckpoint, RoundStep
+from fedjob_protocol._survey.confounding import confounded
+from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query
+from fedjob_protocol.strategies.strategy import Strategy
+
+FINGERPRINT: Final = {
+    "aggregator": __version__,
+    "python": platform.python_version(),
+    "numpy": np.__version__,
+    "machine": platform.machine(),
+}
+"""Versions that the bits of a result may depend on."""
+
+T = TypeVar("T")
+
+
+class Writer:
+    """Performs folds and commits. Errors are raised when the returned future is awaited."""
+
+    def __init__(
+        self,
+        store: CheckpointStore,
+        kernels: KernelChoice,
+        *,
+        wall_clock: Callable[[], datetime],
+        own_class: OwnClass | None = None,
+    ) -> None:
+        self._store = store
+        self._kernels = kernels
+        self._wall_clock = wall_clock
+        self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="writer")
+        self._step: RoundStep | None = None
+        self._totals: AttemptTotals | None = None
+        self._initial: VerifiedUpload | None = None
+        self.own_class = own_class
+        self._states = StateHistory()
+        self._provenance = ProvenanceHistory()
+        self.budget = ClientBudget(store)
+        self._num_waiting = 0
+        """Steps that the thread has not finished."""
+
+    def next_step(self, spec: RoundSpec, strategy: Strategy | Algorithm) -> RoundStep | None:
+        """Return the algorithm's step from a round's base; ``None`` if there is no such model, as in round 0.
+
+        Raises:
+            Refusal: ``bad-request``: the algorithm cannot take it; ``storage-full``: the base cannot be read.
+        """
+        base = self._store.find(str(spec.base.round)) if spec.base else None
+        try:
+            return step_from(self._store, as_algorithm(strategy), self._store.last_round + 1, base) if base else None
+        except AlgorithmError as error:
+            raise Refusal(ErrorCode.BAD_REQUEST, str(error)) from error
+        except OSError as error:
+            raise Refusal(ErrorCode.STORAGE_FULL, f"the checkpoint cannot be read: {error}") from error
+
+    def start_attempt(self, spec: RoundSpec, step: RoundStep | None = None) -> "asyncio.Future[None]":
+        """Start without updates.
+
+        Raises:
+            MemoryError: There is no memory for the sums.
+            OSError: There is no disk space for the spool.
+        """
+        self._drop_initial()
+        step = step or self.next_step(spec, load_for_round(spec, self.own_class))
+        return self._sum(lambda: self._reset(step, spec))
+
+    def fold(self, upload: VerifiedUpload, fold: Fold) -> "asyncio.Future[None]":
+        """Add an update; in round 0, keep it as the initial model.
+
+        Raises:
+            OSError: It cannot be read or stored; the attempt is lost.
+        """
+        if fold.round == 0:
+            self._initial = upload
+            return self.perform(lambda: None)
+        return self._sum(lambda: self._add(upload, fold))
+
+    def add_sum(self, upload: VerifiedSum, command: AddSum) -> "asyncio.Future[None]":
+        """Add a partial sum.
+
+        Raises:
+            OSError: It cannot be read; the attempt is lost.
+        """
+
+        def add() -> None:
+            assert self._totals is not None
+            self._totals.add_sum(upload, weight=command.weight)
+
+        return self._sum(add)
+
+    def add_masked(self, upload: MaskedUpload) -> "asyncio.Future[None]":
+        """Add the masked input of a party.
+
+        Raises:
+            OSError: It cannot be read; the attempt is lost.
+        """
+
+        def add() -> None:
+            assert self._totals is not None
+            self._totals.add_masked(upload)
+
+        return self._sum(add)
+
+    def next_query(self, last: QueryTotal | None) -> "asyncio.Future[Query | None]":
+        """Return the attempt's first query, or the one after a total; ``None`` at their end.
+
+        Raises:
+            AlgorithmError: The algorithm has failed.
+            OSError: The state cannot be read; the attempt is lost.
+        """
+
+        def ask() -> Query | None:
+            assert self._step is not None
+            return self._step.next_query(last.total() if last else None)
+
+        return self.perform(ask)
+
+    def commit(self, attempt: Attempt, *, term: int | None = None) -> "asyncio.Future[RoundRecord]":
+        """Write the next checkpoint and its record; ``term`` as for `CheckpointStore.commit`.
+
+        Raises:
+            OSError: The storage failed; may be tried again.
+            FedJobError: The model cannot be committed.
+        """
+        return self.perform(lambda: self._commit(attempt, term))
+
+    def perform(self, action: Callable[[], T]) -> "asyncio.Future[T]":
+        """Run a function on the folder in the writer's thread, after all earlier steps."""
+        self._num_waiting += 1
+        future = asyncio.get_running_loop().run_in_executor(self._thread, action)
+        future.add_done_callback(self._finished)
+        return future
+
+    def end_round(self) -> None:
+        """Free the resources that are not needed after a round."""
+        self._drop_initial()
+        _ = self._sum(self._drop_spool)
+
+    def stop(self) -> None:
+        """Start nothing further; the current step continues."""
+        self._thread.shutdown(wait=False, cancel_futures=True)
+        if self._totals is not None:
+            self._totals.updates.stop()
+
+    def _finished(self, _future: object) -> None:
+        self._num_waiting -= 1
+
+    def _sum(self, action: Callable[[], None]) -> "asyncio.Future[None]":
+        """Run a step on the sums: at once if it is short and no other step is waiting."""
+        tensors = self._store.tensors
+        is_large = tensors is not None and 4 * tensors.elements >= SMALL_MODEL_BYTES
+        if self._num_waiting or is_large or (self._step and self._step.algorithm.traits.has_site_code):
+            return self.perform(action)
+        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        try:
+            action()
+            done.set_result(None)
+        except (OSError, MemoryError) as error:
+            done.set_exception(error)
+        return done
+
+    def _drop_initial(self) -> None:
+        if self._initial is not None:
+            self._initial.staged.close()
+            self._initial = None
+
+    # In the thread, or on the event loop while the thread is idle
+
+    def _reset(self, step: RoundStep | None, spec: RoundSpec) -> None:
+        self._step = step
+        if step is None:
+            return
+        layout, sums = step.layout, self._totals.updates if self._totals else None
+        if layout.keeps_updates:
+            self._drop()
+            self._totals = AttemptTotals(layout, Spool(self._store.staging_folder, layout.weighted))
+            return
+        if not isinstance(sums, WeightedSums) or sums.schema != layout.weighted:
+            self._drop()
+            sums = WeightedSums(layout.weighted, self._kernels)
+        clip_norm = step.algorithm.strategy.clip_norm if isinstance(step.algorithm, Averaging) else None
+        sums.reset(spec.scale_bits, clip_norm, differential(spec.privacy, PrivacyUnit.CLIENT))
+        self._totals = AttemptTotals(layout, sums)
+
+    def _add(self, upload: VerifiedUpload, fold: Fold) -> None:
+        assert self._totals is not None
+        self._totals.add(upload, client=fold.client, weight=fold.weight)
+
+    def _drop_spool(self) -> None:
+        if self._totals and self._totals.layout.keeps_updates:  # the memory of sums is used again
+            self._drop()
+
+    def _drop(self) -> None:
+        if self._totals is not None:
+            self._totals.updates.stop()
+            self._totals = None
+
+    def _next_checkpoint(self, attempt: Attempt) -> tuple[NextCheckpoint, dict[str, object]]:
+        """Return the checkpoint, and the fields of the record that tell doubts about it."""
+        assert self._step is not None
+        assert self._totals is not None
+        spec, traits = attempt.spec, self._step.algorithm.traits
+        weights = {client: weight(spec, update.examples) for client, update in sorted(attempt.folded.items())}
+        seeds = attempt.parties.seeds if attempt.parties else None
+        self._totals.finalise(seeds, weight=sum(weights.values()), clients_per_round=spec.clients_per_round)
+        discrepancies = self._provenance.discrepancies(self._store.log, attempt.folded.values())
+        if traits.needs_all_sites and not traits.trains:
+            changed = discrepancies.get(Discrepancy.DATA_CHANGED, ())
+            sites = [each.name for each in spec.participants if each.client in changed]
+            self._check_rows(sum(update.examples for update in attempt.folded.values()), sites)
+        totals = self._totals.read(weights, spec.num_clients or len(spec.participants))
+        checkpoint = self._step.finish(totals)
+        is_only_masked = seeds is not None and not (spec.privacy and spec.privacy.differential)
+        negative = negative_variances(self._store.possible_variances, self._step.state, totals, checkpoint.model)
+        first = self._store.log.record(0) if attempt.round == 1 and traits.fits_regression else None
+        return checkpoint, {
+            "confounded": confounded(first.survey, self._step.state, totals.values) if first and first.survey else None,
+            "is_zero_total": is_only_masked and is_zero_total(totals),
+            "negative_variances": negative or None,
+            "discrepancies": discrepancies or None,
+            "lost_state": self._states.lost(self._store.log, attempt.folded.values()) or None,
+        }
+
+    def _check_rows(self, rows: int, changed: list[str]) -> None:
+        first = self._store.log.record(0)
+        surveyed = sum(site.summary.rows for site in first.survey.sites) if first and first.survey else rows
+        if surveyed != rows:
+            change = f"the sites have {rows} rows, but had {surveyed} in the survey"
+            where = f" at {shortened(changed, 5)}" if changed else ""
+            raise AlgorithmError(f"{change}: a table has changed{where}; start a new job")
+
+    def _commit(self, attempt: Attempt, term: int | None) -> RoundRecord:
+        started = time.monotonic()
+        meanings = agreed(self._store.manifest.pending, attempt.folded.values())
+        checkpoint, doubts = self._next_checkpoint(attempt) if attempt.round else (None, {})
+
+        def record(info: CheckpointInfo) -> RoundRecord:
+            return make_record(
+                attempt,
+                info,
+                committed_at=self._wall_clock(),
+                commit_seconds=time.monotonic() - started,
+                fingerprint=FINGERPRINT,
+                judgements=[] if self._totals is None or attempt.round == 0 else self._totals.judgements,
+                fit=checkpoint.state.fit if checkpoint else None,
+                conclusion=checkpoint.state.conclusion if checkpoint else None,
+                results=checkpoint.results if checkpoint else (),
+                description=description_of(self._initial.header.metadata) if self._initial else None,
+                spending=self.budget.spending(attempt.spec, attempt.round, attempt.folded),
+            ).model_copy(update=doubts | {"meanings": meanings})
+
+        if checkpoint is None:
+            assert self._initial is not None
+            data, extra = initial_data(self._initial), inheritable(self._initial.header.metadata)
+            return self._store.commit(attempt.round, self._initial.header.schema, data, record, term=term, extra=extra)
+        (data, state), tensors, base = files_of(checkpoint), checkpoint.model.schema, attempt.spec.base
+        return self._store.commit(
+            attempt.round, tensors, data, record, term=term, state=state, base=base, extra=checkpoint.metadata
+        )

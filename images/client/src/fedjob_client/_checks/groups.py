@@ -1,0 +1,126 @@
+"""The part of ``fedjob try`` about ``training.vectorize``: whether it is possible, and whether it pays."""
+
+# ruff: noqa: T201 - a command that prints its results
+
+import tempfile
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from fedjob_client._host.clients import HostedClients
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.loader import trainer_class
+from fedjob_client._tasks.lanes import Lane, check_class, group_of, lane_of, train_lanes
+from fedjob_client._tasks.training_checks import check_training, try_group
+from fedjob_client._training.copies import lent
+from fedjob_client._training.training import trained
+from fedjob_client._vectorize.interface import Group
+from fedjob_client.errors import Cancelled
+from fedjob_client.settings import Settings
+from fedjob_client.trainer import Params, TrainConfig
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol.config import ClientConfig
+
+MAX_SECONDS: Final = 2.0
+"""Time for one pass over the clients. It has as many of them as took half of this, one by one."""
+PASSES: Final = 3
+"""The first fills caches."""
+WORTHWHILE: Final = 1.25
+
+
+def check_possible(job: Loaded) -> None:
+    """Raise the error with which a client would refuse the settings of the training."""
+    check_training(job)
+    if (training := job.config.training) and training.vectorize:
+        try_group(job, training)
+
+
+def tell_gain(host: ClientConfig, base: Params, preparation: Preparation | None) -> dict[str, Any]:
+    """Train a host's clients one by one and in groups, and print which is faster; return the figures, if any."""
+    assert host.training is not None
+    is_set = bool(host.training.vectorize)
+    try:
+        if kind := trainer_class(host):
+            check_class(kind)
+        with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
+            count, alone, together = _Race(host, Path(folder), base, preparation).seconds()
+    except Cancelled:
+        why = f"not measured, since a few clients take more than {MAX_SECONDS:g} s"
+        print(f"vectorize: possible; {why}; compare some rounds with and without spec.training.vectorize")
+        return {}
+    except Exception:
+        if is_set:
+            raise
+        return {}  # nobody has asked for it
+    gain = alone / together
+    found = f"a host trains {count} clients in {together:.2g} s together, and in {alone:.2g} s one by one"
+    if is_set:
+        print(f"vectorize: {found}{'; the setting gains nothing here' if gain < 1 else ''}")
+    elif gain >= WORTHWHILE:
+        print(f"vectorize: {found}; set spec.training.vectorize: true")
+    else:
+        print(f"vectorize: {found}; the setting would gain little")
+    return {"vectorize": {"clients": count, "seconds_together": together, "seconds_one_by_one": alone}}
+
+
+class _Race:
+    """Both ways on one host, each with the life cycle of its clients."""
+
+    def __init__(self, host: ClientConfig, folder: Path, base: Params, preparation: Preparation | None) -> None:
+        assert host.training is not None
+        self._clients, self._base, self._training = HostedClients(host, Settings(state_dir=folder)), base, host.training
+        self._call = partial(self._clients.call, step=(1, 0), preparation=preparation)
+        self._correction: Params | None = {} if host.traits.needs_sgd else None
+        self._group: Group | None = None
+        self._indices, self._end = self._clients.indices, 0.0
+
+    def seconds(self) -> tuple[int, float, float]:
+        """Return a number of clients, and their best times one by one and together. Raises `Cancelled` if too slow."""
+        self._call(self._indices[0], lambda job: try_group(job, self._training, self._base))
+        self._timed(self._choose_clients)
+        passes = [(self._timed(self._one_by_one), self._timed(self._together)) for _ in range(PASSES)]
+        return len(self._indices), min(alone for alone, _ in passes), min(together for _, together in passes)
+
+    def _timed(self, train: Callable[[], None]) -> float:
+        began = time.perf_counter()
+        self._end = began + MAX_SECONDS
+        train()
+        return time.perf_counter() - began
+
+    def _config(self, job: Loaded) -> TrainConfig:
+        settings = dict(self._training) | {"seed": job.config.index}
+        return TrainConfig(**settings, round=1, check_cancelled=self._check_time, correction=self._correction)
+
+    def _check_time(self) -> None:
+        if time.perf_counter() > self._end:
+            raise Cancelled("the measurement takes too long")
+
+    def _choose_clients(self) -> None:
+        for count, index in enumerate(self._indices, 1):
+            self._call(index, self._train)
+            if count > 1 and time.perf_counter() > self._end - MAX_SECONDS / 2:
+                self._indices = self._indices[:count]
+                return
+
+    def _one_by_one(self) -> None:
+        for index in self._indices:
+            self._call(index, self._train)
+
+    def _train(self, job: Loaded) -> None:
+        trained(job.trainer, lent(job.trainer, self._base, "train"), self._config(job))
+
+    def _together(self) -> None:
+        lanes, self._group = list[Lane](), None
+        for index in self._indices:
+            group, lane = self._call(index, self._lane)
+            lanes += [lane] if lane else []
+            if lanes and (len(lanes) == group.width or index == self._indices[-1]):
+                train_lanes(group, lanes)
+                lanes = []
+
+    def _lane(self, job: Loaded) -> tuple[Group, Lane | None]:
+        config = self._config(job)
+        self._group = self._group or group_of(job.trainer, self._base, config)
+        return self._group, lane_of(self._group, job.trainer, config)

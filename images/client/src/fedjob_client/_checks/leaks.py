@@ -1,0 +1,83 @@
+"""Find out whether a trainer's update depends on the client that a host has trained before."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final, Literal
+
+from fedjob_protocol._codes.errors import shortened
+
+REPEATS: Final = 2
+"""Times that a difference must come back bit for bit. Once could be chance, if a trainer has few possible results."""
+MAX_NAMED: Final = 5
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outcome:
+    """One client's training."""
+
+    digest: str
+    """Of the update and its weight, or the type of the error."""
+    error: str | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Order:
+    """Two trainings in one process."""
+
+    outcomes: dict[int, Outcome]
+    """By client, in the order of the trainings."""
+    changed: Sequence[str] = ()
+    """Globals and class attributes that have changed since the import, if they were watched."""
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """Result of the check, with a line for people."""
+
+    isolation: Literal["Separate", "Leaks", "Unknown"]
+    text: str
+
+
+def unknown(cause: str) -> Verdict:
+    """Return the verdict of a check that cannot tell."""
+    return Verdict("Unknown", f"not checked whether clients share state: {cause}")
+
+
+def judge(trainer: str, train_both: Callable[[bool], Sequence[Order]]) -> Verdict:
+    """Compare each client's update as the first of a process with its update as the second.
+
+    Args:
+        trainer: Its name in the manifest.
+        train_both: Trains in both orders, each in a fresh process. Takes whether to watch the globals, which is slow.
+    """
+    orders = train_both(False)
+    first = dict(next(iter(order.outcomes.items())) for order in orders)
+    second = dict(next(reversed(order.outcomes.items())) for order in orders)
+    for client, outcome in first.items():
+        if outcome.error:
+            return unknown(f"client {client} failed: {outcome.error}")
+    affected = [client for client in first if first[client].digest != second[client].digest]
+    if not affected:
+        return Verdict("Separate", f"clients {min(first)} and {max(first)} give the same updates in both orders")
+    changed: set[str] = set()
+    for _ in range(REPEATS):
+        again = train_both(True)
+        if _digests(again) != _digests(orders):
+            return unknown(
+                "the same training gives different updates each time; draw all random numbers from config.seed"
+            )
+        changed.update(*(order.changed for order in again))
+    client = affected[0]
+    (other,) = first.keys() - {client}
+    effect = f"fails with {second[client].error}" if second[client].error else "gives another update"
+    names = f" (changed: {shortened(sorted(changed), MAX_NAMED)})" if changed else ""
+    return Verdict(
+        "Leaks",
+        f"trainer {trainer} shares state between the clients of a process: after client {other}, client {client} "
+        f"{effect}{names}; keep state in attributes of self, not in globals or the class, create the model in the "
+        "trainer, and copy shared data before changing them",
+    )
+
+
+def _digests(orders: Sequence[Order]) -> list[str]:
+    return [outcome.digest for order in orders for outcome in order.outcomes.values()]

@@ -1,0 +1,122 @@
+"""Measure the memory of a client, for the packing of a local run. Reads a `NeedQuestion`, and prints a `Need`.
+
+The trainer gets a temporary state folder, and only our own loop trains: a user's may write files or log to a tracker.
+"""
+
+import gc
+import importlib
+import os
+import sys
+import tempfile
+from contextlib import redirect_stdout, suppress
+from functools import partial
+from itertools import islice
+from pathlib import Path
+from typing import Any, Final
+
+from fedjob_client.settings import Settings, prepare_environment
+from fedjob_protocol._messages.memory_probe import CONTEXT_BYTES, Need, NeedQuestion
+from fedjob_protocol._runtime.gpus import gpus_variable
+from fedjob_protocol._runtime.process import log_to_stderr
+from fedjob_protocol.config import Device
+from fedjob_protocol.training import TrainingConfig
+
+STEPS: Final = 2
+"""The second one has the optimizer's state beside its activations."""
+MODELS_IN_TRANSFER: Final = 2
+"""A client also holds the download and its encoded update."""
+MODELS_IN_TRAINING: Final = 6
+"""For a loop that is not run: the weights, the gradient, two moments, the result and its difference."""
+MODELS_ALONE: Final = 2
+"""With ``localBaseline``: the client's own model before and after a round."""
+MARGIN: Final = 1.1
+"""For batches that are larger than the first ones, and for the allocator's gaps."""
+
+
+def measure(question: NeedQuestion) -> Need:
+    """Create the client's trainer in this process, and take a few steps if that is possible."""
+    # Imported here, because they import NumPy, which then reads its number of threads.
+    from fedjob_client._checks.trial_steps import _own_trainer, _survey  # noqa: PLC0415
+    from fedjob_client._program.loading import JobLoader  # noqa: PLC0415
+
+    for name in question.libraries:
+        importlib.import_module(name)
+    config, (_, shared) = question.config, _private_bytes(os.getpid())
+    with tempfile.TemporaryDirectory(prefix="fedjob-need-", ignore_cleanup_errors=True) as folder:
+        loader = JobLoader(config, Settings(state_dir=Path(folder)))
+        job = loader.load(config)
+        job.call(config.index, _survey)
+        trainer = _own_trainer(job)
+        model_bytes, has_stepped = _exercise(trainer, question.training, config.seed)
+        if twin := job.load_twin and job.load_twin(None, None):
+            twin.call(config.index, _survey)
+            _exercise(_own_trainer(twin), question.training, config.seed)
+    gc.collect()
+    ranks = sys.modules.get("fedjob_client.torch._ranks.processes")
+    processes = [os.getpid(), *(ranks.processes().ids if ranks else ())]
+    peak, resting = (sum(each) - shared for each in zip(*map(_private_bytes, processes), strict=True))
+    held, unseen = MODELS_IN_TRANSFER * model_bytes, 0 if has_stepped else MODELS_IN_TRAINING * model_bytes
+    unseen *= 2 if twin else 1
+    alone = MODELS_ALONE * model_bytes if config.baseline else 0
+    return Need(
+        peak_bytes=int(MARGIN * (max(peak, resting + unseen) + held + alone)),
+        resting_bytes=int(MARGIN * (resting + held)),
+        gpu_bytes=0 if config.device is Device.CPU else _gpu_bytes(trainer, unseen),
+        gpus=len(processes),
+        is_spread=getattr(trainer, "_fedjob_is_placed_by_us", bool)(),
+        can_share=loader.hosting_problem is None,
+    )
+
+
+def _exercise(trainer: Any, training: TrainingConfig, seed: int) -> tuple[int, bool]:
+    """Return the bytes of the job's model, and whether the default loop of `TorchTrainer` could take its steps."""
+    from fedjob_client.trainer import TrainConfig  # noqa: PLC0415 - imports NumPy
+
+    module = sys.modules.get("fedjob_client.torch._trainer")
+    if module is None or not isinstance(trainer, module.TorchTrainer):
+        return sum(array.nbytes for array in trainer.init(seed).values()), False
+    params = module._arrays(trainer._fedjob_tensors())  # noqa: SLF001 - init would create a second module
+    size, batches = sum(array.nbytes for array in params.values()), min(training.gradient_accumulation or 1, 2)
+    short = {"epochs": 1, "local_steps": None, "gradient_accumulation": batches}
+    config = TrainConfig(**dict(training) | short, round=1)
+    make_loader = trainer.make_loader
+    vars(trainer)["make_loader"] = lambda *arguments: islice(make_loader(*arguments), STEPS * batches)
+    with suppress(Exception):  # an own loop may need neither make_loader nor forward; other faults show in the job
+        update = module.TorchTrainer.train_with(trainer, partial(module.TorchTrainer.fit, trainer), params, config)
+        return size, update.num_examples > 0
+    return size, False
+
+
+def _private_bytes(process: int) -> tuple[int, int]:
+    """Return the peak and the present memory of a process, without the files that it shares with others."""
+    with suppress(OSError, KeyError):
+        lines = Path(f"/proc/{process}/status").read_text(encoding="utf-8").splitlines()
+        sizes = {line.split(":")[0]: int(line.split()[1]) * 1024 for line in lines if line.endswith(" kB")}
+        return sizes["VmHWM"] - sizes["RssFile"], sizes["VmRSS"] - sizes["RssFile"]
+    # macOS tells only this process's peak, which then stands for each rank. On Windows the import fails.
+    resource = importlib.import_module("resource")
+    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
+    return peak, peak
+
+
+def _gpu_bytes(trainer: Any, unseen: int) -> int:
+    torch = sys.modules.get("torch")
+    if torch is None or not torch.cuda.is_available() or getattr(trainer, "backend", "gpu") != "gpu":
+        return 0
+    reserved = max(map(torch.cuda.max_memory_reserved, range(torch.cuda.device_count())))
+    return CONTEXT_BYTES + int(MARGIN * max(reserved, unseen))
+
+
+def main() -> None:
+    """Run the program."""
+    log_to_stderr("error")
+    prepare_environment(os.environ)
+    question = NeedQuestion.model_validate_json(sys.stdin.read())
+    os.environ.update(gpus_variable(question.gpus))
+    with redirect_stdout(sys.stderr):
+        need = measure(question)
+    sys.stdout.write(f"\n{need.model_dump_json(by_alias=True)}\n")  # a trainer's own output may lack its last newline
+
+
+if __name__ == "__main__":
+    main()

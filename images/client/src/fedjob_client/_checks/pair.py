@@ -1,0 +1,69 @@
+"""Train two clients one after the other, as a host does."""
+
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import xxhash
+
+from fedjob_client._checks.leaks import Order, Outcome
+from fedjob_client._compat.module_state import digests_of, own_modules
+from fedjob_client._host.clients import HostedClients
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._training.training import delta_of, trained
+from fedjob_client.errors import explained
+from fedjob_client.settings import Settings
+from fedjob_client.trainer import Params, TrainConfig
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.training import TrainingConfig
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Pair:
+    """The work of two neighbouring clients."""
+
+    config: ClientConfig
+    """Of their host."""
+    trainings: Mapping[int, TrainingConfig]
+    base: Params
+    preparation: Preparation | None
+    folder: Path
+    """For the clients' states; the caller removes it."""
+
+    @property
+    def clients(self) -> tuple[int, ...]:
+        """Their indices, ascending."""
+        return tuple(sorted(self.trainings))
+
+
+def train_in_order(pair: Pair, clients: tuple[int, ...], *, watches: bool) -> Order:
+    """Import the trainer and train some clients. ``watches`` also finds the globals that they change."""
+    host = HostedClients(pair.config, Settings(state_dir=Path(tempfile.mkdtemp(dir=pair.folder))))
+    modules = own_modules(pair.config) if watches else []
+    before = digests_of(modules)
+    outcomes = {}
+    for client in clients:
+        try:
+            work = partial(_digest, pair.base, pair.trainings[client])
+            outcomes[client] = Outcome(digest=host.call(client, work, step=(1, 0), preparation=pair.preparation))
+        except Exception as error:  # noqa: BLE001 - the trainer's own
+            outcomes[client] = Outcome(digest=type(error).__name__, error=explained(error))
+    changed = [name for name, digest in digests_of(modules).items() if digest != before.get(name)]
+    return Order(outcomes=outcomes, changed=changed)
+
+
+def _digest(base: Params, training: TrainingConfig, job: Loaded) -> str:
+    """Train, and return a digest of all that enters the model. Metrics are left out, since they may hold times."""
+    params = {name: array.copy() for name, array in base.items()}
+    update = trained(job.trainer, params, TrainConfig(**dict(training), round=1))
+    return _update_digest(delta_of(update, base), update.num_examples)
+
+
+def _update_digest(delta: Params, examples: int) -> str:
+    digest = xxhash.xxh3_128(str(examples).encode())
+    for name in sorted(delta):
+        digest.update(delta[name].tobytes())
+    return digest.hexdigest()

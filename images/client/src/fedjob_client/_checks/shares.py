@@ -1,0 +1,75 @@
+"""Count the examples of each client without training.
+
+``fedjob partition`` runs this module as a program. It reads a `SurveyRequest` as JSON from standard input, and writes a
+`Survey` to standard output. If data cannot be read, it exits with code 1 and a line on standard error.
+"""
+
+import sys
+
+import numpy as np
+
+from fedjob_client._datasets.registry import load_labels, load_owners
+from fedjob_client._datasets.shared import SharedData
+from fedjob_client._tables.example_table import ExampleTable
+from fedjob_client._tables.site_table import SiteTable, coded
+from fedjob_client._tables.statistics import usable
+from fedjob_client.data.dataset import Array
+from fedjob_client.errors import ClientError
+from fedjob_protocol._messages.client_api import ClientShare, Survey, SurveyRequest
+from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.summary import SURVEYED, TABLE
+
+
+def survey(request: SurveyRequest) -> Survey:
+    """Count the training examples of every client by class. A divided data set is read only once."""
+    divided: dict[str, tuple[Array, int | None, Array]] = {}
+    """Labels, number of classes and owners by data set and partition."""
+    tables = _table_labels(request)
+    shares: list[ClientShare] = []
+    for client in request.clients:
+        data = client.data
+        if data.name in SURVEYED:
+            labels, classes = tables[client.index]
+        elif data.partition is None:
+            labels, classes = load_labels(data, seed=request.seed, index=client.index)
+        else:
+            key = data.model_dump_json(exclude={"partition": {"index"}})
+            if key not in divided:
+                divided[key] = load_owners(data, seed=request.seed, index=client.index)
+            labels, classes, owner = divided[key]
+            labels = labels[owner == data.partition.index]
+        counts = None if classes is None else tuple(int(count) for count in np.bincount(labels, minlength=classes))
+        shares.append(ClientShare(index=client.index, name=client.name, examples=len(labels), labels=counts))
+    return Survey(clients=tuple(shares))
+
+
+def _table_labels(request: SurveyRequest) -> dict[int, tuple[Array, int | None]]:
+    """Return the training labels of the clients with tables, as classes of all of them together."""
+    shared = SharedData()  # files are read once for all parts
+    sites = {
+        item.index: SiteTable(item.data, request.model, None, shared)
+        if item.data.name == TABLE
+        else ExampleTable(item.data, shared)
+        for item in request.clients
+        if item.data.name in SURVEYED
+    }
+    levels, found = in_order({level for site in sites.values() for level in site.train.outcome.levels}), {}
+    for index, site in sites.items():
+        train, _ = site.used(column.key for column in usable(site))
+        classes = site.design.classes if site.design.classes and not site.design.positive else levels
+        found[index] = coded(train.outcome, classes, train.numbers), len(classes) or None
+    return found
+
+
+def main() -> None:
+    """Run the program."""
+    request = SurveyRequest.model_validate_json(sys.stdin.buffer.read())
+    try:
+        found = survey(request)
+    except ClientError as error:
+        sys.exit(str(error))
+    print(found.model_dump_json(by_alias=True))  # noqa: T201 - the program's output
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,149 @@
+"""``fedjob try``: call a trainer once in the terminal, with full tracebacks and working breakpoints."""
+
+import json
+import os
+import sys
+import tempfile
+import time
+from contextlib import redirect_stdout
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from fedjob_client._checks.leaks import Verdict, judge, unknown
+from fedjob_client._checks.orders import Orders, UnfinishedError
+from fedjob_client._lifecycle.identity import VARIABLES
+from fedjob_client.errors import ArchitectureError, DataError, SettingsError, TrainerError, explained
+from fedjob_client.settings import prepare_environment, read_config
+from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
+from fedjob_protocol._runtime.long_variables import long_variable
+from fedjob_protocol._runtime.process import log_to_stderr
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.training import TrainingConfig
+
+if TYPE_CHECKING:
+    from fedjob_client._checks.trial_steps import Trial
+
+MISSING_MODULE: Final = 3
+"""Exit code if a module that the trainer imports is not installed."""
+MAX_OPTIONAL_SECONDS: Final = 5.0
+"""Longest training after which a job without hosts is checked for leaks, which takes two more."""
+CHECK_SECONDS: Final = 120.0
+"""Time for two clients in one process, on top of ten times that of the trial."""
+SET_ORDER: Final = (
+    "the update depends on the order of a set, or on hash(); a job fixes PYTHONHASHSEED, but a client with other "
+    "values or another Python gets another order: use sorted()"
+)
+
+
+def main() -> None:
+    """Call a trainer, or only import it: ``json|text HYPERPARAMETERS OPTIONS`` or ``import TRAINER FOLDER``.
+
+    Hyperparameters and options are the names of variables.
+    """
+    log_to_stderr("warning")
+    prepare_environment(os.environ)
+    config = read_config(os.environ)
+    match sys.argv[1:]:
+        case ["import", trainer, folder]:
+            sys.exit(_import(trainer, folder))
+        case ["text", training, options] if config:
+            _try(config, *_read(training, options))
+        case ["json", training, options] if config:
+            with redirect_stdout(sys.stderr):
+                found = _try(config, *_read(training, options))
+            print(json.dumps(found))
+        case _:
+            sys.exit("start this program with: fedjob try FILE")
+
+
+def _read(training: str, options: str) -> tuple[TrainingConfig, TrialOptions]:
+    read = partial(long_variable, os.environ)
+    return TrainingConfig.model_validate_json(read(training)), TrialOptions.model_validate_json(read(options))
+
+
+def _import(trainer: str, folder: str) -> int:
+    from fedjob_client.trainer import load_trainer  # noqa: PLC0415
+
+    for name, value in zip(VARIABLES, ("0", "clients-0", "clients"), strict=True):
+        os.environ.setdefault(name, value)
+    try:
+        load_trainer(trainer, folder)
+    except TrainerError as error:
+        print(explained(error), file=sys.stderr)
+        return MISSING_MODULE if isinstance(error.__cause__, ModuleNotFoundError) else 1
+    return 0
+
+
+def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) -> dict[str, Any]:
+    """Call the trainer, and then check it for leaks. Exit if it has one that would change the job's model."""
+    check, began = options.leaks, time.monotonic()
+    orders = Orders(check.libraries) if check else None
+    trial = _run_steps(config, training, options)
+    results = trial.results
+    if check and orders and trial.base and (warning := _check_leaks(orders, check, trial, began)):
+        results["warning"] = warning
+    if "warning" in results:
+        print(f"warning: {results['warning']}", file=sys.stderr)
+    return results
+
+
+def _check_leaks(orders: Orders, check: LeakCheck, trial: "Trial", began: float) -> str | None:
+    """Add the verdict to the results, and return a warning if there is one."""
+    results, warning = trial.results, None
+    if trial.hosting_problem:
+        verdict = Verdict("Leaks", trial.hosting_problem)
+    elif check.packing is None and results["seconds"] > MAX_OPTIONAL_SECONDS:
+        verdict = unknown("it takes two more trainings; set clientsPerPod above 1 to have it checked")
+    else:
+        verdict, warning = _compare(orders, check, trial, CHECK_SECONDS + 10 * (time.monotonic() - began))
+    results["isolation"] = verdict.isolation
+    if verdict.isolation != "Leaks":
+        print(f"{'note' if verdict.isolation == 'Unknown' else 'isolation'}: {verdict.text}")
+    elif check.packing is not None:
+        sys.stdout.flush()
+        sys.exit(f"fedjob: {verdict.text}; or set clientsPerPod: 1 ({check.packing})")
+    else:
+        warning = f"{verdict.text}; until then, keep clientsPerPod at 1, and expect another model after a restart"
+    return warning
+
+
+def _compare(orders: Orders, check: LeakCheck, trial: "Trial", seconds: float) -> tuple[Verdict, str | None]:
+    """Train in further processes; return the verdict on leaks, and a warning about the hash seed."""
+    from fedjob_client._checks.pair import Pair  # noqa: PLC0415 - imports NumPy
+
+    trainings = dict(enumerate(check.trainings, check.host.index))
+    with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
+        pair = Pair(
+            config=check.host, trainings=trainings, base=trial.base, preparation=trial.preparation, folder=Path(folder)
+        )
+        try:
+            verdict = judge(str(check.host.trainer), partial(orders.train_both, pair, seconds))
+            is_comparable = verdict.isolation == "Separate"
+            differs = is_comparable and orders.depends_on_hash_seed(pair, trial.index, trial.update_digest, seconds)
+        except UnfinishedError as error:
+            return unknown(str(error)), None
+    return verdict, SET_ORDER if differs else None
+
+
+def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
+    """Create a trainer, its initial model and one update, and evaluate the result if the trainer can.
+
+    Returns:
+        The results that were printed.
+    """
+    return _run_steps(config, training, TrialOptions(clients_evaluate=True)).results
+
+
+def _run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOptions) -> "Trial":
+    # Imported here, because it imports NumPy, which then reads its number of threads.
+    from fedjob_client._checks.trial_steps import run_steps  # noqa: PLC0415
+
+    return run_steps(config, training, options)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (ArchitectureError, DataError, SettingsError) as error:  # a traceback would only show our code
+        sys.exit(f"fedjob: {error}")

@@ -1,0 +1,317 @@
+"""The steps of ``fedjob try``: one client's initial model, training and evaluation, in the life cycle of a job."""
+
+import re
+import tempfile
+import textwrap
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+
+from fedjob_client._checks.first_round import first_round
+from fedjob_client._checks.groups import check_possible, tell_gain
+from fedjob_client._checks.pair import _update_digest
+from fedjob_client._checks.rehearsal import survey_here
+from fedjob_client._compat.module_state import digests_of, own_modules
+from fedjob_client._datasets.partition import FewHeldOutError
+from fedjob_client._differential.records import NoisyTrainer
+from fedjob_client._differential.support import check_settings, loop_for
+from fedjob_client._lifecycle.attributes import unwrapped
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.model_signature import check_adapter
+from fedjob_client._lifecycle.pickling import dumps, loads
+from fedjob_client._program.backend import idle_gpus
+from fedjob_client._program.loading import JobLoader
+from fedjob_client._tables.example_trainer import ExampleTrainer
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.training import (
+    checked_params,
+    delta_of,
+    evaluated,
+    finite_metrics,
+    fitted,
+    metrics_text,
+    trained,
+)
+from fedjob_client.errors import DataError, SettingsError, one_line
+from fedjob_client.randomness import privacy_source
+from fedjob_client.settings import Settings
+from fedjob_client.trainer import EvalConfig, Params, Stateful, TrainConfig
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._messages.trial import TrialOptions
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol.aggregator_api import StrategySettings
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.training import TrainingConfig
+from fedjob_workloads._studies.site.table import StudyTable
+
+FATES: Final = {
+    "shared": "in the job's model",
+    "local": "each client keeps its own",
+    "constant": "each client creates them",
+    "unread": "counters without effect",
+}
+MAX_LISTED: Final = 20
+MAX_REPEATED_SECONDS: Final = 5.0
+"""Longest training that is repeated to see whether the globals that it changes matter."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Trial:
+    """The outcome of the steps."""
+
+    index: int
+    results: dict[str, Any]
+    """The figures that were printed."""
+    base: Params
+    preparation: Preparation | None
+    update_digest: str
+    hosting_problem: str | None
+
+
+def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOptions) -> Trial:
+    """Call the trainer, and print the result of each step."""
+    if noise := config.privacy.differential if config.privacy else None:
+        check_settings(config, noise.unit)
+    traits, index = config.traits, config.index
+    results: dict[str, Any] = {}
+    with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
+        loader = JobLoader(config, Settings(state_dir=Path(folder)))
+        job = loader.load(config)
+        preparation = job.call(index, _survey)
+        base: Params = {}
+        digest = ""
+        if config.training:
+            job.call(index, check_possible, preparation=preparation)
+        if traits.trains:
+            base, digest = _call_trainer(results, job, training, options)
+        elif traits.fits_regression:  # a plain training gives it a model to evaluate
+            plain = loader.load(config.model_copy(update=ClientConfig.naming(StrategySettings())))
+            plain.call(index, lambda _: None, preparation=preparation)
+            base, digest = _call_trainer(results, plain, training, options)
+        if traits.has_site_code:  # it starts again from the initial model, so with the state before that
+            work = partial(_try_algorithm, preparation, training)
+            results["algorithm"] = job.call(index, work, step=(0, 0), preparation=preparation)
+    hosting_problem = loader.hosting_problem
+    if options.host and not hosting_problem:
+        del job, loader  # there may be no memory for a second trainer
+        results |= tell_gain(options.host, base, preparation)
+    elif training.vectorize:
+        print("vectorize: possible, but it gains only where a host has several clients in a round; set clientsPerPod")
+    return Trial(
+        index=index,
+        results=results,
+        base=base,
+        preparation=preparation,
+        update_digest=digest,
+        hosting_problem=hosting_problem,
+    )
+
+
+def _call_trainer(
+    results: dict[str, Any], job: Loaded, training: TrainingConfig, options: TrialOptions
+) -> tuple[Params, str]:
+    """Return the initial model, and the digest of an update."""
+    index = job.config.index
+    base = job.call(index, partial(_init, results), step=(0, 0))
+    modules = [each for each in own_modules(job.config) if each.__name__.partition(".")[0] != "fedjob_client"]
+    before = digests_of(modules)
+    delta = job.call(index, partial(_train, results, base, training), step=(1, 0))
+    changed = [name for name, digest in digests_of(modules).items() if digest != before.get(name)]
+    if idle := idle_gpus(job.config, job.trainer):
+        results["idle_gpus"] = idle
+        print(f"gpus: this client {idle}")
+    _check_state(results, job)
+    if callable(getattr(job.trainer, "evaluate", None)):
+        # The sum of arrays without dimensions is a number, which Flower refuses.
+        after = {name: np.asarray(array + delta[name], array.dtype) for name, array in base.items()}
+        if problem := job.call(index, partial(_evaluate, results, after, training, options), step=(1, 1)):
+            _evaluate_as_evaluator(results, after, training, options, problem)
+    if warning := _check_restart(job, base, training, changed if results["seconds"] <= MAX_REPEATED_SECONDS else []):
+        results["warning"] = warning
+    return base, _update_digest(delta, results["examples"])
+
+
+def _check_restart(job: Loaded, base: Params, training: TrainingConfig, changed_globals: list[str]) -> str | None:
+    """Refuse a ``state_dict`` from which a new trainer continues differently; return a warning if globals may do that.
+
+    A job would notice neither. A changed global alone proves nothing: it may be a cache.
+    """
+
+    def second_update(job: Loaded) -> str:
+        params = {name: array.copy() for name, array in base.items()}
+        update = trained(job.trainer, params, TrainConfig(**dict(training), round=2))
+        return _update_digest(delta_of(update, base), update.num_examples)
+
+    def restarted() -> str:
+        job.discard_trainer()
+        return call()
+
+    is_stateful = isinstance(_own_trainer(job), Stateful)
+    if not (is_stateful or changed_globals) or job.keeper.problem or privacy_source():
+        return None
+    preparation = job.trainer.preparation if isinstance(job.trainer, TableTrainer) else None
+    call = partial(job.call, job.config.index, second_update, step=(2, 0), preparation=preparation)
+    first = digest = ""
+    with suppress(*() if is_stateful else (Exception,)):  # the check for leaks explains a second training that fails
+        first, digest = call(), restarted()
+    if first == digest:
+        return None
+    if is_stateful and digest == restarted():  # otherwise no training is reproducible
+        raise SettingsError(
+            "state: a new trainer with the stored state_dict trains differently from the one that has run, so a "
+            "restart would change the model; add all that a training changes, such as generators and schedulers"
+        )
+    if not changed_globals or (job.config.privacy and job.config.privacy.differential):  # its generators are secret
+        return None
+    return (
+        f"a training changes {shortened(changed_globals, MAX_LISTED)}, and gives another update when it is repeated; "
+        "a restart loses globals and class attributes, so keep state in self, and draw random numbers from config.seed"
+    )
+
+
+def _own_trainer(job: Loaded) -> object:
+    return unwrapped(job.trainer.prepared if isinstance(job.trainer, TableTrainer) else job.trainer)
+
+
+def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, job: Loaded) -> dict[str, Any]:
+    if isinstance(job.trainer, TableTrainer) and isinstance(site := job.trainer.site, StudyTable):
+        # The census of one site would refuse what the others make up for, such as a lack of events.
+        rows = f"{len(site.frame)} of {site.frame.offered} rows"
+        print(f"formula: this client would analyse {rows}; `fedjob survey` checks it against all sites")
+        return {"name": job.config.site_algorithm.name, "results": [], "rows": len(site.frame)}
+    outcome = first_round(job.config, job.trainer, preparation, training)
+    titles = ", ".join(outcome["results"]) or "none"
+    print(f"algorithm: {outcome['name']} took round 1 with this client alone; results: {titles}")
+    return outcome
+
+
+def _survey(job: Loaded) -> Preparation | None:
+    if not isinstance(job.trainer, TableTrainer):
+        return None
+    if isinstance(job.trainer, ExampleTrainer):
+        job.trainer.begin_trial()
+    survey, preparation = survey_here({job.config.group: job.trainer})
+    for line in (*survey.notes, *survey.warnings):
+        print(f"note: {line}")
+    if preparation is None:
+        raise DataError(f"{survey.errors[0]} (`try` sees one client; `fedjob survey` sees all)")
+    return preparation
+
+
+def _init(results: dict[str, Any], job: Loaded) -> Params:
+    base = checked_params(job.trainer.init(job.config.seed))
+    if job.config.trainer:
+        check_adapter(job.trainer)
+    if job.model is not None and job.model.preparation is None:  # one table may have other inputs than all together
+        base = fitted(job.trainer, job.model.params, base)
+    results |= {"arrays": len(base), "values": sum(array.size for array in base.values())}
+    print(f"init: {len(base)} arrays, {results['values']} values")
+    fates: dict[str, str] = getattr(job.trainer, "tensor_fates", dict)()
+    for line in _fate_lines(fates):
+        print(line)
+    results |= {"tensors": fates} if fates else {}
+    return {name: array.copy() for name, array in base.items()}  # the trainer may reuse its arrays
+
+
+def _train(results: dict[str, Any], base: Params, training: TrainingConfig, job: Loaded) -> Params:
+    trainer, began = _with_noise(job) or job.trainer, time.perf_counter()
+    params = {name: array.copy() for name, array in base.items()}
+    config = TrainConfig(**dict(training), round=1)
+    update, _ = job.meaning.observed(job.trainer, lambda: trained(trainer, params, config))
+    seconds = time.perf_counter() - began
+    delta = delta_of(update, base)
+    metrics, _ = finite_metrics(update.metrics)
+    print(f"train: {update.num_examples} examples in {seconds:.2f} s {metrics_text(metrics)}")
+    results |= {"seconds": seconds, "examples": int(update.num_examples), "training": metrics}
+    return delta
+
+
+def _check_state(results: dict[str, Any], job: Loaded) -> None:
+    """Show what the client stores. A job might call ``load_state_dict`` only after a crash, so call it here."""
+    state, trainer = job.keeper.summary(), _own_trainer(job)
+    if state.problem:
+        print(f"state: cannot be stored: {state.problem}; inherit from Stateful to name what the trainer keeps")
+    elif state.names:
+        if isinstance(trainer, Stateful):
+            trainer.load_state_dict(loads(dumps(dict(trainer.state_dict()), None)))
+        results["state"] = [*state.names]
+        print(f"state: keeps {shortened(state.names, MAX_LISTED)}; on a cluster, spec.clientState stores it")
+
+
+def _evaluate(
+    results: dict[str, Any], params: Params, training: TrainingConfig, options: TrialOptions, job: Loaded
+) -> str | None:
+    """Evaluate at the client; return why its held-out examples cannot be read, if the job uses the evaluator's."""
+    try:
+        _measure(results, params, training, "this client's own", job)
+    except Exception as error:
+        if excuse := _excuse(error, options):
+            print(f"evaluate: skipped, since {excuse}")
+        elif options.evaluator_has_data and not options.clients_evaluate and isinstance(error, DataError | OSError):
+            return one_line(error)
+        else:
+            raise
+    return None
+
+
+def _evaluate_as_evaluator(
+    results: dict[str, Any], params: Params, training: TrainingConfig, options: TrialOptions, problem: str
+) -> None:
+    skipped = "evaluate: skipped, since the evaluator has data of its own"
+    if (config := options.evaluator) is None:
+        print(
+            f"{skipped}, which only a run can prepare. This client needs no held-out examples, and has none: {problem}"
+        )
+        return
+    with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
+        try:
+            job = JobLoader(config, Settings(state_dir=Path(folder))).load(config)
+            job.call(config.index, partial(_measure, results, params, training, "the evaluator's"))
+        except (DataError, OSError) as error:  # an object store may admit only the job's pods
+            print(f"{skipped}, which cannot be read here: {one_line(error)}")
+
+
+def _measure(results: dict[str, Any], params: Params, training: TrainingConfig, whose: str, job: Loaded) -> None:
+    config = EvalConfig(round=1, batch_size=training.batch_size, parameters=training.parameters)
+    results["evaluation"], _ = evaluated(job.trainer, params, config)
+    count = getattr(job.trainer, "num_test_examples", None)
+    examples = "examples" if count is None else f"{count} held-out examples"
+    print(f"evaluate, on {whose} {examples}: {metrics_text(results['evaluation'])}")
+
+
+def _excuse(error: Exception, options: TrialOptions) -> str | None:
+    """Return why the job would not meet an error of this client's evaluation."""
+    if options.clients_evaluate:
+        return None
+    if isinstance(error, FewHeldOutError):
+        return "there are fewer held-out examples than clients; the evaluator has them all"
+    if not options.evaluates:
+        return f"the job does not evaluate; it would fail here with {one_line(error)}"
+    return None
+
+
+def _with_noise(job: Loaded) -> Any:
+    """Return the stand-in that trains with differential privacy for records; ``None`` if the job has none."""
+    settings = differential(job.config.privacy, PrivacyUnit.RECORD)
+    if settings is None:
+        return None
+    loop = loop_for(job.config, job.context, job.trainer)
+    print("privacy: training with clipped gradients and noise; no ledger is charged, since nothing is sent")
+    return NoisyTrainer(loop, settings, charge=lambda _: None)
+
+
+def _fate_lines(fates: Mapping[str, str]) -> Iterator[str]:
+    """Yield the tensors by their fate. Of many, those that differ only in a number are shown as one."""
+    for fate, meaning in FATES.items():
+        names = [name for name, found in fates.items() if found == fate]
+        shown = names if len(names) <= MAX_LISTED else dict.fromkeys(re.sub(r"\d+", "*", name) for name in names)
+        if names:
+            line = f"  {len(names)} {fate} ({meaning}): {', '.join(shown)}"
+            yield textwrap.fill(line, 120, subsequent_indent="    ", break_long_words=False)

@@ -1,0 +1,1 @@
+"""Released names of the client, on top of today's code. Only `fedjob_protocol._compat.old_names` imports this."""

@@ -1,0 +1,10 @@
+"""The released routes of a host, whose names are also those of a single client's."""
+
+from fastapi import APIRouter
+
+from fedjob_client._compat import step_routes as released
+from fedjob_client._program.probe_routes import probe_router
+from fedjob_client._program.routes import job_router
+
+init, train, evaluate, survey = released.init, released.train_hosted, released.evaluate_hosted, released.survey_hosted
+host_router = APIRouter(routes=[*job_router.routes, *probe_router.routes])

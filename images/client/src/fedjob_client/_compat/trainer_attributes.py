@@ -1,0 +1,75 @@
+"""Read states of releases up to 0.3.0, in which the private attributes of our trainers began with one underscore."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import fields, replace
+from functools import lru_cache
+from typing import Any, Final
+
+from fedjob_client._lifecycle.state_files import Kept
+from fedjob_client.data.dataset import Split
+
+
+def _with_prefix(prefix: str, names: str) -> dict[str, str]:
+    return {f"_{name}": f"{prefix}{name}" for name in names.split()}
+
+
+RENAMED: Final[Mapping[str, Mapping[str, str]]] = {
+    "fedjob_client.builtin.BuiltinTrainer": {
+        **_with_prefix("_BuiltinTrainer__", "model device threads validates preparation min_cell choice"),
+        **_with_prefix("_BuiltinTrainer__", "train test shapes full_gradient convolution_work compiled_cnn"),
+    },
+    "fedjob_client.flower._client_app.App": {
+        **_with_prefix("_App__", "seed index parameters weight_key run_config stage files"),
+        **_with_prefix("_App__", "client clients node evaluate_fn infinite"),
+        **_with_prefix("_fedjob_", "states"),
+    },
+    "fedjob_client.torch._trainer.TorchTrainer": {
+        **_with_prefix("_fedjob_", "initial buffers first_modes write_marks fates"),
+        **_with_prefix("_fedjob_", "scratch_buffers stepped_on_cpu gpus_seen test_loader_examples"),
+    },
+}
+"""By class: the current name of each released attribute."""
+
+
+def renamed_since(kept: Kept, trainer: Any) -> Mapping[str, str]:
+    """Return the current names for a trainer's stored state; none if the state has them already."""
+    current_names = _current_names(trainer.__class__)
+    # `Kept.shared` names the objects that the constructor created when the state was stored.
+    is_released = any(name in kept.shared and name not in vars(trainer) for name in current_names)
+    return current_names if is_released else {}
+
+
+def with_current_names(kept: Kept, current_names: Mapping[str, str]) -> Kept:
+    """Return a state whose lists of attributes have the current names."""
+    if not current_names:
+        return kept
+    return replace(
+        kept,
+        changed=[current_names.get(name, name) for name in kept.changed],
+        removed=[current_names.get(name, name) for name in kept.removed],
+        shared={current_names.get(name, name): positions for name, positions in kept.shared.items()},
+    )
+
+
+def upgrade_objects(unpickled: Iterable[Any]) -> None:
+    """Give our own objects in a state their current attributes. A user's trainer may hold one of our trainers."""
+    for item in unpickled:
+        if isinstance(item, Split):
+            _add_later_fields(item)
+        current_names = _current_names(item.__class__)
+        if current_names and vars(item).keys().isdisjoint(current_names.values()):
+            item.__dict__ = {current_names.get(name, name): value for name, value in vars(item).items()}
+
+
+def _add_later_fields(split: Split) -> None:
+    for field in fields(split):
+        if not hasattr(split, field.name):
+            object.__setattr__(split, field.name, field.default)
+
+
+@lru_cache(maxsize=256)
+def _current_names(kind: type) -> Mapping[str, str]:
+    for base in kind.__mro__:
+        if names := RENAMED.get(f"{base.__module__}.{base.__qualname__}"):
+            return names
+    return {}

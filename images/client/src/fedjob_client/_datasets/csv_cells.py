@@ -1,0 +1,169 @@
+"""Turn a file of the data set ``csv`` into arrays. Imports pyarrow, so import it only after a fork."""
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+
+from fedjob_client._datasets.csv_guard import CsvGuard
+from fedjob_client._datasets.csv_table import CsvParameters
+from fedjob_client._datasets.reading.columns import Columns
+from fedjob_client._datasets.reading.formats import read_grid
+from fedjob_client._datasets.reading.grid import Grid, distinct
+from fedjob_client._datasets.reading.header import NUMERAL
+from fedjob_client._datasets.reading.identifying import refuse_identifying
+from fedjob_client._datasets.reading.keys import key_among, name_key, spelling, value_key
+from fedjob_client._datasets.reading.options import Cell, FileFormat, Wanted
+from fedjob_client._datasets.reading.roles import by_patient, patient_keys, place_of
+from fedjob_client._datasets.reading.user_ids import user_keys
+from fedjob_client.data.dataset import Array, Heading, Split, class_labels
+from fedjob_client.errors import DataError, RefusedError
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.summary import Kind
+
+_REMEDY: Final = "write categories as numbers and fill empty cells, or train with data.name: table, which does both"
+_LABEL_REMEDY: Final = "give each line a label, and list the names in data.parameters.classes"
+_BLOCK: Final = 32
+"""Columns that are turned into rows at a time, which is faster than one by one."""
+
+
+def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = None) -> Split:
+    """Read a whole file; raise `DataError`, without the file's name, unless it is a table of numbers."""
+    form = FileFormat(**settings.model_dump(include=set(FileFormat.model_fields)))
+    named = [*(settings.features or ()), *([settings.label] if isinstance(settings.label, str) else [])]
+    named += [] if settings.user is None else [settings.user]
+    has_unused = settings.features is not None and settings.label is not None
+    wanted = Wanted(expected=frozenset(map(name_key, named)), allows_short_rows=has_unused)
+    wanted = guard.offer.limited(wanted) if guard else wanted
+    wanted = wanted.with_roles(settings.group)
+    grid, notes = _grid(path, settings, form, wanted, guard)
+    group = None if wanted.group is None else place_of(grid, wanted.group, "group", is_secret=guard is not None)
+    patients = None if group is None else patient_keys(grid, group, form, notes)
+    grid = grid if patients is None else by_patient(grid, patients)
+    names = [grid.name(place) for place in range(len(grid.columns))]
+    if len(names) < 2:
+        raise DataError("has 1 column, expected features and a label; set data.parameters.delimiter")
+    label = _label(settings.label, names)
+    user = None if settings.user is None else _places([settings.user], names, " for the user")[0]
+    if user == label or (user is not None and name_key(names[user]) in map(name_key, settings.features or ())):
+        raise DataError("the column of data.parameters.user is also the label or a feature; name others for them")
+    if group == label:
+        raise DataError("the column of data.parameters.group is also the label; name another as the label")
+    features = [place for place in range(len(names)) if place not in (label, user, group)]
+    if not features:
+        raise DataError("has only a label and a user, expected features too")
+    if settings.features is not None:
+        found = _places(settings.features, [names[place] for place in features], " to learn from")
+        features = [features[position] for position in found]
+    image = settings.image
+    if image is not None and math.prod(image) != len(features):
+        raise DataError(f"a line has {len(features)} features, an image of {image} has {math.prod(image)}")
+    if isinstance(settings.classes, tuple):
+        wanted = replace(wanted, categorical=frozenset({name_key(names[label])}))
+    refuse_identifying(grid, [label, *features], form, wanted, ("label", "features"))
+    x = matrix(grid, features, form, notes)
+    if guard and settings.classes is not None:
+        guard.check_classes(grid, label)
+    y = _targets(grid, label, settings, form, notes)
+    if guard:
+        guard.check_examples(grid, features, label, x, y, has_classes=settings.classes is not None)
+    has_names = grid.names is not None
+    heading = Heading(label=names[label] if has_names else None, notes=tuple(dict.fromkeys(notes)))
+    return Split(
+        x=x,
+        y=y,
+        image=image,
+        names=tuple(names[at] for at in features) if has_names else None,
+        heading=heading,
+        users=None if user is None else user_keys(grid, user, form),
+        patients=patients,
+    )
+
+
+def _grid(
+    path: Path, settings: CsvParameters, form: FileFormat, wanted: Wanted, guard: CsvGuard | None
+) -> tuple[Grid, list[str]]:
+    """Return the cells of a file, and the reader's guesses."""
+    notes: list[str] = []
+    grid = read_grid(path, form, wanted, notes)
+    if guard:
+        guard.check_delimiter(path, grid, form, wanted)
+    if grid.names is None and isinstance(settings.label, str) and form.header is None:  # names may be numbers
+        if guard and "label" in guard.offer.chosen:  # or a guess at a cell of the first row
+            raise RefusedError("data: the file seems to have no header; set header or label in the site's policy")
+        notes.clear()
+        grid = read_grid(path, form.model_copy(update={"header": grid.line_of(0)}), wanted, notes)
+    return grid, notes
+
+
+def matrix(grid: Grid, places: Sequence[int], form: FileFormat, notes: list[str], remedy: str = _REMEDY) -> Array:
+    """Return some columns as rows of float64; raise `DataError` for a cell that is not a number."""
+    columns, x = Columns(grid, form, notes, remedy), np.empty((grid.rows, len(places)))
+    for start in range(0, len(places), _BLOCK):
+        block = [columns.read(place, Kind.NUMBER).values for place in places[start : start + _BLOCK]]
+        x[:, start : start + _BLOCK] = np.array(block).T
+    if (gaps := np.isnan(x)).any():
+        row, position = divmod(int(gaps.argmax()), len(places))
+        raise grid.refusal(row, places[position], f"is not a number; {remedy}")
+    return x
+
+
+def _label(label: int | str | None, names: list[str]) -> int:
+    if isinstance(label, str):
+        return _places([label], names, "")[0]
+    if label is not None and label >= len(names):
+        raise DataError(f"label is column {label}, but the columns are 0 to {len(names) - 1}")
+    return len(names) - 1 if label is None else label
+
+
+def _places(wanted: Sequence[str], names: list[str], purpose: str) -> list[int]:
+    """Find columns by name. Letter case counts only where it tells two apart."""
+    by_key: dict[str, list[int]] = {}
+    for place, name in enumerate(names):
+        by_key.setdefault(name_key(name), []).append(place)
+    places = []
+    for name in wanted:
+        alike = by_key.get(name_key(name), [])
+        found = [place for place in alike if names[place] == spelling(name)] or alike
+        if not found:
+            raise DataError(f"has no column {name!r}{purpose}; it has {shortened([at[:40] for at in names], 20)}")
+        if len(found) > 1:
+            raise DataError(f"the header has the name {name!r} twice; rename one column")
+        places += found
+    if len(set(places)) < len(places):
+        raise DataError("data.parameters.features: a column is named twice")
+    return places
+
+
+def _targets(grid: Grid, place: int, settings: CsvParameters, form: FileFormat, notes: list[str]) -> Array:
+    classes = settings.classes
+    if isinstance(classes, tuple):
+        return _named_classes(grid, place, classes)
+    values, what = matrix(grid, [place], form, notes, _LABEL_REMEDY)[:, 0], f"column {grid.name(place)}"
+    if isinstance(classes, int):
+        return class_labels(values, classes, what)
+    if (values % 1).any():
+        return values
+    texts = [] if classes else distinct(grid.columns[place])[0].to_pylist()
+    has_decimals = any(NUMERAL.fullmatch(text.strip()) and set(text) & set(".,eE") for text in texts)
+    return values if has_decimals else class_labels(values, None, what)
+
+
+def _named_classes(grid: Grid, place: int, classes: tuple[Cell, ...]) -> Array:
+    texts, codes = distinct(grid.columns[place])
+    exact = {name: number for number, name in enumerate(classes)}
+    by_key: dict[str, int] = {}
+    for number, key in enumerate(map(value_key, classes)):
+        by_key[key] = -1 if key in by_key else number
+    labels = [text.strip() for text in texts.to_pylist()]
+    numbers = [exact.get(label, by_key.get(key_among(value_key(label), by_key), -1)) for label in labels]
+    y = np.array(numbers, dtype=np.int64)[codes]
+    if unknown := sorted({spelling(label)[:40] or "''" for label, at in zip(labels, numbers, strict=True) if at < 0}):
+        raise DataError(
+            f"column {grid.name(place)} has labels {shortened(unknown, 5)}, which are not in classes, first in line "
+            f"{grid.line_of(int(y.argmin()))}; correct them, or add them to data.parameters.classes"
+        )
+    return np.asarray(y)

@@ -1,0 +1,64 @@
+"""Read a file with inputs for a model of numbers. Imports pyarrow, so import it only after a fork.
+
+``fedjob predict`` runs this module as a program for models that know no columns. It writes the rows of the file that it
+is given as JSON, or exits with code 1 and a line on standard error.
+"""
+
+import json
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from fedjob_client._datasets.csv_cells import matrix
+from fedjob_client._datasets.csv_order import keys_of
+from fedjob_client._datasets.reading.formats import read_grid
+from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._datasets.reading.options import FileFormat, Wanted
+from fedjob_client._datasets.reading.reader import naming
+from fedjob_client.data.dataset import Array
+from fedjob_client.errors import DataError
+from fedjob_protocol._tables.csv_columns import CsvColumns, hashed, only_in, places_of
+
+_REMEDY: Final = "this model needs a number in each cell"
+
+
+def read_inputs(source: Path | bytes, model: CsvColumns, *, is_built_in: bool = False) -> tuple[Array, list[str]]:
+    """Return the rows of a file in the order of a model's columns, and notes; raise `DataError`."""
+    notes: list[str] = []
+    grid = read_grid(source, FileFormat(), Wanted(expected=frozenset(model.names)), notes)
+    everything = range(len(grid.columns))
+    spelt = [] if grid.names is None else [grid.name(place) for place in everything]
+    names = list(map(name_key, spelt))
+    places = places_of(model.names, names) or places_of(model.names, spelt)
+    if places is None:
+        places = [at for at in everything if not (names and model.label and hashed(names[at]) == hashed(model.label))]
+        lacking = only_in(model.names, keys_of(spelt)) if names and len(model.names) == model.count else ""
+        if is_built_in and len(places) != model.count > 0:
+            remedy = f"it lacks {lacking}" if lacking else "remove the label and all other columns that are no features"
+            raise DataError(f"has {len(places)} features, the model takes {model.count}; {remedy}")
+        if lacking:
+            notes.append(f"the columns are matched by position, as the file lacks the model's {lacking}")
+    return matrix(grid, places, FileFormat(), notes, _REMEDY), list(dict.fromkeys(notes))
+
+
+def read_form(files: Mapping[str, bytes], model: CsvColumns, *, is_built_in: bool) -> tuple[Array, list[str]]:
+    """Return `read_inputs` of the one file of a request."""
+    if len(files) != 1 or any(content.startswith((b"\x89PNG", b"\xff\xd8")) for content in files.values()):
+        raise DataError("expected one table, or pictures with their size, such as ?size=28x28 or --image-size 28x28")
+    ((name, content),) = files.items()
+    with naming(name):
+        return read_inputs(content, model, is_built_in=is_built_in)
+
+
+def main() -> None:
+    """Run the program."""
+    try:
+        rows, _ = read_inputs(Path(sys.argv[1]), CsvColumns())
+    except DataError as error:
+        sys.exit(str(error))
+    sys.stdout.write(json.dumps(rows.tolist()))
+
+
+if __name__ == "__main__":
+    main()

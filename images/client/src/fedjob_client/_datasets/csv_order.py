@@ -1,0 +1,94 @@
+"""Put the features of the data set ``csv`` into the order of the job's model."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+
+from fedjob_client._datasets.reading.header import NUMERAL
+from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._datasets.reading.reader import load_libraries
+from fedjob_client.data.dataset import Dataset, Split
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._tables.csv_columns import MAX_NAME_BYTES, MAX_NAMES, MAX_NOTES, CsvColumns, hashed, places_of
+from fedjob_protocol._tables.summary import Outcome
+from fedjob_protocol.config import ClientConfig
+
+
+def keys_of(names: Sequence[str] | None) -> tuple[str, ...]:
+    """Return the keys of some names. Letter case counts only where it tells two apart."""
+    keys = tuple(map(name_key, names or ()))
+    return keys if len(set(keys)) == len(keys) else tuple(names or ())
+
+
+def arranged(split: Split, wanted: Sequence[str]) -> Split:
+    """Return examples with their features in the wanted order, if they have just these names."""
+    names = split.names or ()
+    places = places_of(wanted, keys_of(names)) if len(wanted) == len(names) else None
+    if places is None or places == sorted(places):
+        return split
+    return replace(split, x=split.x.take(places, axis=1), names=tuple(names[place] for place in places))
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class ColumnOrder:
+    """The columns of a client's file, and the order that its job asks for. It outlives a trainer."""
+
+    wanted: tuple[str, ...] = ()
+    found: CsvColumns = field(default_factory=CsvColumns)
+    counts_classes: bool = False
+    is_label_named: bool = False
+
+    def arrange(self, dataset: Dataset) -> Dataset:
+        """Return a data set in the wanted order, and note its columns."""
+        if (split := dataset.loaded) is not None and split.heading is not None:
+            names, label = keys_of(split.names), split.heading.label
+            self.found = CsvColumns(
+                count=split.x.shape[1],
+                names=_compact(names),
+                label=label and (label if name_key(label) in names else name_key(label)),
+                is_label_named=self.is_label_named,
+                classes=dataset.num_classes if self.counts_classes else None,
+                notes=split.heading.notes[:MAX_NOTES],
+            )
+        if not (wanted := self.wanted):
+            return dataset
+        return dataset.changed(lambda split: arranged(split, wanted))
+
+    @property
+    def model(self) -> CsvColumns:
+        """The client's columns in the order of the model."""
+        names = self.found.names
+        places = places_of(self.wanted, names) if len(self.wanted) == len(names) else None
+        return self.found.model_copy(update={"names": tuple(names[at] for at in places)}) if places else self.found
+
+    def adopt(self, wanted: tuple[str, ...]) -> bool:
+        """Take the order of a task; return whether examples that were read have another."""
+        before, self.wanted = self.model, wanted
+        return self.model != before
+
+    def told(self, *, hides_names: bool) -> CsvColumns:
+        """Return what the operator learns."""
+        found = self.found
+        if all(map(NUMERAL.fullmatch, found.names)):  # they could be a row
+            found = found.model_copy(update={"names": (), "label": None})
+        hashes = {"names": tuple(map(hashed, found.names)), "label": found.label and hashed(found.label), "notes": ()}
+        return found.model_copy(update=hashes) if hides_names else found
+
+
+def column_order(config: ClientConfig) -> ColumnOrder | None:
+    """Return the order that a client starts with; ``None`` unless it has ``csv`` data or serves a model of them."""
+    if config.data.name != "csv" and config.columns is None:
+        return None
+    load_libraries()
+    is_classifier = config.trainer is None and model_traits(config.model.name).outcome is Outcome.CLASSES
+    return ColumnOrder(
+        wanted=config.columns.names if config.columns else (),
+        counts_classes=config.data.name == "csv" and is_classifier,
+        is_label_named=isinstance(config.data.parameters.get("label"), str),
+    )
+
+
+def _compact(names: tuple[str, ...]) -> tuple[str, ...]:
+    text = "\n".join(names)
+    if len(names) > MAX_NAMES:
+        return (hashed(text),)
+    return names if len(text.encode()) <= MAX_NAME_BYTES else tuple(map(hashed, names))

@@ -1,0 +1,152 @@
+"""The data set ``csv``: a table with one example per line.
+
+All columns are numbers, except that labels may be names. The first line may name the columns. Labels that are whole
+numbers are classes from 0, other numbers are values to predict, and names are looked up in ``classes``.
+"""
+
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final, Literal, TypeAlias
+
+import numpy as np
+from pydantic import Field
+
+from fedjob_client._datasets.csv_order import arranged, keys_of
+from fedjob_client._datasets.offer import offer_of
+from fedjob_client._datasets.reading.reader import naming
+from fedjob_client._datasets.users import check_not_member, held_out_of_each
+from fedjob_client._datasets.whole_groups import held_out_patients, refuse_parted_patients
+from fedjob_client.data.dataset import MAX_CLASSES, Array, Source, Split, path_of, random_generator
+from fedjob_client.errors import DataError
+from fedjob_protocol._tables.csv_columns import are_matched
+from fedjob_protocol._tables.patients import (
+    has_repeats,
+    patients_of,
+)
+from fedjob_protocol.config import DataConfig
+from fedjob_protocol.declaration import built_in, either
+from fedjob_protocol.wire import Message
+
+if TYPE_CHECKING:
+    from fedjob_client._datasets.csv_guard import CsvGuard
+
+HELD_OUT_PART: Final = 5
+"""One of this many lines is held out."""
+SPLIT_SEED: Final = 4180
+
+
+Side: TypeAlias = Annotated[int, Field(ge=1, le=65_536)]
+"""Height or width of an image in pixels, or its number of channels."""
+Names: TypeAlias = Annotated[tuple[bool | int | float | str, ...], Field(min_length=2, max_length=MAX_CLASSES)]
+Column: TypeAlias = Annotated[
+    Annotated[int, Field(ge=0, strict=True)] | str | None, either("the name of a column, or its number from 0,")
+]
+Classes: TypeAlias = Annotated[
+    Annotated[int, Field(ge=2, le=MAX_CLASSES, strict=True)] | Names | Literal["Auto"] | None,
+    either(f"the number of classes, 2 to {MAX_CLASSES}, or the list of their names"),
+]
+
+
+class CsvParameters(Message):
+    """``data.parameters`` of ``csv``."""
+
+    label: Column = None
+    """Name of the label's column, or its number from 0; absent: the last one."""
+    features: (
+        Annotated[tuple[Annotated[str, Field(coerce_numbers_to_str=True)], ...], Field(min_length=1, max_length=10_000)]
+        | None
+    ) = None
+    """Names of the columns to learn from, in order; absent: all others."""
+    user: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
+    """Name of the column with each row's user, for the partition ByUser. It is no feature."""
+    group: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
+    """Name of the column with the patient, whose rows stay together and count once in every limit. It is no feature."""
+    classes: Classes = None
+    """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
+    test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
+    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    header: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Line with the names of the columns, from 1; 0 if there is none."""
+    decimal: Literal[".", ","] | None = None
+    encoding: Annotated[str, Field(max_length=40)] | None = None
+    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
+    scale: float = Field(default=1.0, gt=0, le=1e9)
+    """Divisor of the features."""
+    image: tuple[Side, Side, Side] | None = None
+    """Height, width and channels, if each line is an image."""
+
+
+@built_in("csv", CsvParameters, needs_path=True)
+def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
+    """Return the data set ``csv``."""
+    paths = [path_of(config), *([Path(settings.test_path)] if settings.test_path is not None else [])]
+    for path in paths:
+        if not path.is_file():
+            raise DataError(f"{path}: there is no such file")
+
+    @cache
+    def read() -> list[Split]:
+        from fedjob_client._datasets.csv_guard import CsvGuard  # noqa: PLC0415 - pyarrow, only after a fork
+
+        offer = offer_of(config)
+        check_not_member(settings.user, offer)
+        guard = (
+            None if offer is None else CsvGuard(offer, _rows if len(paths) == 1 else lambda total, _: np.arange(total))
+        )
+        tables = {path: read_table(path, settings, guard) for path in dict.fromkeys(paths)}
+        if len(tables) == 2:
+            refuse_parted_patients(tables[paths[0]].patients, tables[paths[1]].patients, str(paths[1]), "testPath")
+        return _matched(tables[paths[0]], tables[paths[1]]) if len(paths) == 2 else [tables[paths[0]]]
+
+    def part(*, is_held_out: bool) -> Split:
+        table = read()[-1 if is_held_out else 0]
+        if len(paths) == 2:
+            return table
+        if table.users is None:
+            rows = _rows(len(table), table.patients, is_held_out=is_held_out)
+        else:
+            rows = np.flatnonzero(held_out_of_each(table.users, 1 / HELD_OUT_PART, table.patients) == is_held_out)
+        patients = patients_of(table.patients, rows)
+        return replace(table, x=table.x[rows], y=table.y[rows], users=table.users_of(rows), patients=patients)
+
+    return Source(
+        train=lambda: part(is_held_out=False),
+        test=lambda: part(is_held_out=True),
+        count_classes=lambda: _count_classes(settings, read()),
+        scale=settings.scale,
+    )
+
+
+def _rows(total: int, patients: Array | None = None, *, is_held_out: bool = False) -> Array:
+    if patients is not None and has_repeats(patients):
+        return np.flatnonzero(held_out_patients(patients, 1 / HELD_OUT_PART, "data csv") == is_held_out)
+    order, count = random_generator(SPLIT_SEED).permutation(total), total // HELD_OUT_PART
+    return np.sort(order[:count] if is_held_out else order[count:])
+
+
+def read_table(path: Path, settings: CsvParameters, guard: "CsvGuard | None" = None) -> Split:
+    """Read a whole file; raise `DataError` if it is too large, empty or not a table of numbers."""
+    from fedjob_client._datasets.csv_cells import read_examples  # noqa: PLC0415 - pyarrow, only after a fork
+
+    with naming(str(path)):
+        return read_examples(path, settings, guard)
+
+
+def _matched(train: Split, test: Split) -> list[Split]:
+    """Give the held-out examples the order and the names of the training examples."""
+    names, heading = keys_of(train.names), train.heading
+    if heading and not are_matched(names, keys_of(test.names)):
+        note = "the file of testPath has other column names, and is matched by position"
+        heading = replace(heading, notes=(note, *heading.notes))
+    if train.x.shape[1] == test.x.shape[1]:
+        test = replace(arranged(test, names), names=train.names)
+    return [replace(train, heading=heading), test]
+
+
+def _count_classes(settings: CsvParameters, tables: list[Split]) -> int | None:
+    if isinstance(settings.classes, int | tuple):
+        return settings.classes if isinstance(settings.classes, int) else len(settings.classes)
+    if any(table.y.dtype != np.int64 for table in tables):
+        return None
+    return max(2, 1 + max(int(table.y.max()) for table in tables))

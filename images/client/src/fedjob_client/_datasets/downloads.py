@@ -1,0 +1,120 @@
+"""Copy data and models from object stores to files, which is all that readers and trainers know."""
+
+import logging
+import re
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cache, partial
+from pathlib import Path
+from typing import Final
+from uuid import uuid4
+
+from fedjob_client._datasets.reading.catalogs import catalog_locations
+from fedjob_client._datasets.scratch import Scratch
+from fedjob_client.errors import DOWNLOAD_ORIGINS, DataError, StoreUnreachableError
+from fedjob_protocol._storage.object_errors import Failure, ObjectError
+from fedjob_protocol._storage.object_store import Remote
+from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url
+from fedjob_protocol._tables.summary import IMAGES
+from fedjob_protocol.config import DataConfig
+
+PARALLEL_FILES: Final = 8
+
+_log = logging.getLogger(__name__)
+_scratch = cache(Scratch)
+_versions: dict[Path, object] = {}
+"""Version of the object in each file."""
+_lock = threading.Lock()
+
+
+def local_data(data: DataConfig) -> DataConfig:
+    """Return the data with local copies in place of object URLs."""
+    copy = _copy_pictures if data.name == IMAGES else local_copy
+    tests = {key: copy(path) for key in TEST_PATHS if isinstance(path := data.parameters.get(key), str)}
+    return data.model_copy(update={"path": data.path and copy(data.path), "parameters": {**data.parameters, **tests}})
+
+
+def local_copy(location: str) -> str:
+    """Return a path as it is; for a URL, the path of a current copy of its object or folder.
+
+    Raises:
+        StoreUnreachableError: Another attempt may succeed.
+        DataError: It is missing, denied or too large.
+    """
+    if not is_object_url(location):
+        return location
+    try:
+        with _lock:
+            copy = _mirror(Remote(location))
+            _mirror_catalog(location)
+            return str(copy)
+    except ObjectError as error:
+        raise (StoreUnreachableError if error.failure is Failure.UNREACHABLE else DataError)(str(error)) from None
+    except OSError as error:
+        remedy = "set TMPDIR to a folder with room for it"
+        raise DataError(f"{location}: cannot be copied: {error.strerror or error}; {remedy}") from None
+
+
+def _copy_pictures(location: str) -> str:
+    """Return `local_copy`. Only the log names an object in the folder: a patient may be in that name."""
+    try:
+        return local_copy(location)
+    except (DataError, StoreUnreachableError) as error:
+        folder = location.partition("://")[2].partition("/")[2].rstrip("/")
+        inside = rf"{re.escape(location.rstrip('/'))}/[^\s:]|['\"]{re.escape(folder and f'{folder}/')}[^'\"]"
+        if not re.search(inside, str(error)):
+            raise
+        _log.warning("%s", error)
+        raise type(error)(f"{location}: an object in it cannot be copied; the site's log has the cause") from None
+
+
+def copy_folder_of(file: Path) -> None:
+    """If a file is the copy of an object, also copy the objects beside and below it."""
+    for bucket, url in tuple(DOWNLOAD_ORIGINS.items()):
+        if file.is_relative_to(bucket):
+            _copy_pictures("/".join([url, *file.parent.relative_to(bucket).parts, ""]))
+
+
+def _mirror_catalog(location: str) -> None:
+    """Copy the value labels of a SAS file. If there are none, the reader names the columns that lack them."""
+    for url in catalog_locations(location):
+        try:
+            _mirror(Remote(url))
+        except ObjectError as error:
+            if error.failure is Failure.UNREACHABLE:
+                raise
+        else:
+            return
+
+
+def _mirror(remote: Remote) -> Path:
+    """Download only what has changed: a survey loads many clients, and a member many jobs."""
+    listed = remote.files()
+    bucket = _scratch().path / remote.scheme / remote.bucket
+    DOWNLOAD_ORIGINS[str(bucket)] = f"{remote.scheme}://{remote.bucket}"
+    root, files = bucket / remote.key, {bucket / item["path"]: item for item in listed}
+    if any(".." in file.parts or not file.is_relative_to(root) for file in files):
+        raise DataError(f"{remote.url}: the name of an object leads out of the folder; rename it")
+    for gone in [file for file in _versions if file not in files and file.is_relative_to(root)]:
+        gone.unlink(missing_ok=True)
+        with suppress(OSError):  # an empty folder would look like a class of pictures, or block a file of its name
+            for folder in gone.relative_to(bucket).parents:
+                (bucket / folder).rmdir()
+        del _versions[gone]
+    changed = {file: item for file, item in files.items() if _versions.get(file) != item or not file.exists()}
+    with ThreadPoolExecutor(PARALLEL_FILES) as pool:
+        for file in pool.map(partial(_download, remote), changed, [item["path"] for item in changed.values()]):
+            _versions[file] = changed[file]
+    return root
+
+
+def _download(remote: Remote, file: Path, key: str) -> Path:
+    file.parent.mkdir(parents=True, exist_ok=True)
+    fresh = _scratch().path / uuid4().hex
+    try:
+        with fresh.open("wb") as stream:
+            stream.writelines(remote.chunks(key))
+        return fresh.replace(file)
+    finally:
+        fresh.unlink(missing_ok=True)

@@ -1,0 +1,88 @@
+"""Read the messages of a chat, with its tools and their calls, in the form that transformers takes."""
+
+import json
+from collections.abc import Mapping
+from typing import Any, Final, TypeAlias
+
+from fedjob_client._datasets.reading.objects import text_of
+from fedjob_client.errors import DataError
+
+Chat: TypeAlias = list[dict[str, Any]]
+"""The first message also has the chat's ``tools``, if there are any."""
+_ROLES: Final = {"human": "user", "gpt": "assistant"}
+"""As ShareGPT names them."""
+_ALIASES: Final = {"from": "role", "value": "content"}
+_EMPTY: Final[tuple[object, ...]] = (None, "", [], {})
+
+
+class NoExampleError(DataError):
+    """A value does not have the form of its column. The message goes on from a line's number, and quotes nothing."""
+
+
+def chat_of(messages: object, tools: object, unused_keys: set[str]) -> Chat:
+    """Return the chat in a list or its JSON, and add the keys that are not read to ``unused_keys``.
+
+    Raises:
+        NoExampleError: The values are no chat.
+    """
+    messages = _parsed(messages, "messages")
+    if not isinstance(messages, list | None):
+        raise NoExampleError("has no list of messages; expected objects with role and content in square brackets")
+    chat: Chat = []
+    for given in messages or ():
+        fields = given if isinstance(given, dict) else {}
+        message = _message(fields)
+        if not chat and (functions := _functions(fields.get("tools") or tools, "tools")):
+            message["tools"] = functions
+        filled = (key for key, value in fields.items() if value not in _EMPTY)
+        unused_keys.update(key for key in filled if _ALIASES.get(key, key) not in message)
+        chat.append(message)
+    return chat
+
+
+def _message(fields: Mapping[str, Any]) -> dict[str, Any]:
+    role = fields.get("role", fields.get("from"))
+    content = fields.get("content", fields.get("value"))
+    calls = _functions(fields.get("tool_calls"), "tool_calls")
+    if calls and content is None:
+        content = ""
+    if isinstance(content, list) and all(isinstance(at, dict) and isinstance(at.get("text"), str) for at in content):
+        content = "".join(part["text"] for part in content)
+    if not (isinstance(role, str) and role.strip() and isinstance(content, str)):
+        raise NoExampleError("has a message without a role, or whose content is no text; correct or remove it")
+    role = text_of(role).strip().lower()
+    message: dict[str, Any] = {"role": _ROLES.get(role, role), "content": text_of(content)}
+    if calls:
+        message["tool_calls"] = [_with_parsed_arguments(call) for call in calls]
+    if role == "tool":
+        message |= {key: text_of(fields[key]) for key in ("tool_call_id", "name") if fields.get(key) is not None}
+    return message
+
+
+def _functions(value: object, key: str) -> list[dict[str, Any]]:
+    """Return tools or their calls, each with ``type`` and ``function``. Some files have only the function."""
+    entries = _parsed(value, key)
+    if entries in _EMPTY or isinstance(entries, float):  # pandas writes NaN for a gap
+        return []
+    functions = []
+    for entry in entries if isinstance(entries, list) else [entries]:
+        wrapped = entry if isinstance(entry, dict) and "function" in entry else {"function": entry}
+        if not (isinstance(wrapped["function"], dict) and isinstance(wrapped["function"].get("name"), str)):
+            raise NoExampleError(f"has {key} without the name of a function; correct or remove them")
+        functions.append({"type": "function", **wrapped})
+    return functions
+
+
+def _with_parsed_arguments(call: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a call whose arguments are an object. OpenAI's format has a string, which templates would quote."""
+    arguments = _parsed(call["function"].get("arguments"), "arguments of tool_calls") or {}
+    return {**call, "function": {**call["function"], "arguments": arguments}}
+
+
+def _parsed(value: object, what: str) -> Any:
+    if not isinstance(value, str):
+        return value
+    try:
+        return json.loads(value.strip() or "null", strict=False)
+    except (ValueError, RecursionError):
+        raise NoExampleError(f"has {what} that are not valid JSON; write them with json.dumps") from None

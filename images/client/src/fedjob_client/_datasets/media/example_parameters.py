@@ -1,0 +1,31 @@
+"""The parameters that ``images`` and ``texts`` share."""
+
+from typing import Annotated, TypeAlias
+
+from pydantic import Field
+
+from fedjob_client._datasets.reading.options import Cell, Cells, FileFormat
+from fedjob_client._datasets.table import TableClasses
+
+ColumnName: TypeAlias = Cell | None
+
+
+class ExampleParameters(FileFormat):
+    """``data.parameters`` of pictures and texts."""
+
+    label: ColumnName = None
+    """Name of the column with the class."""
+    group: ColumnName = None
+    """Name of the column with the patient, whose examples are all trained on or all held out."""
+    split: ColumnName = None
+    """Name of the column that says ``train``, ``validation`` or ``test``, instead of a share that is held out."""
+    user: ColumnName = None
+    """Name of the column with each example's user, for the partition ByUser."""
+    classes: TableClasses = None
+    """All labels in order, or their number if they count from 0; absent: those that the sites have."""
+    ignore: Cells = ()
+    """Columns that only `group`, `split` and `user` may name."""
+    held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
+    """Share of the examples that are held out. With 0, metrics are those of the training examples."""
+    test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
+    """A file or folder with the held-out examples, instead of a share."""

@@ -1,0 +1,32 @@
+"""The data set ``images``: folders by class, or a table of files and labels. Its classes come from the survey."""
+
+from typing import Annotated
+
+from pydantic import Field
+
+from fedjob_client._datasets.media.example_parameters import ColumnName, ExampleParameters
+from fedjob_client._datasets.table import NotSurveyedError
+from fedjob_client.data.dataset import Source
+from fedjob_protocol.declaration import built_in
+from fedjob_protocol.wire import Number
+
+
+class ImagesParameters(ExampleParameters):
+    """``data.parameters`` of ``images``."""
+
+    file: ColumnName = None
+    """In a table: name of the column with each picture's path; absent: the one that has such paths."""
+    group_pattern: Annotated[str, Field(min_length=1, max_length=253)] | None = None
+    """A regular expression that finds the patient in a picture's path: its first bracket, or all that it matches."""
+    max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = 64_000_000
+    """Most pixels of a picture."""
+    window: tuple[Number, Number] | None = None
+    """The stored values that become black and white in a grey picture with more than 8 bits."""
+
+
+@built_in("images", ImagesParameters, needs_path=True)
+def images(*_: object) -> Source:
+    """Refuse: no site can number its classes alone."""
+    raise NotSurveyedError(
+        "data images: call context.load_data() in the trainer's constructor, so that its classes are surveyed"
+    )

@@ -1,0 +1,61 @@
+"""Find signs that labels are not one class for each example. No warning quotes a label, which may be rare."""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final
+
+import numpy as np
+
+from fedjob_client._datasets.split_column import is_split_column
+from fedjob_client.data.dataset import Array
+from fedjob_protocol._tables.keys import is_number, value_key
+
+CONFIRM_CLASSES: Final = "if the classes are right, list them in data.parameters.classes"
+_LIST_SEPARATOR: Final = re.compile(r"[|;]|', '")
+_ANY_SEPARATOR: Final = re.compile(r"[|;,+/&]")
+_BLANK: Final = re.compile(" ")
+
+
+def class_doubts(classes: Collection[str]) -> Iterator[str]:
+    """Yield warnings about the keys of a site's classes."""
+    if _are_combinations(classes):
+        problem = "some labels seem to list several classes, as in a|b, and each combination counts as another class"
+        yield f"{problem}; give each example one label; {CONFIRM_CLASSES}"
+    if is_split_column("", classes):
+        problem = "the classes are words such as train and test, which state a split"
+        yield f"{problem}; name another column in data.parameters.label; {CONFIRM_CLASSES}"
+
+
+def _are_combinations(classes: Collection[str]) -> bool:
+    """Return whether some labels consist of others. A comma alone, as in "carcinoma, ductal", shows nothing."""
+    for separator in (_ANY_SEPARATOR, _BLANK):
+        combinations = [parts for label in classes if len(parts := _parts(label, separator)) > 1]
+        if any(parts.issubset(classes) for parts in combinations):
+            return True
+    occurrences = Counter(part for label in classes for part in _parts(label, _LIST_SEPARATOR))
+    return any(count > 1 for count in occurrences.values())
+
+
+def _parts(label: str, separator: re.Pattern[str]) -> set[str]:
+    return {part.strip(" []'") for part in separator.split(label)} - {""}
+
+
+def merged_codes(spellings: Iterable[str]) -> Iterator[str]:
+    """Yield a warning if labels differ as codes, but not as numbers. Programs write 1 as 1.0, so that is no sign."""
+    codes: defaultdict[str, set[str]] = defaultdict(set)
+    for spelling in map(str.strip, spellings):
+        if is_number(spelling):
+            codes[value_key(spelling)].add(spelling.removesuffix(".0"))
+    if any(len(alike) > 1 for alike in codes.values()):
+        problem = "labels that are equal as numbers, such as 01.5, 1.5 and 1.50, count as one class"
+        yield f"{problem}; if they are different codes, put a letter before each, and otherwise spell them alike"
+
+
+def contradictions(keys: Array, labels: Array, tolerated_share: float) -> Iterator[str]:
+    """Yield a warning if more than a share of the distinct examples have several labels, given the hash of each."""
+    pairs = np.unique(np.column_stack([keys, labels.astype(np.uint64)]), axis=0)
+    label_counts = np.unique(pairs[:, 0], return_counts=True)[1]
+    if np.mean(label_counts > 1) > tolerated_share:
+        problem = "some examples are listed several times with different labels, but a classifier learns one for each"
+        yield f"{problem}; keep one row for each example"

@@ -1,0 +1,57 @@
+"""All that a client keeps of a folder or file of examples."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from typing import Any
+
+import numpy as np
+import xxhash
+
+from fedjob_client._datasets.reading.table import Column, Table
+from fedjob_client._datasets.split_column import RESERVED_NOTE, GivenSplit
+from fedjob_client.data.dataset import Array
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Listing:
+    """Arrays have an entry for each row of `table`."""
+
+    table: Table
+    label: Column | None
+    read: Callable[[int], Any]
+    """Returns the example of a row. It can be pickled, for the workers of a data loader."""
+    keys: Array
+    """`key_of` a picture's path or a text, which is the same wherever the row is."""
+    groups: Array | None
+    """`key_of` the patient."""
+    has_patients: bool = False
+    """False if `groups` only joins the rows of one picture."""
+    is_usable: Array
+    """False for a picture that was found unreadable, or an empty text."""
+    is_held_out: Array | None = None
+    """Set if folders or a column say so."""
+    is_reserved: Array | None = None
+    """Set if a column states the split: the rows of `is_held_out` that the job leaves out."""
+    class_doubts: tuple[str, ...] = ()
+    """Warnings that a list of the classes settles."""
+    files: tuple[str, ...] = ()
+    """The pictures that a table names."""
+
+    def with_split(self, split: GivenSplit | None) -> "Listing":
+        """Return the listing with the split that a column states, if there is one."""
+        if split is None:
+            return self
+        table = self.table
+        if split.is_reserved.any():
+            table = replace(table, notes=(*table.notes, RESERVED_NOTE))
+        return replace(self, table=table, is_held_out=split.is_held_out, is_reserved=split.is_reserved)
+
+
+def key_of(text: str) -> int:
+    """Return a hash of 64 bits that is the same on every machine."""
+    return xxhash.xxh3_64_intdigest(text.encode(errors="surrogatepass"))
+
+
+def keys_of(texts: Iterable[str]) -> Array:
+    """Return `key_of` each text, as uint64."""
+    return np.fromiter(map(key_of, texts), np.uint64)

@@ -1,0 +1,228 @@
+"""Find the files in a folder with a folder for each class."""
+
+import logging
+import os
+import unicodedata
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from fedjob_client._datasets.media.label_warnings import CONFIRM_CLASSES
+from fedjob_client._datasets.media.split_folders import UNLABELLED, doubled_folders, split_families
+from fedjob_client._datasets.reading.keys import value_key
+from fedjob_client._datasets.reading.limits import check_limit
+from fedjob_client._datasets.split_column import Side, is_split_column, side_of
+from fedjob_client.data.picture_files import SUFFIXES
+from fedjob_client.errors import ColumnError, DataError
+from fedjob_protocol._codes.errors import shortened
+
+MAX_FILES: Final = 5_000_000
+_MAX_DEPTH: Final = 50
+_OF_SYSTEMS: Final = frozenset(
+    {"__macosx", "__pycache__", "@eadir", "$recycle.bin", "system volume information", "lost+found"}
+    | {"thumbs.db", "desktop.ini", "icon\r"}
+)
+_COMPANIONS: Final = frozenset(
+    {".txt", ".csv", ".tsv", ".json", ".jsonl", ".xml", ".xmp", ".aae", ".md", ".yaml", ".yml", ".xlsx", ".xls"}
+    | {".parquet", ".html", ".log", ".py", ".ipynb", ".db", ".ini", ".cache"}
+)
+"""Files that are clearly not pictures. All others are tried, so that a format we lack is counted."""
+_PREFERRED: Final = ("train", "training", "val", "valid", "validation", "dev", "eval", "test", "testing")
+"""Among several folders for one side. A job looks at its held-out examples in every round, so it spares the test."""
+
+_log = logging.getLogger(__name__)
+
+
+class Found(NamedTuple):
+    """A file in a folder."""
+
+    path: str
+    """From the folder, with slashes."""
+    label: str
+    """Empty beside the folders of the classes."""
+    is_held_out: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Folder:
+    """The files in an order that depends on neither the file system nor Unicode forms."""
+
+    files: list[Found]
+    is_split: bool
+    notes: list[str]
+    warnings: list[str]
+    class_doubts: list[str]
+    """Warnings that a list of the classes settles."""
+
+
+def composed(name: str) -> str:
+    """Return a name in the Unicode form of most systems; macOS writes another."""
+    return unicodedata.normalize("NFC", name)
+
+
+def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> Folder:
+    """List a folder.
+
+    Args:
+        root: The folder.
+        only_held_out: Leave out ``train`` if there is a folder with held-out pictures beside it.
+        classes: Keys of the classes that the parameters name.
+
+    Raises:
+        DataError: It has no folders of classes, or two of them mean the same.
+    """
+    paths = list(islice(_walk(str(root), "", {os.path.realpath(root)}, 0), MAX_FILES + 1))
+    check_limit(len(paths), MAX_FILES, "files or more", "divide the folder")
+    kept = [path for path in paths if os.path.splitext(path)[1].lower() not in _COMPANIONS]  # noqa: PTH122
+    notes = ["files such as .txt and .json are not taken for pictures"] * (len(kept) < len(paths))
+    steps = [path.split("/") for path in sorted(kept, key=composed)]
+    tops = {each[0] for each in steps if len(each) > 1}
+    candidates = [top for top in sorted(tops) if value_key(top) not in classes]
+    words = {top: top.lower() for top in tops} | _split_words(root, candidates)
+    doubled = doubled_folders(steps, [top for top in candidates if side_of(words[top])])
+    shortened_steps = [each[1:] if each[0] in doubled else each for each in steps]
+    parts = _parts(shortened_steps, words, notes, only_held_out=only_held_out)
+    if parts:
+        steps = [each for each in shortened_steps if each[0] in parts]
+    depth = int(bool(parts))
+    files = [
+        Found("/".join(each), composed(each[depth]) if len(each) > depth + 1 else "", parts.get(each[0], False))
+        for each in steps
+        if len(each) > depth + 1 or os.path.splitext(each[-1])[1].lower() in SUFFIXES  # noqa: PTH122
+    ]
+    _check_classes(root, files, depth, classes)
+    subfolders = _subfolders(files, depth)
+    if parts:
+        files = [_with_doubled_folder(file, doubled) for file in files]
+        notes += [f"the folder {top} is not used" for top in candidates if words[top] in UNLABELLED]
+    notes += _left_out(root, kept, files)
+    if subfolders:
+        notes.append("folders within a class are merged; if they are patients, set data.parameters.groupPattern")
+    return Folder(
+        files=files,
+        is_split=len({*parts.values()}) == 2,
+        notes=notes,
+        warnings=[*_ignored_split(subfolders)],
+        class_doubts=[*_classes_below(root, subfolders)],
+    )
+
+
+def _split_words(root: Path, tops: list[str]) -> dict[str, str]:
+    """Return the word of each folder such as ``seg_train``; raise `ColumnError` if there are several such splits."""
+    if any(side_of(top) is Side.TRAINING for top in tops):
+        return {}
+    families = split_families(tops)
+    if len(families) > 1:
+        problem = "has several pairs of folders such as a_train and a_test; make one folder train and one folder "
+        problem += f"test, with a folder for each class in them; {CONFIRM_CLASSES}"
+        raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
+    return families[0] if families else {}
+
+
+def _with_doubled_folder(file: Found, doubled: set[str]) -> Found:
+    top = file.path.partition("/")[0]
+    return file._replace(path=f"{top}/{file.path}") if top in doubled else file
+
+
+def _left_out(root: Path, paths: list[str], files: list[Found]) -> Iterator[str]:
+    """Yield a note if some paths are not among the files. Only the log has names, which may be those of patients."""
+    unused = set(paths) - {file.path for file in files}
+    if unused:
+        names = sorted({"/".join(path.split("/")[:2]) for path in unused})
+        _log.info("%s: %d files are left out: %s", root, len(unused), shortened([*map(repr, names)], 100))
+        yield "further folders or files are left out; the site's log names them"
+
+
+def _subfolders(files: list[Found], depth: int) -> list[set[str]]:
+    """Return the names of the folders within each class that has any."""
+    by_class: dict[str, set[str]] = {}
+    for file in files:
+        if names := file.path.lower().split("/")[depth + 1 : -1]:
+            by_class.setdefault(file.label, set()).update(names)
+    return list(by_class.values())
+
+
+def _ignored_split(subfolders: list[set[str]]) -> Iterator[str]:
+    sides = {side_of(name) for names in subfolders for name in names} - {None}
+    if Side.TRAINING in sides and len(sides) > 1:
+        problem = "folders such as train and test are within the classes, so the job may train on test pictures"
+        yield f"{problem}; put the classes into these folders instead"
+
+
+def _classes_below(root: Path, subfolders: list[set[str]]) -> Iterator[str]:
+    """Yield a warning if the classes have the same folders, as sites or folds with the real classes do."""
+    occurrences = Counter(name for names in subfolders for name in names if side_of(name) is None)
+    shared = sorted(name for name, count in occurrences.items() if count > max(1, len(subfolders) / 2))
+    if len(shared) > 1:
+        _log.info("%s: several classes have the folders %s", root, shortened([*map(repr, shared)], 20))
+        problem = "the folders that are taken for classes have subfolders with the same names, which may be the classes"
+        yield f"{problem}; move those up, or call the upper folders train and test; {CONFIRM_CLASSES}"
+
+
+def _walk(folder: str, prefix: str, above: set[str], depth: int) -> Iterator[str]:
+    """Yield the visible files. Links are followed, but not to a folder that contains them."""
+    check_limit(depth, _MAX_DEPTH, "levels of folders", "move the pictures up")
+    try:
+        with os.scandir(folder) as listed:
+            entries = [each for each in listed if each.name[0] != "." and each.name.lower() not in _OF_SYSTEMS]
+    except OSError as error:
+        _log.warning("%s: %s", folder, error.strerror)
+        raise DataError(f"has a folder that cannot be read: {error.strerror}; the site's log names it") from None
+    for entry in entries:
+        if not os.path.isdir(entry) if entry.is_symlink() else not entry.is_dir():  # noqa: PTH112 - it never raises
+            yield prefix + entry.name
+            continue
+        real = os.path.realpath(entry)
+        if not any(Path(parent).is_relative_to(real) for parent in above):
+            yield from _walk(entry.path, f"{prefix}{entry.name}/", {*above, real}, depth + 1)
+
+
+def _parts(
+    steps: list[list[str]], words: Mapping[str, str], notes: list[str], *, only_held_out: bool
+) -> dict[str, bool]:
+    """Return the folders such as ``train`` that are used, and whether each is held out. A class may be a train too."""
+    tops = {each[0] for each in steps if len(each) > 1}
+    with_classes = {words[each[0]]: each[0] for each in steps if len(each) > 2}
+    train = _preferred(with_classes, [Side.TRAINING])
+    held = _preferred(with_classes, [Side.VALIDATION, Side.TEST])
+    held_out_tops = {top for top in tops if side_of(words[top]) in (Side.VALIDATION, Side.TEST)}
+    if train is None or not (len(tops) == 1 or held_out_tops):
+        return {held: False} if held is not None and held_out_tops == tops else {}
+    if held is None:
+        return {train: False}
+    notes.append(f"the pictures in the folder {held.lower()} are held out (data.parameters.testPath)")
+    return {held: False} if only_held_out else {train: False, held: True}
+
+
+def _preferred(by_word: Mapping[str, str], sides: list[Side]) -> str | None:
+    """Return the folder that stands for one of some sides; a plain name goes before one such as ``test_set``."""
+    plain = [by_word[word] for word in _PREFERRED if word in by_word and side_of(word) in sides]
+    others = [name for side in sides for word, name in by_word.items() if side_of(word) is side]
+    return next(iter(plain + others), None)
+
+
+def _check_classes(root: Path, files: list[Found], depth: int, classes: frozenset[str]) -> None:
+    labelled = [(file.path.split("/")[: depth + 3], file.label) for file in files if file.label]
+    if not labelled:
+        problem = "has no folders with pictures; give each class a folder, or name a table of files and labels"
+        raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
+    names: dict[tuple[str, ...], str] = {}
+    for parent, name in dict.fromkeys((tuple(steps[:depth]), label) for steps, label in labelled):
+        if (other := names.setdefault((*parent, value_key(name)), name)) != name:
+            _log.warning("%s: the folders %r and %r would be one class", root, other, name)
+            problem = "has two folders whose names mean the same class, such as Cat and cat, or 1 and 01; "
+            problem += "join them, or rename one; the site's log names them"
+            raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
+    keys = {value_key(label) for label in {label for _, label in labelled}}
+    is_split = is_split_column("", keys) or (not depth and split_families(key for key in keys if not side_of(key)))
+    if is_split and not keys <= classes:
+        problem = "has folders such as train and test without classes in them; give each class a folder there, or "
+        problem += f"name a table of files and labels; {CONFIRM_CLASSES}"
+        raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
+    if len(keys) == 1 and not keys & classes and all(len(steps) == depth + 3 for steps, _ in labelled):
+        problem = "has only one folder, with further folders in it; if those are the classes, name that folder in "
+        problem += "data.path; if it is a class, list all classes in data.parameters.classes"
+        raise ColumnError(f"{root}: {problem}", f"its folder {problem}")

@@ -1,0 +1,263 @@
+"""The rows of a table or of JSONL, as pictures and texts need them. Cells are quoted only in the site's log."""
+
+import logging
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from fedjob_client._datasets.media.example_parameters import ExampleParameters
+from fedjob_client._datasets.media.json_lines import JsonLines, json_lines, unpacked_start
+from fedjob_client._datasets.media.label_warnings import merged_codes
+from fedjob_client._datasets.media.listing import keys_of
+from fedjob_client._datasets.offer import Offer
+from fedjob_client._datasets.reading.formats import read_grid
+from fedjob_client._datasets.reading.grid import Arrow, Grid, distinct, is_text
+from fedjob_client._datasets.reading.keys import GAPS, name_key, value_key
+from fedjob_client._datasets.reading.limits import MAX_CELL_BYTES
+from fedjob_client._datasets.reading.objects import text_of
+from fedjob_client._datasets.reading.options import Cell, Wanted
+from fedjob_client._datasets.reading.reader import interpreted
+from fedjob_client._datasets.reading.recoding import recoded
+from fedjob_client._datasets.reading.table import Column, Table
+from fedjob_client._datasets.reading.user_ids import user_keys
+from fedjob_client._datasets.split_column import GivenSplit, given_split
+from fedjob_client.data.dataset import Array
+from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.keys import near_names
+from fedjob_protocol._tables.summary import Kind
+
+LABEL_NAMES: Final = ("label", "labels", "class", "class_name", "category", "target", "diagnosis")
+_MAY_QUOTE: Final = re.compile(r"""(?<![a-z])['"]|cannot be read|Error|is a folder, in which""")
+_SEVERAL: Final = "[]"
+_LIST: Final = r'^(\[(\]|".*"\]|\d+(, \d+)*\])|\{".*\})$'
+"""A list or an object as JSON."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Cells:
+    """The rows of some columns in memory."""
+
+    columns: Mapping[str, Arrow]
+
+    def __call__(self, row: int) -> dict[str, object]:
+        return {key: cells[row].as_py() for key, cells in self.columns.items()}
+
+    def __iter__(self) -> Iterator[dict[str, object]]:
+        return map(self, range(min(map(len, self.columns.values()))))
+
+
+def _delimiter_of_names(source: Path | bytes, names: frozenset[str]) -> str | None:
+    """Return the delimiter if the first line has one of the names. Prose below it would mislead a guess."""
+    first = (unpacked_start(source).decode("utf-8-sig", errors="replace").splitlines() or [""])[0]
+    found = (at for at in ",\t;|" if not names.isdisjoint(name_key(cell.strip('" ')) for cell in first.split(at)))
+    return max(found, key=first.count, default=None) if first.replace("\t", "").isprintable() else None
+
+
+class Records:
+    """A file's rows by the keys of their columns.
+
+    Args:
+        source: The file, or its content.
+        settings: How it is read.
+        offer: A member's terms.
+        names: The columns that may be used; they help to find the header.
+        nested: Keys of further columns whose lists are read.
+
+    Raises:
+        ClientError: It cannot be read.
+    """
+
+    def __init__(
+        self,
+        source: Path | bytes,
+        settings: ExampleParameters,
+        offer: Offer | None,
+        names: Sequence[Cell | None],
+        nested: Iterable[str] = (),
+    ) -> None:
+        self.name, self._offer = str(source) if isinstance(source, Path) else "the file", offer
+        self._expected = frozenset(name_key(name) for name in names if name is not None)
+        self._ignored = frozenset(map(name_key, settings.ignore))
+        # A text that begins with "Total" is no row of totals.
+        self._settings = settings.model_copy(
+            update={"subheader": settings.subheader or 0, "footer": settings.footer or 0}
+        )
+        self._notes: list[str] = []
+        self._sources = {
+            name_key(name): name_key(rule.source) for name, rule in settings.recode.items() if rule.source is not None
+        }
+        self._lines: JsonLines | None = None
+        with self._discreetly():
+            self._grid = self._read(source, nested)
+        renamed = {source: key for key, source in self._sources.items()}
+        found = (name_key(self._grid.name(place)) for place in range(len(self._grid.columns)))
+        self._all = [renamed.get(key, "" if key in self._sources else key) for key in found]
+        strict = offer.strict if offer else None
+        self.keys = [key for key in self._all if key not in self._ignored and (not strict or strict.shows(key))]
+        """Of the columns that the job may use."""
+
+    def _read(self, source: Path | bytes, nested: Iterable[str]) -> Grid:
+        if (lines := json_lines(source, self._settings.encoding)) is not None:
+            self._lines = lines
+            return lines.scan()
+        names = frozenset(key for key in self._expected if not key.isdecimal())
+        wanted = Wanted(expected=names, only=self._expected, nested=self._expected | {*self._sources.values(), *nested})
+        form = self._settings
+        if form.header is None and form.columns is None and (delimiter := _delimiter_of_names(source, names)):
+            form = form.model_copy(update={"header": 1, "delimiter": form.delimiter or delimiter})
+        return read_grid(source, form, self._offer.limited(wanted) if self._offer else wanted, self._notes)
+
+    @property
+    def rows(self) -> int:
+        """The number of rows."""
+        return self._grid.rows
+
+    def line_of(self, row: int) -> int:
+        """Return the line of a row in the file."""
+        return self._grid.line_of(row)
+
+    def key(self, name: Cell, role: str) -> str:
+        """Return the key of a column; raise `ColumnError` if the file lacks it, or withholds it."""
+        # A site may withhold its patients from jobs, and still keep their examples together.
+        is_chosen_by_job = self._offer is not None and role in self._offer.chosen
+        known = self._all if role in ("group", "user", "split") and not is_chosen_by_job else self.keys
+        if (key := name_key(name)) not in known:
+            near = near_names(key, self.keys) if self.has_names else []
+            remedy = f"if you mean {near[0]!r}, correct" if near else "correct"
+            raise self.lacks(f"{key!r} for the {role}", f"{remedy} data.parameters.{role}")
+        if known.count(key) > 1:
+            raise DataError(f"{self.name}: has two columns {key!r}; rename one")
+        return key
+
+    @property
+    def has_names(self) -> bool:
+        """False if the names may be the cells of the first example."""
+        return not self._grid.header or bool(self._settings.columns) or not self._expected.isdisjoint(self._all)
+
+    @property
+    def may_tell_names(self) -> bool:
+        """False if names have to stay in the log. A member shows jobs only the columns that its policy names."""
+        return self._offer is None and self.has_names
+
+    def lacks(self, what: str, remedy: str) -> ColumnError:
+        """Return the error for a missing column."""
+        found = f"it has {shortened([key[:40] for key in self.keys], 20)}"
+        if not self.has_names:
+            _log.warning("%s: %s", self.name, found)
+            found = "the site's log lists those that it has"
+        return ColumnError(f"{self.name}: has no column {what}; {found}; {remedy}", f"its file has no column {what}")
+
+    def cells(self, keys: Sequence[str]) -> "_Cells | JsonLines":
+        """Return a function from a row to its values in some columns. Only a table has them in memory."""
+        if self._lines is not None:
+            return self._lines.of({key: self._sources.get(key, key) for key in keys})
+        return _Cells({key: self._grid.columns[self._all.index(key)] for key in keys})
+
+    def texts(self, key: str, most: int | None = None) -> list[str]:
+        """Return the first cells of a column, or all."""
+        if self._lines is None:
+            return list(map(text_of, self._grid.columns[self._all.index(key)][:most].to_pylist()))
+        return [text_of(row[key]) for row in islice(self.cells([key]), most)]
+
+    def labelled(self, label: str | None, notes: Sequence[str]) -> tuple[Table, Column | None]:
+        """Return the table without its content, and the label as a table would have it."""
+        only = frozenset([] if label is None else [label])
+        wanted = Wanted(only=only, categorical=only, ignored=self._ignored, allows_idle_rules=label is None)
+        wanted, grid = self._offer.limited(wanted) if self._offer else wanted, self._filled(label)
+        with self._discreetly():
+            table = interpreted(self.name, grid, self._settings, wanted, [*self._notes, *notes])
+        if label is not None and table.columns[label].kind is not Kind.CATEGORY:
+            raise ColumnError(f"{self.name}: column {label!r} is empty; name another label", "its label is empty")
+        if label is None:
+            return table, None
+        column = table.columns[label]
+        spellings, cells = distinct(grid.columns[self._all.index(label)])
+        table = replace(table, warnings=(*table.warnings, *merged_codes(spellings.to_pylist())))
+        if len(np.unique(cells[column.values >= 0])) > len(column.levels):
+            note = "labels that are spelt differently, such as Cat and cat, count as one class (data.parameters.recode)"
+            table = replace(table, notes=(*table.notes, note))
+        return table, column
+
+    def groups(self, key: str) -> Array:
+        """Return a hash of each row's patient; raise `ColumnError` if one has none."""
+        cells = self._recoded_texts(key)
+        patients, given = list(map(value_key, cells)), self._settings.missing_values
+        gaps = {"", *(GAPS if given is None else map(value_key, given))}
+        if (row := next((row for row, patient in enumerate(patients) if patient in gaps), None)) is not None:
+            problem = f"no patient in column {key!r}, so it cannot be kept with the others; fill it in"
+            raise ColumnError(f"{self.name}: line {self.line_of(row)} has {problem}", f"an example has {problem}")
+        return keys_of(patients)
+
+    def split_key(self, *, is_optional: bool) -> str | None:
+        """Return the key of the column that ``split`` names; raise `ColumnError` if the file has to have it."""
+        name = self._settings.split
+        if name is None or (is_optional and name_key(name) not in self._all):
+            return None
+        return self.key(name, "split")
+
+    def split(self, key: str | None, others: Iterable[str | None]) -> GivenSplit | None:
+        """Return the split in a column that is none of the ``others``; raise `ClientError`."""
+        if key is None:
+            return None
+        if key in others:
+            raise SettingsError("data.parameters.split: its column has another role too; name another")
+        return given_split(key, self._recoded_texts(key), self.name, self.line_of)
+
+    def _recoded_texts(self, key: str) -> list[str]:
+        grid = self._filled(key)
+        with self._discreetly():
+            grid = recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), [])
+        return list(grid.columns[self._all.index(key)].cast(pa.string()).fill_null("").to_pylist())
+
+    def users(self, name: Cell | None, others: Iterable[str | None]) -> Array | None:
+        """Return a hash of each row's user, from a column that is none of the ``others``; raise `ClientError`."""
+        if name is None:
+            return None
+        if (key := self.key(name, "user")) in others:
+            raise SettingsError(f"data.parameters.user: column {key!r} has another role too; name another")
+        grid = self._filled(key)
+        with self._discreetly():
+            grid = recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), [])
+            return user_keys(grid, self._all.index(key), self._settings)
+
+    def _filled(self, key: str | None) -> Grid:
+        """Return the grid with the cells of a column, which has single values."""
+        if key is None:
+            return self._grid
+        place = self._all.index(key)
+        cells = self._grid.columns[place]
+        if self._lines is not None:
+            values = (row[key] for row in self.cells([key]))
+            cells = pa.array((_SEVERAL if isinstance(at, list | dict) else text_of(at) for at in values), pa.string())
+        if is_text(cells) and (row := pc.index(pc.match_substring_regex(cells, _LIST), True).as_py()) >= 0:
+            problem = f"several values in column {key!r}; expected one"
+            raise ColumnError(f"{self.name}: line {self.line_of(row)} has {problem}", f"an example has {problem}")
+        return self._grid.changed(place, cells)
+
+    @contextmanager
+    def _discreetly(self) -> Iterator[None]:
+        """Keep a message that may quote a cell in the log."""
+        try:
+            yield
+        except RefusedError:
+            raise
+        except DataError as error:
+            message = str(error)
+            if _MAY_QUOTE.search(message):
+                _log.warning("%s: %s", self.name, message)
+                line = found[0] + " " if (found := re.match(r"line \d+", message)) else ""
+                message = f"{line}cannot be read as a table or as JSONL; the site's log has the cause"
+                if f"has more than {MAX_CELL_BYTES:,} bytes; shorten" in str(error):
+                    message = f"{line}has a cell of more than {MAX_CELL_BYTES:,} bytes; shorten it, or use JSONL"
+            raise DataError(f"{self.name}: {message}") from None

@@ -1,0 +1,28 @@
+"""Recognise the folders of a split that have a common stem, such as ``seg_train`` and ``seg_test``."""
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from fedjob_client._datasets.split_column import is_split_column, side_of
+
+UNLABELLED: Final = frozenset({"pred", "predict", "prediction", "unlabeled", "unlabelled"})
+
+
+def split_families(folders: Iterable[str]) -> list[dict[str, str]]:
+    """Return the sets of folders that differ only in a word for each side of a split, with the word of each folder."""
+    by_stem: defaultdict[tuple[str, str], dict[str, str]] = defaultdict(dict)
+    for folder in folders:
+        for match in re.finditer(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", folder):
+            word = match[0].lower()
+            if side_of(word) or word in UNLABELLED:
+                stem = (folder[: match.start()].lower(), folder[match.end() :].lower())
+                by_stem[stem][folder] = word
+    return [words for words in by_stem.values() if is_split_column("", set(words.values()) - UNLABELLED)]
+
+
+def doubled_folders(steps: Iterable[list[str]], folders: Collection[str]) -> set[str]:
+    """Return those of some top folders that hold only a folder of their own name, as an unpacked archive does."""
+    with_more = {path[0] for path in steps if len(path) < 3 or path[1] != path[0]}
+    return set(folders) - with_more

@@ -1,0 +1,170 @@
+"""Read a file of texts, for training and predictions alike. No error quotes a text."""
+
+import logging
+import re
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+
+from fedjob_client._datasets.media.chat_messages import NoExampleError
+from fedjob_client._datasets.media.examples import LazyExamples
+from fedjob_client._datasets.media.json_lines import Lines, in_utf8, json_lines, start_of
+from fedjob_client._datasets.media.listing import Listing, key_of
+from fedjob_client._datasets.media.records import Records
+from fedjob_client._datasets.media.text_forms import (
+    ESSENTIAL,
+    USUAL_NAMES,
+    Example,
+    Examples,
+    named_form,
+    parts_of,
+    teaches,
+    usual_form,
+    with_companions,
+)
+from fedjob_client._datasets.media.texts import TextsParameters
+from fedjob_client._datasets.media.unused_columns import naming_keys, with_unused_columns
+from fedjob_client._datasets.offer import Offer
+from fedjob_client._datasets.parameters import read_parameters
+from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._datasets.reading.kinds import kind_by_form, kind_by_variety
+from fedjob_client._datasets.reading.reader import naming
+from fedjob_client._datasets.reading.table import Table
+from fedjob_client.data.dataset import Array
+from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.summary import MAX_LEVELS, Kind
+
+_NAME_THEM: Final = "name it in data.parameters.text, or use prompt and answer, or messages"
+_log = logging.getLogger(__name__)
+
+
+def read_texts(path: Path | bytes, parameters: Mapping[str, Any]) -> LazyExamples:
+    """Return every row of a file or of its content as an input. Labels and answers need not be there.
+
+    Args:
+        path: JSONL, a table, or a ``.txt`` file with a text in each line.
+        parameters: The job's ``data.parameters``. Without the columns that they name, the usual names are used.
+
+    Raises:
+        ClientError: The file cannot be read, lacks the columns, or has a text beyond ``maxCharacters``.
+    """
+    settings = read_parameters(TextsParameters, parameters, where="data.parameters", error=DataError)
+    named = {role: name_key(name) for role, name in named_form(settings).items()}
+    if isinstance(path, Path) and _has_plain_lines(path, settings, [*named.values()]):
+        return LazyExamples((found := _plain_lines(path, settings)).read, np.arange(found.table.rows))
+    records = Records(path, settings, None, [*named.values(), *USUAL_NAMES], ESSENTIAL)
+    form = with_companions({role: key for role, key in named.items() if key in records.keys}, records.keys)
+    if not form.keys() - {"answer"}:
+        form = usual_form(records.keys, has_label=settings.label is not None, needs_answer=False) or {}
+    if not form:
+        raise records.lacks(f"{next(iter(named.values()), 'text')!r} with the inputs", "rename its column")
+    read = Examples(records.cells([records.key(key, role) for role, key in form.items()]), form)
+    _scan(read, records.rows, records.name, records.line_of, settings.max_characters)
+    return LazyExamples(read, np.arange(records.rows))
+
+
+def list_texts(path: Path, settings: TextsParameters, offer: Offer | None, *, only_held_out: bool = False) -> Listing:
+    """Check every example of a file; raise `ClientError` if one cannot be used.
+
+    With ``only_held_out``, the file need not have the column of the split.
+    """
+    named = named_form(settings)
+    roles = [settings.label, settings.group, settings.user, settings.split]
+    if not named and all(name is None for name in roles) and _has_plain_lines(path, settings, []):
+        return _plain_lines(path, settings)
+    records = Records(path, settings, offer, [*(named.values() or USUAL_NAMES), *roles], ESSENTIAL)
+    form = _form(records, settings, is_member=offer is not None)
+    label = None if settings.label is None else records.key(settings.label, "label")
+    group = None if settings.group is None else records.key(settings.group, "group")
+    if label is not None and label in (*form.values(), group):
+        raise SettingsError(f"data.parameters.label: column {label!r} is also the text or the group; name another")
+    for role in sorted(offer.chosen & form.keys() - {"answer", "messages"}) if offer else ():
+        _refuse_identifiers(records, form[role], role)
+    read = Examples(records.cells([records.key(key, role) for role, key in form.items()]), form)
+    keys, is_usable = _scan(read, records.rows, records.name, records.line_of, settings.max_characters)
+    if len(empty := np.flatnonzero(~is_usable)):
+        lines = shortened([records.line_of(int(row)) for row in empty[:6]], 5)
+        _log.warning("%s: %d examples have no text or no answer; the first are in lines %s", path, len(empty), lines)
+    notes = [f"the {role} is column {key!r} (data.parameters)" for role, key in form.items() if role not in named]
+    table, column = records.labelled(label, notes)
+    groups = None if group is None else records.groups(group)
+    table = replace(table, users=records.users(settings.user, [label, group, *form.values()]))
+    split = records.split_key(is_optional=only_held_out)
+    used = [*form.values(), *(name_key(name) for name in roles if name is not None)]
+    essential = () if "text" in form else ESSENTIAL
+    seeks_split = split is None and not only_held_out
+    table = with_unused_columns(table, records, used, seeks_split=seeks_split, essential=essential)
+    if read.unused_keys:
+        problem = naming_keys("the messages have keys that are not used", read.unused_keys, records)
+        table = replace(table, warnings=(*table.warnings, f"{problem}; work them into the content, or remove them"))
+    listing = Listing(
+        table=table, label=column, read=read, keys=keys, groups=groups, has_patients=bool(group), is_usable=is_usable
+    )
+    return listing.with_split(records.split(split, [label, group, *form.values()]))
+
+
+def _form(records: Records, settings: TextsParameters, *, is_member: bool) -> dict[str, str]:
+    """Return the keys of the columns with the content, by role. A member that names some offers no others."""
+    named = {role: records.key(name, role) for role, name in named_form(settings).items()}
+    if named:
+        roles = {name_key(name) for name in (settings.group, settings.user, settings.split) if name is not None}
+        return named if is_member else with_companions(named, set(records.keys) - roles)
+    usual = usual_form(records.keys, has_label=settings.label is not None, needs_answer=True)
+    if usual is None:
+        raise records.lacks("with a usual name for texts", _NAME_THEM)
+    return usual
+
+
+def _refuse_identifiers(records: Records, key: str, role: str) -> None:
+    """Refuse a column of names or dates that only the job calls a text."""
+    filled = [text for text in records.texts(key, MAX_LEVELS) if text.strip()]
+    variety = [*dict.fromkeys(filled)], len({*filled}), len(filled)
+    if filled and (kind_by_form(key, *variety) or kind_by_variety(*variety)) in (Kind.DATE, Kind.IDENTIFIER):
+        remedy = f"if it has none, name it as {role} in the site's policy"
+        raise RefusedError(f"data: column {key!r} has identifiers or dates, which a job cannot use; {remedy}")
+
+
+def _scan(
+    read: Iterable[Example], rows: int, name: str, line_of: Callable[[int], int], most: int
+) -> tuple[Array, Array]:
+    """Return the key of each example, and whether it can be learnt from."""
+    keys, is_usable = np.empty(rows, np.uint64), np.empty(rows, bool)
+    examples = iter(read)
+    for row in range(rows):
+        try:
+            example = next(examples)
+        except NoExampleError as error:
+            raise ColumnError(f"{name}: line {line_of(row)} {error}", f"an example {error}") from None
+        if (size := sum(map(len, parts := parts_of(example)))) > most:
+            limit = f"the limit is {most:,}; divide it, or raise data.parameters.maxCharacters"
+            found = f"{name}: line {line_of(row)} has {size:,} characters"
+            raise ColumnError(f"{found}, {limit}", f"an example has too many characters, {limit}")
+        keys[row], is_usable[row] = key_of("\0".join(parts).replace("\r\n", "\n")), teaches(example)
+    return keys, is_usable
+
+
+def _has_plain_lines(path: Path, settings: TextsParameters, names: list[str]) -> bool:
+    """Return whether a file has a text in each line, although tables are called ``.txt`` too."""
+    is_table = settings.columns or settings.header or settings.delimiter
+    if is_table or not path.name.lower().removesuffix(".gz").endswith(".txt") or not path.is_file():
+        return False
+    with naming(str(path)):
+        if json_lines(path, settings.encoding):
+            return False
+        first = start_of(in_utf8(path, settings.encoding)).decode(errors="replace").partition("\n")[0]
+    return {*names, *USUAL_NAMES}.isdisjoint(name_key(cell.strip('"\r')) for cell in re.split("[\t,;|]", first))
+
+
+def _plain_lines(path: Path, settings: TextsParameters) -> Listing:
+    with naming(str(path)):
+        lines = Lines(in_utf8(path, settings.encoding))
+        if not (rows := sum(1 for _ in lines)):
+            raise DataError("is empty; expected a text in each line")
+    line_of, notes = lines.numbers.__getitem__, ("each line is taken for a text (data.parameters.header)",)
+    keys, is_usable = _scan(lines, rows, str(path), line_of, settings.max_characters)
+    table = Table(source=str(path), rows=rows, columns={}, keys=(), has_header=True, notes=notes, line_of=line_of)
+    return Listing(table=table, label=None, read=lines, keys=keys, groups=None, is_usable=is_usable)

@@ -1,0 +1,86 @@
+"""Account for the columns of pictures and texts that a job does not read."""
+
+import logging
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
+from itertools import islice
+from typing import Final
+
+from fedjob_client._datasets.media.records import Records
+from fedjob_client._datasets.reading.table import Table
+from fedjob_client._datasets.split_codes import CODED_AT_MEMBER, coded_split_warning, guessed_sides, has_split_title
+from fedjob_client._datasets.split_column import Side, is_split_column, side_of
+from fedjob_protocol._codes.errors import shortened
+
+_SAMPLE_ROWS: Final = 200
+
+_log = logging.getLogger(__name__)
+
+
+def with_unused_columns(
+    table: Table, records: Records, used: Iterable[str | None], *, seeks_split: bool, essential: Collection[str] = ()
+) -> Table:
+    """Return a table whose notes and warnings cover each column that is neither used nor ignored.
+
+    Args:
+        table: Gets the notes.
+        records: The file.
+        used: Keys of the columns that have a role.
+        seeks_split: Look for a column that states a split.
+        essential: Keys without which an example means something else. They get a warning instead of a note.
+    """
+    unused = sorted(set(records.keys) - {*used, ""})
+    notes = list(table.notes)
+    warnings = list(table.warnings)
+    split_column = _split_column(records, unused) if seeks_split else None
+    if split_column is not None:
+        unused.remove(split_column)
+    elif seeks_split:
+        warnings += _coded_splits(records, unused)
+    if split_column is not None and not records.may_tell_names:
+        problem = naming_keys(
+            "a column seems to mark test rows, but any row may be trained on", [split_column], records
+        )
+        warnings.append(f"{problem}; name it as split in the site's policy, or list it in ignore")
+        split_column = None
+    lacking = [key for key in unused if key in essential and _has_values(records, key)]
+    if lacking:
+        problem = naming_keys("columns that seem to belong to the examples are not used", lacking, records)
+        warnings.append(f"{problem}; work them into the prompts or chats, or list them in data.parameters.ignore")
+    if others := [key for key in unused if key not in lacking]:
+        notes.append(naming_keys("columns that are not used", others, records) + " (data.parameters.ignore)")
+    return replace(table, notes=tuple(notes), warnings=tuple(warnings), split_column=split_column)
+
+
+def naming_keys(finding: str, keys: Collection[str], records: Records) -> str:
+    """Log a finding with all its keys, and return it with those that may leave the site."""
+    names = [repr(key[:40]) for key in sorted(keys)]
+    _log.info("%s: %s: %s", records.name, finding, ", ".join(names))
+    if records.may_tell_names:
+        return f"{finding}: {shortened(names, 12)}"[:800]
+    return f"{finding}: see the site's log"
+
+
+def _coded_splits(records: Records, keys: Iterable[str]) -> Iterator[str]:
+    """Yield a warning for each column that seems to state a split in codes."""
+    for key in filter(has_split_title, keys):
+        if sides := guessed_sides(key, records.texts(key)):
+            _log.info("%s: the codes of column %r may mean %s", records.name, key, sides)
+            yield coded_split_warning(key, sides) if records.may_tell_names else CODED_AT_MEMBER
+
+
+def _has_values(records: Records, key: str) -> bool:
+    return any(row[key] not in (None, "", [], "[]") for row in records.cells([key]))
+
+
+def _split_column(records: Records, keys: list[str]) -> str | None:
+    """Return the first column that seems to hold some rows out. Only likely columns are read in full."""
+    if not keys:
+        return None
+    sample = islice(records.cells(keys), _SAMPLE_ROWS)
+    likely = {key for row in sample for key, cell in row.items() if isinstance(cell, str) and side_of(cell[:40])}
+    for key in sorted(likely):
+        cells = set(records.texts(key))
+        if is_split_column(key, cells) and any(side_of(cell) is not Side.TRAINING for cell in cells):
+            return key
+    return None

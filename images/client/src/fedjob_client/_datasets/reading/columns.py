@@ -1,0 +1,244 @@
+"""Interpret the cells of a column as numbers or as categories."""
+
+import re
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from fedjob_client._datasets.reading.dates import read_days
+from fedjob_client._datasets.reading.grid import _UNCALCULATED, Arrow, Grid, as_numpy, distinct, is_text
+from fedjob_client._datasets.reading.keys import (
+    _TAGGED_GAPS,
+    GAPS,
+    key_among,
+    name_key,
+    short_answers,
+    spelling,
+    value_key,
+)
+from fedjob_client._datasets.reading.kinds import _fewest_patients, kind_by_form, kind_by_variety, kind_of_numbers
+from fedjob_client._datasets.reading.numerals import Numerals, are_numerals
+from fedjob_client._datasets.reading.options import FileFormat
+from fedjob_client._datasets.reading.table import Column
+from fedjob_client.data.dataset import Array
+from fedjob_client.errors import DataError
+from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.patients import (
+    patients_by_code,
+)
+from fedjob_protocol._tables.summary import MAX_LEVELS, NO, YES, Kind
+
+_MAX_SPELLINGS: Final = 10 * MAX_LEVELS
+"""Of more different texts, only these are looked at: they cannot be categories."""
+_THREADED_ROWS: Final = 50_000
+_THREADS: Final = 2
+_ALLELES: Final = re.compile(r"([a-z])[/|]?\1")
+_WITH_UNIT: Final = re.compile(r"[-+<>]? ?[0-9][0-9.,]* ?([^0-9]{1,10})")
+
+
+class Columns:
+    """The columns of a grid. ``remedy`` replaces the advice for a word among numbers."""
+
+    def __init__(self, grid: Grid, settings: FileFormat, notes: list[str], remedy: str = "") -> None:
+        self._grid, self._notes, self._remedy = grid, notes, remedy
+        self._numerals = Numerals(grid, settings, notes)
+        self._gaps = None if settings.missing_values is None else frozenset(map(value_key, settings.missing_values))
+
+    def read(self, place: int, kind: Kind | None = None) -> Column:
+        """Return a column as numbers, as a category, or as the kind that it shows; raise `DataError`."""
+        name, facts = self._grid.name(place), self._grid.facts_of(place)
+        blank = np.broadcast_to(np.nan, self._grid.rows)
+        column = Column(key=name_key(name), name=name, kind=Kind.EMPTY, values=blank, title=spelling(facts.title))
+        self._check_formulas(place)
+        if kind is None and facts.kind:
+            return replace(column, kind=facts.kind)
+        self._notes.extend(f"column {name!r} {note} (data.parameters.recode)" for note in facts.notes)
+        has_words = kind is Kind.CATEGORY or (kind is None and facts.is_labelled)
+        values = None if has_words else self._numerals.read(place)
+        if values is None or np.isnan(values).all():
+            return self._words(place, column, kind)
+        kind = kind or kind_of_numbers(name, values, is_first=place == 0, patients=self._grid.patients)
+        return replace(column, kind=kind, values=values if kind is Kind.NUMBER else column.values)
+
+    def read_all(self, kinds: Mapping[int, Kind | None]) -> list[Column]:
+        """Return `read` of some columns; of long ones side by side, since pyarrow releases the GIL."""
+        if self._grid.rows < _THREADED_ROWS:
+            return list(map(self.read, kinds, kinds.values()))
+        earlier = len(self._notes)
+        with ThreadPoolExecutor(_THREADS) as pool:
+            columns = list(pool.map(self.read, kinds, kinds.values()))
+        self._notes[earlier:] = sorted(self._notes[earlier:])  # the survey's digest must not depend on the threads
+        return columns
+
+    def groups(self, place: int) -> Array:
+        """Return a number for each row, the same for equal cells, and -1 for a gap."""
+        self._check_formulas(place)
+        cells, gaps = self._grid.columns[place], GAPS | _TAGGED_GAPS if self._gaps is None else self._gaps
+        if self._gaps is None and (codes := _runs(cells)) is not None:
+            return codes
+        texts = pc.utf8_trim_whitespace(cells) if is_text(cells) else cells.cast(pa.string())
+        is_gap = pc.is_in(pc.utf8_lower(texts), pa.array(["", *gaps, *([] if is_text(cells) else ["nan"])]))
+        texts = pc.if_else(is_gap, None, texts)
+        if pc.any(pc.ends_with(texts, ".0")).as_py():
+            texts = pc.replace_substring_regex(texts, r"^(-?\d+)\.0$", r"\1")
+            texts = pc.if_else(pc.is_in(texts, pa.array(["", *gaps])), None, texts)
+        if pc.all(pc.ascii_is_decimal(texts)).as_py():  # as in R, 007 is 7 among numbers
+            texts = pc.ascii_ltrim(texts, "0")
+        texts = texts.combine_chunks() if isinstance(texts, pa.ChunkedArray) else texts
+        return as_numpy(pc.dictionary_encode(texts).indices.fill_null(-1)).astype(np.int64)
+
+    def texts(self, place: int) -> list[str]:
+        """Return the cells as they are written, so that 007 stays 007."""
+        self._check_formulas(place)
+        return [
+            "" if cell is None else f"{cell:.0f}" if isinstance(cell, float) and cell.is_integer() else str(cell)
+            for cell in self._grid.columns[place].to_pylist()
+        ]
+
+    def patients(self, place: int) -> Array | None:
+        """Return `groups` of a column if it seems to identify patients."""
+        grid = self._grid
+        fewest = _fewest_patients(grid.name(place)) or _fewest_patients(grid.facts_of(place).former_name)
+        if fewest is None or grid.facts_of(place).has_uncalculated:
+            return None
+        codes = self.groups(place)
+        different, sample = codes.max() + 1, distinct(grid.columns[place][:MAX_LEVELS])[0].to_pylist()
+        # A few words that repeat, such as the subjects of a school, are a category.
+        are_codes = 2 * sum(any(map(str.isdigit, text)) for text in sample) > len(sample) or 10 * different > grid.rows
+        return codes if different >= fewest and are_codes else None
+
+    def days(self, place: int) -> Array | None:
+        """Return dates as days since 1970, or ``None`` for months or times of the day; raise `DataError`."""
+        grid = self._grid
+        if self._gaps and is_text(cells := grid.columns[place]):  # a code such as 1900-01-01 is a valid date
+            grid = grid.changed(place, pc.if_else(pc.is_in(pc.utf8_lower(cells), pa.array([*self._gaps])), "", cells))
+        return read_days(grid, place, self._numerals.is_gap, self._notes)
+
+    def _check_formulas(self, place: int) -> None:
+        cells = self._grid.columns[place]
+        may_have = self._grid.facts_of(place).has_uncalculated and is_text(cells)
+        if may_have and (row := pc.index(cells, _UNCALCULATED).as_py()) >= 0:
+            remedy = "let a spreadsheet program calculate and save the workbook, or leave the column out"
+            raise self._grid.refusal(row, place, f"is a formula without a saved result; {remedy}")
+
+    def _no_number(self, row: int, place: int) -> DataError:
+        grid, cell = self._grid, str(self._grid.columns[place][row].as_py()).strip()[:40]
+        if re.match(r"[<≤]=? *[-+.,]*\d", cell):
+            rule = f"{grid.advice(place, 'below: Half')} for half the limit (or Limit, Sqrt2, Zero, Missing)"
+        elif re.match(r"[>≥]=? *[-+.,]*\d", cell):
+            rule = f"{grid.advice(place, 'above: Limit')} for the limit (or Missing)"
+        else:
+            rule = f"{grid.advice(place, f'values: {{{cell!r}: NUMBER}}')}, or {{missing: [{cell!r}]}} for a gap"
+        if not row and self._grid.header:
+            rule += ", or subheader: 1 if the row is no example"
+        remedy = self._remedy or f"{rule}; or list it in missingValues, or the column in categorical or ignore"
+        words = {text.strip().lower() for text in distinct(grid.columns[place])[0][:MAX_LEVELS].to_pylist()}
+        has_answers = value_key(cell) not in (YES, NO) and any(
+            word.isalpha() and value_key(word) in (YES, NO) for word in words
+        )
+        return grid.refusal(row, place, f"is not a number{', nor yes or no' * has_answers}; {remedy}")
+
+    def _words(self, place: int, column: Column, kind: Kind | None) -> Column:
+        texts, codes = distinct(self._grid.columns[place])
+        spellings = [spelling(text) for text in texts[:_MAX_SPELLINGS].to_pylist()]
+        keys = self._keys(place, spellings, codes, kind)
+        if not (levels := set(keys) - {""}):
+            return column
+        unseen = len(texts) - len(keys)
+        if levels <= {NO, YES} and kind is not Kind.CATEGORY and not unseen:
+            values = np.array([float(key or "nan") for key in keys])[codes]
+            return replace(column, kind=Kind.NUMBER, values=values, is_worded=True)
+        if kind is not Kind.CATEGORY:
+            counts = np.bincount(codes)
+            counts[[position for position, key in enumerate(keys) if not key]] = 0
+            sample = [text for text, key in zip(spellings, keys, strict=True) if key][:MAX_LEVELS]
+            filled = patients_by_code(codes, self._grid.patients)[counts > 0].sum()
+            variety = (sample, len(levels) + unseen, int(filled))
+            kind = kind or kind_by_form(column.name, *variety)
+            is_open = kind is None and not self._grid.facts_of(place).is_labelled
+            if kind is Kind.NUMBER or (is_open and _are_measurements(texts, counts, sample)):
+                raise self._no_number(self._first_word(texts, codes), place)
+            kind = kind or kind_by_variety(*variety)
+        if kind is not Kind.CATEGORY:
+            return replace(column, kind=kind)
+        if len(levels) > MAX_LEVELS or unseen:
+            raise DataError(
+                f"column {column.name} has {len(levels) + unseen:,} different values, the limit for a category is "
+                f"{MAX_LEVELS:,}; group them, or list the column in data.parameters.ignore"
+            )
+        _refuse_alleles(column.name, spellings, keys)
+        positions = {key: position for position, key in enumerate(in_order(levels))}
+        # The most frequent spelling, since a rare one would point to its rows.
+        usual = {key: text for _, text, key in sorted(zip(np.bincount(codes).tolist(), spellings, keys, strict=True))}
+        values = np.array([positions.get(key, -1) for key in keys], dtype=np.int64)[codes]
+        names = tuple(usual[key] for key in positions)
+        return replace(column, kind=kind, values=values, levels=tuple(positions), spellings=names)
+
+    def _keys(self, place: int, spellings: Sequence[str], codes: Array, kind: Kind | None) -> list[str]:
+        """Return the key of each text; an empty one for a gap."""
+        keys = list(map(value_key, spellings))
+        if kind is Kind.CATEGORY and any("," in key for key in keys):
+            with suppress(DataError):  # codes need not be numbers
+                if (values := self._numerals.read(place)) is not None:
+                    numbers = values[np.unique(codes, return_index=True)[1][: len(keys)]].tolist()
+                    keys = [key if np.isnan(at) else value_key(at) for key, at in zip(keys, numbers, strict=True)]
+        gaps = frozenset() if self._grid.facts_of(place).is_converted else self._gaps
+        if gaps is None:
+            gaps = GAPS - {"-", "--"} if {"+", "++"} & set(keys) else GAPS
+            if (others := set(keys) - gaps - _TAGGED_GAPS - {""}) and not any(key[0] == "." for key in others):
+                gaps |= _TAGGED_GAPS  # unless they are among their like, as the endings of files are
+        if kind is Kind.NUMBER:
+            gaps |= set(filter(self._numerals.is_gap, filter(None, keys)))
+        if not gaps.isdisjoint(keys):
+            self._numerals.note_gaps()
+        levels = set(keys) - gaps - {""}
+        meanings = short_answers(levels)
+        if kind is Kind.NUMBER or (kind is None and levels <= {"y", "n", YES, NO}):
+            meanings = {key: key_among(key, (YES, NO)) for key in levels}
+        return ["" if key in gaps else meanings.get(key, key) for key in keys]
+
+    def _first_word(self, texts: Arrow, codes: Array) -> int:
+        """Return the row that most likely keeps a column from being numbers."""
+        suspects = (at for strictly in (False, True) for at in np.flatnonzero(~are_numerals(texts, strictly=strictly)))
+        words = (at for at in suspects if not self._numerals.is_gap(texts[at].as_py()))
+        first = next(words, 0)
+        if value_key(texts[first].as_py()) in (YES, NO):
+            first = next((at for at in words if value_key(texts[at].as_py()) not in (YES, NO)), first)
+        return int((codes == first).argmax())
+
+
+def _runs(cells: Arrow) -> Array | None:
+    """Return the groups of whole numbers that ascend, as most identifiers do, without hashing them."""
+    if not cells.null_count and (not is_text(cells) or pc.all(pc.ascii_is_decimal(cells)).as_py()):
+        with suppress(pa.ArrowInvalid):
+            numbers = as_numpy(cells.cast(pa.int64()))
+            if (numbers[1:] >= numbers[:-1]).all():
+                return np.append(0, np.cumsum(numbers[1:] != numbers[:-1]))
+    return None
+
+
+def _refuse_alleles(name: str, spellings: Sequence[str], keys: Sequence[str]) -> None:
+    """Refuse the one usual coding in which letter case has a meaning, but not the stages II and ii among others."""
+    pairs = {text: key for text, key in zip(spellings, keys, strict=True) if _ALLELES.fullmatch(key)}
+    most = max(Counter(pairs.values()).values(), default=0)
+    if most > 2 or (most == 2 and len({*keys} - {""}) == 1):
+        raise DataError(
+            f"column {name} seems to have genotypes that differ only in letter case, and would count as one value; "
+            "give each a name in data.parameters.recode, as in values: {AA: common, Aa: mixed, aa: rare}"
+        )
+
+
+def _are_measurements(texts: Arrow, counts: Array, sample: Sequence[str]) -> bool:
+    """Return whether most cells are numbers, or many different ones are, perhaps with a unit."""
+    numerals = are_numerals(texts) & (counts > 0)
+    if 2 * counts[numerals].sum() > counts.sum() or numerals.sum() > max(5, len(texts) / 2):
+        return True
+    units = [found[1] for found in map(_WITH_UNIT.fullmatch, sample) if found]
+    return len(units) > max(10, 0.8 * len(sample)) and len(set(units)) <= 2

@@ -1,0 +1,126 @@
+"""Read dates as days since 1970. Neither the order of day and month nor the century is ever guessed."""
+
+import datetime as dt
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from fedjob_client._datasets.reading.grid import Arrow, Grid, as_numpy, distinct
+from fedjob_client._datasets.reading.keys import folded
+from fedjob_client._datasets.reading.options import ColumnRule
+from fedjob_client.data.dataset import Array
+
+DAY_SECONDS: Final = 86_400
+SERIALS: Final = {
+    "Excel": (-25_569, 1),
+    "R": (0, 1),
+    "SAS": (-3653, 1),
+    "SPSS": (-141_428, DAY_SECONDS),
+    "Stata": (-3653, 1),
+    "Unix": (0, DAY_SECONDS),
+}
+"""By program: the day from which it counts, and its steps in a day."""
+_ORDERS: Final = ("DMY", "MDY", "YMD")
+_EPOCH: Final = dt.date(1970, 1, 1)
+_MONTHS: Final = ("j[aä]n", "feb", "m[aä]r|mrz", "apr", "ma[iy]", "jun", "jul", "aug", "sep", "o[ck]t", "nov", "de[cz]")
+_CLOCK: Final = re.compile(
+    r"(?<=\d),?[ t:]([01]?\d|2[0-4]):([0-5]\d)(?::(\d\d(?:[.,]\d+)?))? ?([ap]m)? ?(?:z|utc|([-+])(\d\d):?(\d\d)?)?$"
+)
+_PARTS: Final = re.compile(
+    r"(?:[a-z]+,? )??(\d{1,4}(?!\d)|[a-zä]{3,9}\b)(?:st|nd|rd|th)?[-/. ]*"
+    r"(\d\d?(?!\d)|[a-zä]{3,9})(?:st|nd|rd|th)?[-/., ]*(\d{1,4})"
+)
+_SERIAL: Final = re.compile(r"-?\d+([.,]\d+)?(e[-+]?\d+)?")
+
+
+def read_days(grid: Grid, place: int, is_gap: Callable[[str], bool], notes: list[str]) -> Array | None:
+    """Return the days of a column, or ``None`` if it has only months or times of the day; raise `DataError`."""
+    texts, codes = distinct(grid.columns[place])
+    rule = grid.facts_of(place).rule
+    if (days := _iso_days(texts)) is not None:
+        return np.asarray(days[codes])
+    cells = ["" if is_gap(text) else folded(text) for text in texts.to_pylist()]
+    if rule.dates is None and _are_from_excel(cells):
+        rule = rule.model_copy(update={"dates": "Excel"})
+        notes.append(f"column {grid.name(place)!r} is taken to count days as Excel does (data.parameters.recode)")
+    filled = np.array(list(map(bool, cells)))
+    orders = [rule.dates] if rule.dates in _ORDERS else _ORDERS
+    readings = [np.array([_days(cell, str(order), rule) for cell in cells]) for order in orders]
+    best = min(readings, key=lambda days: int(np.isnan(days).sum()))
+    if (wrong := filled & np.isnan(best)).any():
+        if rule.dates is None and not any(_parts(_CLOCK.sub("", cell)) or _SERIAL.fullmatch(cell) for cell in cells):
+            return None
+        row = int(wrong[codes].argmax())
+        raise grid.refusal(row, place, _problem(grid, place, cells[codes[row]], rule))
+    for other in readings:
+        if not np.isnan(other[filled]).any() and (differs := filled & (other != best)).any():
+            problem = f"does not show the order of day, month and year; {grid.advice(place, 'dates: DMY')}, MDY or YMD"
+            raise grid.refusal(int(differs[codes].argmax()), place, problem)
+    return np.asarray(best[codes])
+
+
+def _iso_days(texts: Arrow) -> Array | None:
+    filled = pc.if_else(pc.is_in(texts, pa.array(["", "NA"])), None, texts)
+    filled = pc.replace_substring_regex(filled, r"(\.\d{6})\d+", r"\1")
+    for kind in (pa.timestamp("us"), pa.timestamp("us", "UTC")):
+        with suppress(pa.ArrowInvalid):
+            filled[:20].cast(kind)  # a cast goes on after an error, slowly
+            return as_numpy(filled.cast(kind).cast(pa.int64())) / (DAY_SECONDS * 1e6)
+    return None
+
+
+def _are_from_excel(cells: list[str]) -> bool:
+    """Other programs will not reach 30,000 before 2042."""
+    numbers = [float(cell.replace(",", ".")) for cell in cells if _SERIAL.fullmatch(cell)]
+    return bool(numbers) and min(numbers) > 10_000 and 30_000 < max(numbers) < 60_000
+
+
+def _problem(grid: Grid, place: int, cell: str, rule: ColumnRule) -> str:
+    with_century = rule.model_copy(update={"last_year": 2030})
+    is_short = not re.search(r"\d{4}", cell) and rule.last_year is None
+    if is_short and any(not np.isnan(_days(cell, order, with_century)) for order in _ORDERS):
+        advice = grid.advice(place, "dates: DMY, lastYear: 2030")
+        return f"has no century; {advice}, with its order (DMY, MDY or YMD) and the latest year that it may have"
+    gap = f"if it means a gap, {grid.advice(place, 'missing: [VALUE]')}"
+    if _SERIAL.fullmatch(cell):
+        return f"is a number; if it is a date, {grid.advice(place, 'dates: Excel')}, R, SAS, SPSS, Stata or Unix; {gap}"
+    return f"is no date, or has another order than the column's other dates; correct it, or {gap}"
+
+
+def _parts(text: str, order: str | None = None) -> tuple[str, ...] | None:
+    if text.isdecimal() and order in {"DMY", "MDY"} and len(text) in {7, 8}:
+        return text[:-6], text[-6:-4], text[-4:]
+    found = re.fullmatch(r"((?:19|20)\d\d)(\d\d)(\d\d)", text) or _PARTS.fullmatch(text)
+    return found.groups() if found else None
+
+
+def _days(cell: str, order: str, rule: ColumnRule) -> float:
+    """Return NaN for a cell that is no date in this order."""
+    if rule.dates in SERIALS and _SERIAL.fullmatch(cell):
+        origin, steps = SERIALS[rule.dates]
+        return origin + float(cell.replace(",", ".")) / steps
+    clock = _CLOCK.search(cell)
+    if not (parts := _parts(cell[: clock.start()] if clock else cell, rule.dates)):
+        return np.nan
+    order = "MDY" if parts[0].isalpha() else "YMD" if len(parts[0]) == 4 else order
+    year, month, day = (parts[order.index(letter)] for letter in "YMD")
+    month = next((str(at) for at, name in enumerate(_MONTHS, 1) if month.isalpha() and re.match(name, month)), month)
+    if len(year) == 2 and rule.last_year:
+        year = str(rule.last_year - (rule.last_year - int(year)) % 100)
+    if len(year) == 4:
+        with suppress(ValueError):
+            days = (dt.date(int(year), int(month), int(day)) - _EPOCH).days
+            return (days * DAY_SECONDS + (_seconds(clock) if clock else 0)) / DAY_SECONDS
+    return np.nan
+
+
+def _seconds(clock: re.Match[str]) -> float:
+    hour, minute, second, half, sign, zone_hours, zone_minutes = clock.groups("0")
+    hours = int(hour) if half == "0" else int(hour) % 12 + 12 * (half == "pm")
+    ahead = (60 * int(zone_hours) + int(zone_minutes)) * (-1 if sign == "-" else 1)
+    return 60 * (60 * hours + int(minute) - ahead) + float(second.replace(",", "."))

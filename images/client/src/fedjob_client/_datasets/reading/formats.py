@@ -1,0 +1,105 @@
+"""Tell the format of a file from its content."""
+
+import gzip
+import io
+import re
+import zlib
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import pyarrow as pa
+
+from fedjob_client._datasets.reading.delimited import read_delimited
+from fedjob_client._datasets.reading.encoding import NO_TABLE
+from fedjob_client._datasets.reading.grid import Grid, _without_empty_rows, tidied
+from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._datasets.reading.limits import MAX_FILE_BYTES, check_limit, upload_limit
+from fedjob_client._datasets.reading.margins import without_margins
+from fedjob_client._datasets.reading.options import FileFormat, Wanted
+from fedjob_client._datasets.reading.parquet import read_parquet
+from fedjob_client._datasets.reading.parquet_folder import read_folder
+from fedjob_client._datasets.reading.readstat import format_of, read_labelled
+from fedjob_client._datasets.reading.workbook import read_workbook
+from fedjob_client.errors import DataError, one_line
+
+pa.enable_signal_handlers(False)  # it would replace ours while it reads
+
+_FROM_R: Final = "load it in R, and save the table with write.csv(table, 'table.csv', row.names = FALSE)"
+_UNREADABLE: Final = {
+    rb"RD[ABX][23]\n[ABX]\n|X\n\x00\x00\x00[\x02\x03]": f"is an rda or rds file; {_FROM_R}",
+    rb"BZh[1-9]1AY&SY|\xfd7zXZ\x00|\x28\xb5\x2f\xfd": (
+        f"is packed, but not with gzip; unpack it, or if it is rda or rds, {_FROM_R}"
+    ),
+    rb"\x00{12}\xc2\xea\x81\x63": "is a catalogue of SAS; name the sas7bdat file beside it",
+    rb"\*\*COMPRESSED\*\* ": "was written by PROC CPORT; save it as sas7bdat, or with the engine XPORT",
+}
+_XLS: Final = b"\xd0\xcf\x11\xe0"
+
+
+def read_grid(source: Path | bytes, settings: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
+    """Return the cells of a file, and add the guesses to ``notes``; raise `DataError` without the file's name."""
+    form = settings
+    if settings.columns and not wanted.trusts_names:  # unlike names, numbers never mark a row as the header
+        form = settings.model_copy(update={"columns": tuple(range(len(settings.columns)))})
+    sources = {name_key(rule.source) for rule in settings.recode.values() if isinstance(rule.source, str)}
+    wanted = replace(wanted, expected=wanted.expected | {key for key in sources if not key.isdecimal()})
+    try:
+        if isinstance(source, Path) and source.is_dir():
+            grid = read_folder(source, wanted)
+        else:
+            grid = _read_file(source, form, wanted, notes)
+        return tidied(without_margins(_without_empty_rows(grid), settings, notes), settings, notes)
+    except (OSError, pa.ArrowException) as error:
+        raise DataError(f"cannot be read: {one_line(error)}") from None
+
+
+def _read_file(source: Path | bytes, form: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
+    path, content = (source, _content(source)) if isinstance(source, Path) else (None, source)
+    most = _most_bytes(source)
+    if content.startswith(b"\x1f\x8b"):
+        content = _gunzipped(content, most)
+    for start, problem in _UNREADABLE.items():
+        if re.match(start, content):
+            raise DataError(problem)
+    if content.startswith(_XLS) and path is None:  # its sheets cannot be measured before calamine allocates them
+        raise DataError("is xls, or has a password; for a prediction, save it as plain xlsx or CSV")
+    if content.startswith((b"PK\x03\x04", _XLS)):
+        return read_workbook(content, most, form, wanted.expected, notes)
+    if content.startswith(b"PAR1\x15"):
+        return read_parquet(content, most, wanted)
+    if format_of(content):
+        return read_labelled(content, path, most, form.encoding, notes)
+    return read_delimited(content, form, wanted.expected, notes, allows_short_rows=wanted.allows_short_rows)
+
+
+def unpacked(source: Path | bytes) -> bytes:
+    """Return the content of a file, which may be packed with gzip; raise `DataError`."""
+    try:
+        content = _content(source) if isinstance(source, Path) else source
+    except OSError as error:
+        raise DataError(f"cannot be opened: {error.strerror}") from None
+    return _gunzipped(content, _most_bytes(source)) if content.startswith(b"\x1f\x8b") else content
+
+
+def _most_bytes(source: Path | bytes) -> int:
+    return MAX_FILE_BYTES if isinstance(source, Path) else min(MAX_FILE_BYTES, upload_limit(len(source)))
+
+
+def _gunzipped(content: bytes, most_bytes: int) -> bytes:
+    """Measure first, so that a file beyond the limit takes no memory."""
+    try:
+        with gzip.GzipFile(fileobj=io.BytesIO(content)) as file:
+            size = file.seek(most_bytes + 1)
+            check_limit(size, most_bytes, "bytes or more unpacked", "divide it")
+            file.rewind()
+            return file.read(size)
+    except (OSError, EOFError, zlib.error) as error:
+        raise DataError(f"{NO_TABLE} (gzip: {one_line(error)})") from None
+
+
+def _content(path: Path) -> bytes:
+    if not path.is_file():
+        raise DataError("there is no such file")
+    check_limit(path.stat().st_size, MAX_FILE_BYTES, "bytes", "divide it, or use npz")
+    return path.read_bytes()

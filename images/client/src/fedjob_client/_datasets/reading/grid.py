@@ -1,0 +1,172 @@
+"""The cells of a file below its header, before they are interpreted."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, TypeAlias
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from fedjob_client._datasets.reading.keys import name_key, spelling
+from fedjob_client._datasets.reading.limits import MAX_CELL_BYTES, MAX_ROWS, check_limit
+from fedjob_client._datasets.reading.options import ColumnRule, FileFormat
+from fedjob_client.data.dataset import Array
+from fedjob_client.errors import DataError
+from fedjob_protocol._tables.summary import Kind
+
+Arrow: TypeAlias = Any
+"""An array of pyarrow, which ships no types."""
+_UNCALCULATED: Final = "#uncalculated"
+"""Stands for a formula whose result the workbook lacks."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Facts:
+    """A column's metadata, from the file and from ``recode``."""
+
+    title: str = ""
+    notes: tuple[str, ...] = ()
+    """Told after the column's name, if it is read."""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    """Value labels by the key of their code."""
+    is_labelled: bool = False
+    """True once the cells are these labels."""
+    rule: ColumnRule = field(default_factory=ColumnRule)
+    rule_name: str = ""
+    former_name: str = ""
+    kind: Kind | None = None
+    """Set if it has dates, identifiers or free text, whatever it looks like after its rule."""
+    has_uncalculated: bool = False
+    is_converted: bool = False
+    """True if its numbers are computed, so that none is a code for a gap."""
+
+
+_NO_FACTS: Final = _Facts()
+_DURATIONS: Final = _Facts(title="days", notes=("has durations, which are read in days",))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Grid:
+    """Columns of equal length."""
+
+    names: Sequence[str] | None
+    columns: Sequence[Arrow]
+    """Texts without nulls, or numbers."""
+    header: int | None
+    """Line of the names; 0 in a format without lines, ``None`` if the file has no names."""
+    line_of: Callable[[int], int]
+    suggests_commas: bool = False
+    """True if the file looks as if it was saved where decimal commas are usual."""
+    names_in_file: Sequence[str] | None = None
+    """The names before ``columns`` was applied."""
+    facts: Mapping[int, _Facts] = field(default_factory=dict)
+    patients: Array | None = None
+    """A hash of each row's patient, if some have several rows. A value then counts once for each patient."""
+
+    @property
+    def rows(self) -> int:
+        """The number of rows."""
+        return len(self.columns[0])
+
+    def name(self, place: int) -> str:
+        """Return the name of a column, or else its number."""
+        return str(place) if self.names is None else spelling(self.names[place]) or f"Unnamed: {place}"
+
+    def facts_of(self, place: int) -> _Facts:
+        """Return what is known about a column besides its cells."""
+        return self.facts.get(place, _NO_FACTS)
+
+    def changed(self, place: int, cells: Arrow = None, **facts: Any) -> "Grid":
+        """Return the grid with other cells or facts in one column."""
+        columns = self.columns if cells is None else [*self.columns[:place], cells, *self.columns[place + 1 :]]
+        return replace(self, columns=columns, facts={**self.facts, place: replace(self.facts_of(place), **facts)})
+
+    def advice(self, place: int, rule: str) -> str:
+        """Return the advice to give a column a rule."""
+        name = self.facts_of(place).rule_name or self.name(place)
+        name = name if name.isidentifier() and len(name) > 2 else repr(name)  # YAML has other meanings for y and no
+        return f"set data.parameters.recode: {{{name}: {{{rule}}}}}"
+
+    def refusal(self, row: int, place: int, problem: str) -> DataError:
+        """Return an error about one cell."""
+        cell = self.columns[place][row].as_py()
+        text = "" if cell is None else str(cell).strip()[:40]
+        return DataError(f"line {self.line_of(row)}: {text!r} in column {self.name(place)} {problem}")
+
+
+def is_text(cells: Arrow) -> bool:
+    """Return whether an array has texts."""
+    return bool(pa.types.is_string(cells.type))
+
+
+def as_numpy(cells: Arrow) -> Array:
+    """Return an array for NumPy, with NaN for nulls."""
+    return np.asarray(cells.to_numpy(zero_copy_only=False))
+
+
+def distinct(cells: Arrow) -> tuple[Arrow, Array]:
+    """Return the different texts of a column, and the position of each row among them."""
+    encoded = pc.dictionary_encode(cells if is_text(cells) else cells.cast(pa.string()).fill_null(""))
+    if isinstance(encoded, pa.ChunkedArray):
+        encoded = encoded.combine_chunks()
+    return encoded.dictionary, as_numpy(encoded.indices)
+
+
+def are_filled(cells: Arrow) -> Array:
+    """Return for each cell whether it has more than blanks."""
+    return (
+        as_numpy(pc.binary_length(pc.utf8_trim_whitespace(cells))) > 0 if is_text(cells) else ~np.isnan(as_numpy(cells))
+    )
+
+
+def tidied(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
+    """Drop empty rows and margins, and apply ``columns``; raise `DataError` for cells that are no data."""
+    check_limit(grid.rows, MAX_ROWS, "rows", "divide it")
+    grid = _without_empty_rows(grid)
+    names, given = grid.names, settings.columns
+    used = [place for place, cells in enumerate(grid.columns) if (names and names[place].strip()) or _has_values(cells)]
+    if names is None:
+        end = max(used[-1] + 1, min(len(given or ()), len(grid.columns)))
+        used = list(range(0 if end == len(given or ()) else used[0], end))
+    grid = replace(grid, names=names and [names[at] for at in used], columns=[grid.columns[at] for at in used])
+    facts = {place: grid.facts[at] for place, at in enumerate(used) if at in grid.facts}
+    grid = replace(grid, names_in_file=grid.names, facts=facts)
+    if given is not None and names is not None and settings.header is None:
+        notes.append("the file has a header, which is used instead of data.parameters.columns (data.parameters.header)")
+    elif given is not None:
+        if len(given) != len(used):
+            raise DataError(f"has {len(used)} columns, but data.parameters.columns names {len(given)}; name them all")
+        grid = replace(grid, names=[name_key(name) if isinstance(name, bool) else str(name) for name in given])
+    _check_cells(grid)
+    return grid
+
+
+def _has_values(cells: Arrow) -> bool:
+    return bool(are_filled(cells[:1]).any() or are_filled(cells).any())
+
+
+def _without_empty_rows(grid: Grid) -> Grid:
+    filled = np.zeros(grid.rows, dtype=bool)
+    for cells in grid.columns:
+        filled |= are_filled(cells)
+        if filled.all():
+            return grid
+    if not filled.any():
+        raise DataError("has no example: all cells are empty")
+    rows, mask = np.flatnonzero(filled), pa.array(filled)
+    columns = [cells.filter(mask) for cells in grid.columns]
+    line_of = grid.line_of  # the table keeps it, and must not keep the cells
+    return replace(grid, columns=columns, line_of=lambda row: line_of(int(rows[row])))
+
+
+def _check_cells(grid: Grid) -> None:
+    for place, cells in enumerate(grid.columns):
+        if is_text(cells) and pc.max(lengths := pc.binary_length(cells)).as_py() > MAX_CELL_BYTES:
+            row = int(as_numpy(lengths).argmax())
+            raise grid.refusal(row, place, f"has more than {MAX_CELL_BYTES:,} bytes; shorten it, or close its quote")
+    if grid.names and not grid.names[-1].strip():
+        digits = as_numpy(pc.match_substring_regex(grid.columns[-1].cast(pa.string()).fill_null(""), r"^[-+.,\d\s]+$"))
+        if digits.any() and not digits.all():
+            problem = "is beyond the header: the row has a cell too many; correct the row, or name the column"
+            raise grid.refusal(int(digits.argmax()), len(grid.columns) - 1, problem)

@@ -1,0 +1,97 @@
+"""Recognise dates, identifiers and free text. In a small table measurements differ in every row too, so names count."""
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+
+from fedjob_client.data.dataset import Array
+from fedjob_protocol._tables.patients import patients_by_value, patients_of
+from fedjob_protocol._tables.summary import Kind
+
+_THING: Final = (
+    "(pat|patient|patienten|subj|subject|participant|person|case|fall|record|row|sample|study|serial|customer|client"
+    "|user|account|member|employee|student|passenger|order|invoice|ticket|phone|lfd)"
+)
+_IDENTIFIER: Final = re.compile(
+    rf"(.* )?(id|uuid|guid|mrn|ssn|identifier|pseudonym|{_THING} ?(id|no|nr|num|number|nummer|code|key))|id .*"
+)
+_MAYBE_IDENTIFIER: Final = re.compile(rf"{_THING}|no|nr|pid|idx|key|row ?names?|unnamed 0|(.* |sur)?name|e ?mail|")
+_PERSON: Final = "(pat|pt|patient|patienten|u?subj|subject|participant|person|proband|individual|respondent)"
+_NUMBERED: Final = " ?(id|identifier|no|nr|num|number|nummer|code|key)"
+_PATIENT: Final = re.compile(rf"id|mrn|ssn|pseudonym|(.* )?({_PERSON}|record){_NUMBERED}|id {_PERSON}")
+_MAYBE_PATIENT: Final = re.compile(rf"{_PERSON}|pid|(seq|study|case|fall|id){_NUMBERED}")
+_PATIENT_INDEX: Final = re.compile(rf"{_PERSON} ?(index|idx|u?uid|guid|ref|hash)|(.* )?mrn({_NUMBERED})?")
+"""Further names of the patient's column. They decide no kind, since released jobs use such columns as inputs."""
+_OCCASION: Final = re.compile(
+    r"((first|last) )?(visit|admission|admitted|discharged?|enroll?(ed|ment)|randomi[sz](ed|ation)|start|end|entry|exit"
+    r"|onset|diagnos(is|ed)|surgery|death|died|contact|seen|follow ?up|aufnahme|entlassung)( ?(\d+|on|at|dt|day))?"
+)
+_COUNTER: Final = re.compile(r"index|number|obs|seq|0")
+_REMARKS: Final = re.compile(r"(.* )?(remarks?|comments?|notes?|free ?text|bemerkung(en)?|kommentar)|unnamed [1-9]\d*")
+_DATED: Final = re.compile(r"(.* )?(date|\w*datum|dob|birthdate|timestamp)|date of .*")
+_MONTH: Final = r"(jan|feb|m[aä]r|apr|ma[iy]|jun|jul|aug|sep|o[ck]t|nov|de[cz])[a-z]*\.?"
+_TIME: Final = r"([01]?\d|2[0-4]):[0-5]\d(:\d\d([.,]\d+)?)? ?([ap]m)? ?(z|utc|[-+]\d\d:?(\d\d)?)?"
+_DATE: Final = re.compile(
+    rf"([a-z]+,? )?(\d{{4}}[-/.]\d\d?[-/.]\d\d?|\d\d?[-/.] ?\d\d?[-/.] ?(\d\d){{1,2}}|(19|20)\d\d[-/](0\d|1[0-2])"
+    rf"|\d\d?/(19|20)\d\d|\d\d?[-./ ]*{_MONTH}[-/ ,]*\d{{2,4}}|{_MONTH}[- ](\d\d?[a-z]*,? )?\d{{2,4}})"
+    rf"(,?[ t:]{_TIME})?|{_TIME}",
+    re.IGNORECASE,
+)
+
+
+def _words(name: str) -> str:
+    """Return ``patient id`` for ``PatientID`` or ``patient_id``."""
+    return " ".join(re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name))).casefold()
+
+
+def _fewest_patients(name: str) -> int | None:
+    """Return the different values with which a column of this name identifies patients, however often they repeat."""
+    words = _words(name)
+    return 2 if _PATIENT.fullmatch(words) else 10 if _MAYBE_PATIENT.fullmatch(words) else None
+
+
+def _is_patient_index(name: str) -> bool:
+    return bool(_PATIENT_INDEX.fullmatch(_words(name)))
+
+
+def kind_of_numbers(name: str, values: Array, *, is_first: bool, patients: Array | None = None) -> Kind:
+    """Judge a column of numbers, of which some are not NaN."""
+    words = _words(name)
+    is_named, may_be = _IDENTIFIER.fullmatch(words), _MAYBE_IDENTIFIER.fullmatch(words)
+    if _DATED.fullmatch(words) and np.nanmin(values) > 10_000:  # 20240131, or days or seconds since an epoch
+        return Kind.DATE
+    if _OCCASION.fullmatch(words) and np.nanmin(values) > 30_000 and np.nanmax(values) < 55_000:  # days in Excel
+        return Kind.DATE
+    fewest = _fewest_patients(name)
+    if (is_named or may_be or fewest) and not ((filled := values[~np.isnan(values)]) % 1).any():
+        counts = patients_by_value(filled, patients_of(patients, ~np.isnan(values)))
+        different = len(counts)
+        if different == counts.sum() or (is_named and different > min(20, counts.sum() / 4)):
+            return Kind.IDENTIFIER
+        if fewest and different >= max(fewest, 5):
+            return Kind.IDENTIFIER
+    may_count = len(values) >= 10 if _COUNTER.fullmatch(words) else is_first and len(values) >= 200
+    return Kind.IDENTIFIER if may_count and (np.diff(values) == 1).all() else Kind.NUMBER
+
+
+def kind_by_form(name: str, sample: Sequence[str], different: int, filled: int) -> Kind | None:
+    """Judge a column with words by its name and some of its different texts, if these tell."""
+    words = _words(name)
+    if 2 * sum(bool(_DATE.fullmatch(text)) for text in sample) > len(sample):
+        return Kind.DATE
+    if _REMARKS.fullmatch(words) and 2 * sum(any(map(str.isalpha, text)) for text in sample) > len(sample):
+        return Kind.TEXT
+    if _IDENTIFIER.fullmatch(words) and different > min(50, filled / 4):
+        return Kind.IDENTIFIER
+    return Kind.IDENTIFIER if _MAYBE_IDENTIFIER.fullmatch(words) and 2 * different > filled else None
+
+
+def kind_by_variety(sample: Sequence[str], different: int, filled: int) -> Kind:
+    """Judge a column of words by how rarely they repeat."""
+    length = sum(len(text.split()) for text in sample) / len(sample)
+    is_varied = 2 * different > filled and (different > 50 or (length >= 5 and different > 5))
+    if is_varied or (different > 0.9 * filled and different >= 10):
+        return Kind.TEXT if length >= 3 else Kind.IDENTIFIER
+    return Kind.CATEGORY

@@ -1,0 +1,45 @@
+"""Read the layout and formulas of a workbook from its XML; calamine reads the values.
+
+calamine allocates the rectangle around all cells, and aborts if it cannot. So each sheet is measured first, and one
+with a stray cell far away is handed over without the empty rows between.
+"""
+
+import io
+import zipfile
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final, TypeAlias
+
+from fedjob_client._datasets.reading.limits import check_limit
+
+Position: TypeAlias = tuple[int, int]
+"""Row and column, from 0."""
+DENSE_CELLS: Final = 100_000
+"""A rectangle of this size costs nothing, however empty it is."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Markup:
+    """One sheet. Positions are those of the original file."""
+
+    rows: Sequence[int] = range(1 << 32)
+    """The position of each row that calamine sees."""
+    columns: Sequence[int] = range(1 << 32)
+    merged: list[tuple[Position, Position]] = field(default_factory=list)
+    hidden: set[int] = field(default_factory=set)
+    uncalculated: list[Position] = field(default_factory=list)
+
+
+def check_cells(cells: int, most: int) -> None:
+    """Raise `DataError` if a rectangle is too large."""
+    remedy = "delete stray cells far from the table, or save it as CSV"
+    check_limit(cells, most, "cells in a sheet, with the empty ones", remedy)
+
+
+def repacked(archive: zipfile.ZipFile, changed: Mapping[str, bytes]) -> bytes:
+    """Return an archive with some parts replaced."""
+    file = io.BytesIO()
+    with zipfile.ZipFile(file, "w") as packed:
+        for name in dict.fromkeys(archive.namelist()):
+            packed.writestr(name, changed.get(name) or archive.read(name))
+    return file.getvalue()

@@ -1,0 +1,58 @@
+"""Turn the values of a workbook or of JSON into cells."""
+
+import math
+import re
+from collections.abc import Mapping, Sequence
+from decimal import Decimal
+from typing import Final
+
+import pyarrow as pa
+
+from fedjob_client._datasets.reading.grid import Arrow, Grid
+from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._datasets.reading.limits import MAX_SHEET_CELLS, check_limit
+from fedjob_client._datasets.reading.options import FileFormat
+from fedjob_client.errors import DataError
+
+_WITH_COMMA: Final = re.compile(r"[0-9],[0-9]")
+
+
+def text_of(value: object) -> str:
+    """Return a value as a spreadsheet shows it."""
+    if isinstance(value, float):
+        return repr(float(value)).removesuffix(".0")
+    return "" if value is None else str(value).encode(errors="replace").decode()
+
+
+def cells_of(values: Sequence[object], settings: FileFormat) -> Arrow:
+    """Return a column as numbers if it has nothing else, otherwise as texts."""
+    others = [value for value in values if not isinstance(value, float) and value not in (None, "")]
+    if not others:
+        return pa.array([None if value == "" else value for value in values], pa.float64())
+    has_commas = settings.decimal == "," or any(_WITH_COMMA.search(str(value)) for value in others)
+    return pa.array(list(map(_without_mark if has_commas else text_of, values)), pa.string())
+
+
+def _without_mark(value: object) -> str:
+    """Write 2.5 as 25e-1, which is read alike with either decimal mark."""
+    if not isinstance(value, float) or not math.isfinite(value):
+        return text_of(value)
+    sign, digits, exponent = Decimal(text_of(value)).as_tuple()
+    return "-" * sign + "".join(map(str, digits)) + (f"e{exponent}" if exponent else "")
+
+
+def read_objects(rows: Sequence[Mapping[str, object]], settings: FileFormat) -> Grid:
+    """Return the cells of objects by name, where an absent name is a gap; raise `DataError`."""
+    keys = {name: name_key(name) for name in dict.fromkeys(name for row in rows for name in row)}
+    names = {key: name for name, key in keys.items()}
+    if not names:
+        raise DataError("has no example; expected objects with a value for each column")
+    check_limit(len(names) * len(rows), MAX_SHEET_CELLS, "cells", "send fewer rows")
+    keyed = [{keys[name]: value for name, value in row.items()} for row in rows]
+    for line, (row, by_key) in enumerate(zip(rows, keyed, strict=True), 1):
+        if len(by_key) < len(row):
+            raise DataError(f"line {line} names a column twice; letter case and blanks make no difference")
+        if nested := [name for name, value in row.items() if isinstance(value, list | dict)]:
+            raise DataError(f"line {line} has several values in column {nested[0][:40]!r}; expected a number or a text")
+    columns = [cells_of([row.get(key) for row in keyed], settings) for key in names]
+    return Grid(names=list(names.values()), columns=columns, header=0, line_of=lambda row: row + 1)

@@ -1,0 +1,134 @@
+"""Settings of the reader."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Annotated, Literal, TypeAlias
+
+from pydantic import BeforeValidator, Field, field_validator
+
+from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._datasets.reading.terms import ColumnTerms
+from fedjob_protocol.wire import Message
+
+Cell: TypeAlias = bool | int | float | Annotated[str, Field(max_length=253)]
+"""A name or value as YAML reads it: ``no`` without quotes is a boolean."""
+Cells: TypeAlias = Annotated[tuple[Cell, ...], Field(max_length=10_000)]
+
+
+Spelt: TypeAlias = Annotated[str, Field(max_length=253), BeforeValidator(lambda cell: f"{cell}")]
+"""A key of a map, which YAML may have read as a number or a boolean."""
+
+
+class ColumnRule(Message):
+    """An entry of ``recode``. Its parts apply in this order."""
+
+    source: Cell | None = Field(default=None, alias="from")
+    """The column's name in the file, if it has another one."""
+    missing: Cells = ()
+    """Further cells that mean a gap in this column."""
+    values: dict[Spelt, Cell] = Field(default={}, max_length=10_000)
+    """The new value for each old one; others stay."""
+    codes: bool = False
+    """Read the codes of an SPSS, Stata or SAS file instead of their labels."""
+    below: Literal["Limit", "Half", "Sqrt2", "Zero", "Missing"] | None = None
+    """The value of a cell such as ``<0.5``: the limit, divided by 2 or by its root, 0, or a gap."""
+    above: Literal["Limit", "Missing"] | None = None
+    """The value of a cell such as ``>100``."""
+    factor: float = 1
+    shift: float = 0
+    """Added after the factor."""
+    dates: Literal["DMY", "MDY", "YMD", "Excel", "R", "SAS", "SPSS", "Stata", "Unix"] | None = None
+    """The order of day, month and year, or the program whose serial numbers the dates are."""
+    last_year: Annotated[int, Field(ge=1900, le=2200)] | None = None
+    """The latest year that two digits may mean."""
+
+    @field_validator("factor")
+    @classmethod
+    def _keeps_values_apart(cls, factor: float) -> float:
+        if not factor:
+            raise ValueError("must not be 0")
+        return factor
+
+
+class FileFormat(Message):
+    """Overrides of the reader's guesses."""
+
+    columns: Cells | None = None
+    """Names of all columns, for files without a header."""
+    header: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Line with the names of the columns, from 1; 0 if there is none."""
+    subheader: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Filled rows below the names that are no examples, such as units."""
+    footer: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Filled rows at the end that are no examples, such as totals."""
+    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    decimal: Literal[".", ","] | None = None
+    encoding: Annotated[str, Field(max_length=40)] | None = None
+    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
+    missing_values: Cells | None = None
+    """All cells that mean a gap, besides empty ones. Default: the usual spellings."""
+    recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
+    """By the name that the job uses: how a column of this file is read."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Wanted:
+    """Hints about columns, by key. Keys that the file lacks have no effect."""
+
+    expected: frozenset[str] = frozenset()
+    """Names that help to find the header."""
+    ignored: frozenset[str] = frozenset()
+    only: frozenset[str] | None = None
+    """If set, all other columns are ignored."""
+    categorical: frozenset[str] = frozenset()
+    numeric: frozenset[str] = frozenset()
+    dates: frozenset[str] = frozenset()
+    """Columns whose days are needed, if they have dates."""
+    groups: frozenset[str] = frozenset()
+    """Columns of any kind of which only equal cells matter. They need not be in `only`, but must not be ignored."""
+    user: str | None = None
+    """One of `groups` that has the ids of users. It is read only as `Table.users`."""
+    nested: frozenset[str] = frozenset()
+    """Columns whose lists and objects are read as JSON."""
+    released: frozenset[str | int] | None = None
+    """If set, only columns with these keys or positions may be used although they seem to identify rows."""
+    trusts_names: bool = True
+    """False if `FileFormat.columns` is not from the file's owner. It then decides neither header nor kinds."""
+    allows_short_rows: bool = False
+    """True if rows of a text file may end early, because the caller refuses empty cells in the columns that it uses."""
+    allows_idle_rules: bool = False
+    """True if `FileFormat.recode` was written for another file, which may have further columns."""
+    verbatim: str | None = None
+    """One of `groups` whose cells are needed as texts, as `Table.verbatim`."""
+    cell_remedy: str = ""
+    """The advice for a word among numbers, for a reader who cannot change the settings."""
+    offered: Mapping[str, ColumnTerms] | None = None
+    """If set, the file has to fit these terms, and no note or list of names tells of its other columns."""
+    group: str | None = None
+    """The column of the patient. It is read as `Table.patients`, even if it is ignored or not offered."""
+    split: str | None = None
+    """The column of a given split. It is read only as `Table.split`, even if it is ignored or not offered."""
+
+    def with_roles(self, group: Cell | None, split: Cell | None = None) -> "Wanted":
+        """Return hints that also read the columns of the patient and of a given split, where these are named."""
+        group_key = None if group is None else name_key(group)
+        split_key = None if split is None else name_key(split)
+        names = {key for key in (group_key, split_key) if key and not key.isdecimal()}
+        return replace(self, group=group_key, split=split_key, expected=self.expected | names)
+
+    def with_user(self, key: str | None) -> "Wanted":
+        """Return hints that also read the ids of users from a column, if one is named."""
+        if key is None:
+            return self
+        expected = self.expected if key.isdecimal() else self.expected | {key}
+        return replace(self, user=key, expected=expected, groups=self.groups | {key}, ignored=self.ignored - {key})
+
+    def knows(self, key: str) -> bool:
+        """Return whether a column exists for the job."""
+        return self.offered is None or key in self.offered
+
+    def includes(self, key: str) -> bool:
+        """Return whether a column is read."""
+        return (
+            key not in self.ignored and key not in (self.user, self.split) and (self.only is None or key in self.only)
+        )

@@ -1,0 +1,175 @@
+"""Read a table. pyarrow starts a thread when it is imported, so this module leaves that until after a fork."""
+
+import importlib
+import logging
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._datasets.reading.limits import check_limit
+from fedjob_client._datasets.reading.options import FileFormat, Wanted
+from fedjob_client._datasets.reading.table import Table
+from fedjob_client._datasets.split_column import given_split
+from fedjob_client.data.dataset import Array
+from fedjob_client.errors import DataError
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.summary import MAX_COLUMNS, MAX_NOTES, UNUSABLE, Kind
+
+if TYPE_CHECKING:
+    from fedjob_client._datasets.reading.grid import Grid
+
+_log = logging.getLogger(__name__)
+
+
+def load_libraries() -> None:
+    """Import pyarrow. Call this on the main thread: a first import on a thread that ends can crash the process."""
+    importlib.import_module("fedjob_client._datasets.reading.formats")
+
+
+def read_table(source: Path | bytes, format: FileFormat, wanted: Wanted, *, name: str | None = None) -> Table:  # noqa: A002
+    """Read a file or its content; raise `DataError`, which begins with ``name`` or the path."""
+    from fedjob_client._datasets.reading.formats import read_grid  # noqa: PLC0415
+
+    name = name or (str(source) if isinstance(source, Path) else "the file")
+    notes: list[str] = []
+    with naming(name):
+        return interpreted(name, read_grid(source, format, wanted, notes), format, wanted, notes)
+
+
+def table_of(rows: Sequence[Mapping[str, object]], format: FileFormat, wanted: Wanted) -> Table:  # noqa: A002
+    """Read objects with values by column name, which count as lines from 1; raise `DataError`."""
+    from fedjob_client._datasets.reading.objects import read_objects  # noqa: PLC0415
+
+    with naming("inputs"):
+        return interpreted("inputs", read_objects(rows, format), format, wanted, [])
+
+
+@contextmanager
+def naming(source: str) -> Iterator[None]:
+    """Put the name of a file before the message of a `DataError`."""
+    try:
+        yield
+    except DataError as error:
+        raise DataError(f"{source}: {str(error).removeprefix(f'{source}: ')}") from None
+
+
+def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, notes: list[str]) -> Table:
+    """Return the columns of some cells; raise `DataError` without the name of their source."""
+    from fedjob_client._datasets.reading import roles  # noqa: PLC0415
+    from fedjob_client._datasets.reading.columns import Columns  # noqa: PLC0415
+    from fedjob_client._datasets.reading.identifying import refuse_identifying, with_names_as_identifiers  # noqa: PLC0415
+    from fedjob_client._datasets.reading.recoding import recoded  # noqa: PLC0415
+    from fedjob_client._datasets.reading.user_ids import user_keys  # noqa: PLC0415
+
+    grid = recoded(grid, settings, wanted, notes)
+    keys = tuple(name_key(grid.name(place)) for place in range(len(grid.columns)))
+    used = _places(grid, keys, wanted)
+    places = {key: place for key, place in used.items() if wanted.includes(key)}
+    identifiers = roles.identifier_codes(grid, settings)
+    grid, patients, likely_group = _with_patients(grid, identifiers, settings, wanted, notes)
+    grid = with_names_as_identifiers(grid, places.values(), settings, wanted)
+    grid = _as_offered(grid, places, settings, wanted)
+    kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
+    check = partial(refuse_identifying, grid, form=settings, wanted=wanted, lists=("categorical", "numeric"))
+    check(place for key, place in places.items() if key in kinds)
+    cells = Columns(grid, settings, notes, wanted.cell_remedy)
+    read = cells.read_all({place: kinds.get(key) for key, place in places.items()})
+    columns = dict(zip(places, read, strict=True))
+    if not wanted.trusts_names:
+        check(places[key] for key, column in columns.items() if key not in kinds and column.kind not in UNUSABLE)
+    for key, place in places.items():
+        if key in wanted.dates and columns[key].kind is Kind.DATE:
+            columns[key] = replace(columns[key], days=cells.days(place))
+    if labelled := [
+        grid.name(at)[:30] for key, at in places.items() if grid.facts_of(at).is_labelled and columns[key].levels
+    ]:
+        notes.append(
+            f"value labels are read as words, in the order of the alphabet: {shortened(labelled, 5)} "
+            "(data.parameters.reference; for the codes, recode: {NAME: {codes: true}})"
+        )
+    split = None
+    likely_split = None
+    if wanted.split is not None:
+        place = roles.place_of(grid, wanted.split, "split", is_secret=wanted.released is not None)
+        split = given_split(wanted.split, cells.texts(place), source, grid.line_of)
+    elif (split_place := roles.likely_split(grid)) is not None:
+        likely_split = keys[split_place]
+    if wanted.group is not None:
+        place = keys.index(wanted.group)
+        rivals = {at: codes for at, codes in identifiers.items() if keys[at] == likely_group}
+        identifiers = {place: cells.groups(place), **rivals}
+    return Table(
+        source=source,
+        rows=grid.rows,
+        columns=columns,
+        keys=keys if grid.header is None and not settings.columns else tuple(filter(wanted.knows, keys)),
+        has_header=grid.header is not None,
+        notes=tuple(dict.fromkeys(notes))[:MAX_NOTES],
+        line_of=grid.line_of,
+        groups={key: cells.groups(place) for key, place in used.items() if key in wanted.groups},
+        identifiers={keys[place]: codes for place, codes in identifiers.items() if keys[place] != wanted.user},
+        users=user_keys(grid, used[wanted.user], settings) if wanted.user in used else None,
+        verbatim=cells.texts(used[wanted.verbatim]) if wanted.verbatim in used else None,
+        patients=patients,
+        split=split,
+        likely_group=likely_group,
+        split_column=likely_split,
+    )
+
+
+def _with_patients(
+    grid: "Grid", identifiers: Mapping[int, Array], settings: FileFormat, wanted: Wanted, notes: list[str]
+) -> tuple["Grid", Array | None, str | None]:
+    """Return the grid that is judged by patient, `Table.patients` and `Table.likely_group`."""
+    from fedjob_client._datasets.reading import roles  # noqa: PLC0415
+
+    is_member = wanted.released is not None or wanted.offered is not None
+    patients = None
+    if wanted.group is not None:
+        place = roles.place_of(grid, wanted.group, "group", is_secret=is_member)
+        if wanted.includes(wanted.group) and wanted.group in wanted.numeric | wanted.categorical:
+            raise DataError("the column of data.parameters.group can be neither an input nor the outcome; use another")
+        patients = roles.patient_keys(grid, place, settings, notes)
+        grid = roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients)
+    likely = roles.likely_group(grid, identifiers, wanted.released or ())
+    if grid.patients is not None or likely is None or not roles.is_repeated(identifiers[likely]):
+        return grid, patients, None
+    if is_member:
+        _log.warning("by column %r, patients seem to have several rows; if so, name it as group", grid.name(likely))
+    if is_member and roles.means_person(grid, likely):  # even without group, a survey must not list their names
+        grid = roles.by_patient(grid, roles.patient_keys(grid, likely, settings, []))
+    return grid, patients, name_key(grid.name(likely))
+
+
+def _as_offered(grid: "Grid", places: Mapping[str, int], settings: FileFormat, wanted: Wanted) -> "Grid":
+    """Apply a policy's terms to the columns that are read; raise `RefusedError` if one contradicts them."""
+    from fedjob_client._datasets.reading.columns import Columns  # noqa: PLC0415
+    from fedjob_client._datasets.reading.offered import check_terms, with_terms  # noqa: PLC0415
+
+    if (offered := wanted.offered) is None:
+        return grid
+    grid = with_terms(grid, {place: offered[key] for key, place in places.items()})
+    cells = Columns(grid, settings, [])
+    for key, place in places.items():
+        if offered[key].kind:
+            is_released = wanted.released is None or key in wanted.released
+            check_terms(cells, place, key, offered[key], grid.patients, is_released=is_released)
+    return grid
+
+
+def _places(grid: "Grid", keys: Sequence[str], wanted: Wanted) -> dict[str, int]:
+    """Return the position of each column that is read or that groups the rows."""
+    places: dict[str, int] = {}
+    grouping = wanted.groups - wanted.ignored
+    for place, key in enumerate(keys):
+        if (wanted.includes(key) or key in grouping) and places.setdefault(key, place) != place:
+            raise DataError(
+                f"the header{f' in line {grid.header}' if grid.header else ''} has the name {grid.name(place)!r} "
+                f"twice, in columns {places[key] + 1} and {place + 1}; rename one, or list it in data.parameters.ignore"
+            )
+    check_limit(len(places), MAX_COLUMNS, "columns", "list some in data.parameters.ignore, or use the data set csv")
+    return places

@@ -1,0 +1,35 @@
+"""What a site's policy states about a column that it offers. Must not import NumPy."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from fedjob_client._datasets.reading.keys import key_among, value_key
+from fedjob_protocol._tables.summary import Kind
+
+MAX_LISTED: Final = 20
+"""Most values of a column, or classes, that a site publishes without being asked."""
+CONTENTS: Final = {
+    Kind.NUMBER: "numbers",
+    Kind.CATEGORY: "categories",
+    Kind.EMPTY: "no values",
+    Kind.DATE: "dates",
+    Kind.IDENTIFIER: "identifiers",
+    Kind.TEXT: "free text",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ColumnTerms:
+    """The content of a column after its rule; ``None`` where the policy does not say."""
+
+    kind: Kind | None = None
+    unit: str | None = None
+    categories: tuple[str, ...] | None = None
+    rare_below: int = 1
+    """A value with fewer rows need not be among the categories."""
+
+    def unlisted(self, rows: Mapping[str, int]) -> list[str]:
+        """Return the values that contradict the categories, given the rows by the key of each value."""
+        listed = {key_among(value_key(name), rows) for name in self.categories or rows}
+        return [key for key, count in rows.items() if count >= self.rare_below and key_among(key, listed) not in listed]

@@ -1,0 +1,32 @@
+"""Read the column of ``data.parameters.user``. Imports pyarrow, so import it only after a fork."""
+
+import re
+from typing import Final
+from unicodedata import normalize
+
+import numpy as np
+
+from fedjob_client._datasets.media.listing import keys_of
+from fedjob_client._datasets.reading.grid import Grid, distinct
+from fedjob_client._datasets.reading.keys import _TAGGED_GAPS, GAPS, value_key
+from fedjob_client._datasets.reading.options import FileFormat
+from fedjob_client.data.dataset import Array
+from fedjob_client.errors import DataError
+
+_WHOLE: Final = re.compile(r"^(-?\d+)\.0$")
+
+
+def user_keys(grid: Grid, place: int, form: FileFormat) -> Array:
+    """Return a hash of each row's id, the same in every file; raise `DataError`, which quotes none, for a gap.
+
+    Unlike categories, ids may differ only in letter case, or in digits that a float cannot hold.
+    """
+    texts, codes = distinct(grid.columns[place])
+    ids = [_WHOLE.sub(r"\1", normalize("NFC", text or "").strip()) for text in texts.to_pylist()]
+    gaps = {"", *(GAPS | _TAGGED_GAPS if form.missing_values is None else map(value_key, form.missing_values))}
+    if (is_gap := np.array([value_key(text) in gaps for text in ids], bool)[codes]).any():
+        raise DataError(
+            f"line {grid.line_of(int(is_gap.argmax()))} has no id in the column of data.parameters.user "
+            f"({np.count_nonzero(is_gap)} of {grid.rows} rows); fill it in, or remove the row"
+        )
+    return np.asarray(keys_of(ids)[codes])

@@ -1,0 +1,162 @@
+"""Load the data set of a manifest."""
+
+from dataclasses import replace
+from functools import cache, partial
+from typing import Final
+
+import numpy as np
+
+from fedjob_client._datasets.downloads import local_data
+from fedjob_client._datasets.parameters import read_parameters
+from fedjob_client._datasets.partition import Parts, held_out_owners, owners
+from fedjob_client._datasets.shared import Results, SharedData
+from fedjob_client._datasets.whole_groups import group_owners
+from fedjob_client.data.dataset import Array, Dataset, Source, Split, random_generator
+from fedjob_client.errors import DataError
+from fedjob_protocol._registry.builtin import DATA_SETS, implementation
+from fedjob_protocol.config import DataConfig, PartitionScheme, Role
+
+LIMIT_SEED: Final = 20_160_217
+"""Seed of the choice of ``maxTrainSamples`` examples, which is the same in every job."""
+
+
+def load_dataset(
+    config: DataConfig, *, seed: int = 0, index: int = 0, role: Role = Role.TRAINER, shared: SharedData | None = None
+) -> Dataset:
+    """Read the examples that a client needs at its start. The others are read at their first use.
+
+    ``maxTrainSamples`` and ``maxTestSamples`` limit the data set before it is divided. The held-out examples are
+    divided as well: each client's part has about the class frequencies of its training examples.
+
+    Args:
+        config: The data set and this client's part of it.
+        seed: The job's seed, for synthetic data.
+        index: The client's index, for synthetic data without a partition.
+        role: A trainer reads its training examples now, an evaluator the held-out ones, a model server none.
+        shared: Cache of a host, which reads and divides the data set once for all its clients.
+
+    Raises:
+        DataError: The data set is unknown, or its files cannot be used.
+    """
+    if role is Role.SERVER:  # most model servers have no data
+        load = cache(partial(load_dataset, config, seed=seed, role=Role.EVALUATOR))
+        return Dataset(train=lambda: load().train, test=lambda: load().test, count_classes=lambda: load().num_classes)
+    if shared is None:
+        dataset = _own_part(_source(config, seed, index), config)
+    else:
+        results = shared.of(config).once(("seed", seed), Results)
+        source = results.once("source", partial(_source, config, seed, index))
+        is_own = source.depends_on_index
+        dataset = _own_part(_source(config, seed, index), config) if is_own else _shared_part(source, config, results)
+    if role is Role.TRAINER:
+        dataset.train  # noqa: B018 - reports errors at the start
+    elif len(dataset.test) == 0:
+        raise DataError(f"data {config.name}: there are no examples")
+    return dataset
+
+
+def _own_part(source: Source, config: DataConfig) -> Dataset:
+    """Return a client's part. The whole data set is not kept in memory."""
+    return Dataset(
+        train=lambda: source.part(*_training_rows(source, config, Results())),
+        test=lambda: source.part(*_held_out_rows(source, config, Results())),
+        count_classes=source.count_classes,
+    )
+
+
+def _shared_part(source: Source, config: DataConfig, results: Results) -> Dataset:
+    """Return a client's part of a data set that stays in memory, in arrays that its trainer may change."""
+
+    def copied(whole: Split, rows: Array | slice) -> Split:
+        part = source.part(whole, rows)
+        if not isinstance(rows, slice):
+            return part
+        x = part.x.copy(order="K") if np.may_share_memory(part.x, whole.x) else part.x
+        return replace(part, x=x, y=part.y.copy())
+
+    return Dataset(
+        train=lambda: copied(*_training_rows(source, config, results)),
+        test=lambda: copied(*_held_out_rows(source, config, results)),
+        count_classes=partial(results.once, "classes", source.count_classes),
+    )
+
+
+def _training_rows(source: Source, config: DataConfig, results: Results) -> tuple[Split, Array | slice]:
+    whole, scheme = results.once("train", source.train), config.partition
+    rows = results.once("train rows", lambda: limited(len(whole), config.max_train_samples))
+    if scheme is None:
+        return whole, rows
+
+    def divide() -> Parts:
+        if whole.patients is not None and scheme.scheme is not PartitionScheme.BY_USER:
+            return Parts(_patient_owners(source, config, results)[0], scheme.count)
+        return Parts(owners(whole.y[rows], scheme, whole.users_of(rows)), scheme.count)
+
+    own = results.once("train parts", divide).of(scheme)
+    return whole, own if isinstance(rows, slice) else rows[own]
+
+
+def _held_out_rows(source: Source, config: DataConfig, results: Results) -> tuple[Split, Array | slice]:
+    whole, scheme = results.once("test", source.test), config.partition
+    rows = results.once("test rows", lambda: limited(len(whole), config.max_test_samples))
+    if scheme is None:
+        return whole, rows
+
+    def divide() -> Parts:
+        if whole.patients is not None and scheme.scheme is not PartitionScheme.BY_USER:
+            return Parts(_patient_owners(source, config, results)[1], scheme.count)
+        train = results.once("train", source.train)
+        kept = limited(len(train), config.max_train_samples)
+        users = train.users_of(kept), whole.users_of(rows)
+        return Parts(held_out_owners(train.y[kept], whole.y[rows], scheme, users), scheme.count)
+
+    own = results.once("test parts", divide).of(scheme)
+    return whole, own if isinstance(rows, slice) else rows[own]
+
+
+def _patient_owners(source: Source, config: DataConfig, results: Results) -> tuple[Array, Array]:
+    """Return the part of each training and held-out example. The examples of a patient stay together."""
+
+    def patients_and_labels(split: Split, limit: int | None) -> tuple[Array, Array]:
+        assert split.patients is not None
+        rows = limited(len(split), limit)
+        return split.patients[rows], split.y[rows]
+
+    assert config.partition is not None
+    train = patients_and_labels(results.once("train", source.train), config.max_train_samples)
+    test = patients_and_labels(results.once("test", source.test), config.max_test_samples)
+    return group_owners(train, test, config.partition)
+
+
+def load_labels(config: DataConfig, *, seed: int, index: int) -> tuple[Array, int | None]:
+    """Return labels or values of all training examples, limited but not divided, and the number of classes."""
+    source = _source(config, seed, index)
+    labels = source.train().y
+    return labels[limited(len(labels), config.max_train_samples)], source.count_classes()
+
+
+def load_owners(config: DataConfig, *, seed: int, index: int) -> tuple[Array, int | None, Array]:
+    """Return the same as `load_labels` for a data set with a partition, and the part of each example."""
+    assert config.partition is not None
+    source = _source(config, seed, index)
+    train = source.train()
+    rows = limited(len(train), config.max_train_samples)
+    if train.patients is not None and config.partition.scheme is not PartitionScheme.BY_USER:
+        return train.y[rows], source.count_classes(), _patient_owners(source, config, Results())[0]
+    return train.y[rows], source.count_classes(), owners(train.y[rows], config.partition, train.users_of(rows))
+
+
+def _source(config: DataConfig, seed: int, index: int) -> Source:
+    if config.name not in DATA_SETS:
+        raise DataError(f"data.name: {config.name!r} is not known; known: {', '.join(DATA_SETS)}")
+    kind, config = DATA_SETS[config.name], local_data(config)
+    parameters = read_parameters(kind, config.parameters, where="data.parameters", error=DataError)
+    source: Source = implementation(config.name)(config, parameters, seed, index)
+    return source
+
+
+def limited(count: int, limit: int | None) -> Array | slice:
+    """Choose at most ``limit`` rows at random, in ascending order."""
+    if limit is None or limit >= count:
+        return slice(None)
+    return np.sort(random_generator(LIMIT_SEED).permutation(count)[:limit])

@@ -1,0 +1,240 @@
+"""Find the gradients by example whose mean is autograd's gradient of a batch, or refuse the trainer."""
+
+import copy
+import math
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import product
+from typing import Any, Final
+
+import torch
+from torch.utils._python_dispatch import TorchDispatchMode
+from torch.utils.data import default_collate
+from typing_extensions import override
+
+from fedjob_client._differential.denominators import Denominators, WeightedMeans, first_guess
+from fedjob_client._differential.failures import attempt
+from fedjob_client._differential.gradients import Objective, Reduction, layout, leaves, single, trainable, vectorized
+from fedjob_client._differential.synthetic import RANGES, Filler, with_other_targets
+from fedjob_client.data.dataset import seed_everything
+from fedjob_client.errors import TrainerError
+from fedjob_client.torch._tensors import Fingerprint, fingerprint
+from fedjob_client.torch._trainer import TorchTrainer, on_device
+
+EXACT: Final = 1e-5
+"""Relative error at which the search for a better objective ends."""
+TOLERANCE: Final = 2e-3
+HALF_TOLERANCE: Final = 5e-2
+"""For passes with 16 bits."""
+COUPLED: Final = (
+    "an example's gradient depends on the others in its batch, so the training would follow another loss. Make the "
+    "loss a mean or a sum over the examples, plus penalties: remove pairs of examples and statistics over the batch, "
+    "divide by a constant instead of a sum of weights or masks, pad to a fixed length, and draw random numbers with "
+    "PyTorch"
+)
+FAILS: Final = (
+    "it fails on made-up examples, with the error in the client's log. It has to accept a batch of one example; if it "
+    "needs certain values, return some examples from its method make_up_examples"
+)
+REMEMBERS: Final = "an example's gradient depends on the passes before it; keep nothing from one batch to the next"
+
+
+class MismatchError(Exception):
+    """No gradients by example give the trainer's own. The message has the remedy."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Method:
+    """The way to compute a trainer's gradients. It follows from made-up examples alone."""
+
+    reduction: Reduction = Reduction.MEAN
+    growth: float = 0.0
+    """Rough share of the sums in an example's gradient."""
+    guesses: tuple[float, ...] = ()
+    """Of the denominators."""
+    is_vectorized: bool = False
+    examples: Sequence[Any] = ()
+    """Made-up ones that the trainer accepts."""
+    denominators: dict[int, Denominators] = field(default_factory=dict)
+    """By client. They improve from round to round."""
+
+
+class NoChance(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
+    """Replaces random numbers by constants, so that dropout treats an example alike in any batch.
+
+    Evaluation mode would also hide the code that only a training runs.
+    """
+
+    tolerance = TOLERANCE
+
+    @override
+    def __torch_dispatch__(
+        self, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
+    ) -> Any:
+        named, name = dict(kwargs or {}), func.overloadpacket.__name__.rstrip("_").removesuffix("_like")
+        if name == "native_dropout":
+            return args[0] / (1 - args[1]), torch.ones_like(args[0], dtype=torch.bool)
+        if torch.Tag.nondeterministic_seeded in func.tags:  # fused attention and recurrent layers
+            names = [item.name for item in func._schema.arguments]  # noqa: SLF001 - PyTorch has no other way
+            args = [0.0 if key in {"dropout", "dropout_p"} else item for key, item in zip(names, args, strict=False)]
+        result = func(*args, **named)
+        if name == "bernoulli":
+            result.fill_(1)
+        elif name in {"rand", "randn", "uniform", "normal", "exponential"}:
+            result.fill_(0.5)
+        elif name == "randint":
+            result.fill_([item for item in args if isinstance(item, int)][-1] - 1)
+        elif name == "rrelu_with_noise":
+            args[1].fill_(1)
+            result.clamp_(min=0)
+        if getattr(result, "dtype", None) in (torch.float16, torch.bfloat16):
+            self.tolerance = HALF_TOLERANCE
+        return result
+
+
+class Comparison:
+    """Experiments on a trainer that is thrown away afterwards."""
+
+    def __init__(self, trainer: TorchTrainer, loader: Any) -> None:
+        self._trainer, self._loader, self._mode = trainer, loader, NoChance()
+        trainer.model.train()
+        generator = torch.Generator().manual_seed(0)
+        for item in trainable(trainer):
+            if not item.any():  # a layer of zeros hides the gradients of those before it
+                item.data.add_(0.02 * torch.randn(item.shape, generator=generator).to(item))
+
+    def method(self) -> Method:
+        """Return the fastest method that is right.
+
+        Raises:
+            MismatchError: There is none, or the trainer fails on made-up examples, which is then the cause.
+        """
+        batches = self._batches()
+        examples = batches[0].examples
+        first = self.gradient(examples[:1])
+        self.gradient(examples[1:])
+        if relative_error(self.gradient(examples[:1]), first) > self._mode.tolerance:
+            raise MismatchError(REMEMBERS)
+        method = self._best(batches)
+        objective = Objective(reduction=method.reduction, batch_size=len(examples), denominators=method.guesses)
+        method = replace(method, examples=examples, growth=self._growth(objective, examples))
+        return replace(method, is_vectorized=attempt(self._can_vectorize, objective, examples) is True)
+
+    def gradient(self, examples: Sequence[Any], objective: Objective | None = None) -> Any:
+        """Return autograd's gradient of a batch, by default of the trainer's own loss."""
+        with self._mode:
+            return single(self._trainer, objective or Objective(), self._collated(examples)).values[0]
+
+    def _collated(self, examples: Sequence[Any]) -> Any:
+        seed_everything(0)
+        return self._loader.collate_fn(copy.deepcopy(list(examples)))
+
+    def _batches(self) -> "list[_Batch]":
+        """Return the first made-up batch that the trainer accepts, and its variants with other targets."""
+        errors = []
+        for make in self._sources():
+            found = attempt(lambda source: self._observed(source()), make)
+            if not isinstance(found, Exception):
+                return [found, *(self._variants(found.examples) if self._trainer.device.type == "cpu" else ())]
+            errors.append(found)
+        raise MismatchError(FAILS) from errors[-1]
+
+    def _variants(self, examples: list[Any]) -> "Iterator[_Batch]":
+        usual = self._targets(examples)
+        for others in with_other_targets(examples):
+            if attempt(self._targets, others) == usual:  # the last value is no target, but a length or a mask
+                return
+            if isinstance(batch := attempt(self._observed, others), _Batch):
+                yield batch
+
+    def _targets(self, examples: list[Any]) -> list[Fingerprint]:
+        _, targets = self._trainer.forward(on_device(self._trainer.device, self._collated(examples)))
+        return [fingerprint(item) for item in leaves(targets) if torch.is_tensor(item)]
+
+    def _sources(self) -> Iterator[Callable[[], list[Any]]]:
+        if own := list(self._trainer.make_up_examples()):
+            if len(own) < 3:
+                raise MismatchError(f"make_up_examples returned {len(own)} examples; return at least 3 that differ")
+            yield own.copy
+            return
+        template = self._template()
+        # The default function stacks the examples, so their shapes are equal, and no secret.
+        for is_ragged in (False,) if self._loader.collate_fn is default_collate else (True, False):
+            # A wrong index would make a GPU unusable for this process.
+            for numbers in RANGES if self._trainer.device.type == "cpu" else (range(2),):
+                yield partial(Filler(numbers=numbers, is_ragged=is_ragged).examples, template)
+
+    def _template(self) -> Any:
+        """Return the first example that can be read, for its types and shapes."""
+        dataset, found = self._loader.dataset, None
+        for row in range(len(dataset)):
+            found = attempt(dataset.__getitem__, row)
+            if found is not None and not isinstance(found, Exception):
+                return found
+        raise TrainerError("privacy.differential: no example of make_loader's data set can be read") from found
+
+    def _observed(self, examples: list[Any]) -> "_Batch":
+        with WeightedMeans() as means:
+            gradient = self.gradient(examples)
+        if not gradient.isfinite().all():
+            raise FloatingPointError("the gradient is not finite")
+        self.gradient(examples[:1])
+        weights = [float(weight) or 1.0 for weight in means.weights]
+        return _Batch(examples, gradient, weights, tuple(map(first_guess, means.class_weights)))
+
+    def _best(self, batches: "Sequence[_Batch]") -> Method:
+        best, least = Method(), math.inf
+        for reduction, guesses in product(Reduction, dict.fromkeys([batches[0].guesses, ()])):
+            method = Method(reduction=reduction, guesses=guesses)
+            error = max(self._error(method, batch) for batch in batches)
+            if error < least / 4:  # by more than rounding
+                best, least = method, error
+            if least <= EXACT:
+                break
+        if least > self._mode.tolerance:
+            raise MismatchError(COUPLED)
+        return best
+
+    def _error(self, method: Method, batch: "_Batch") -> float:
+        count, denominators = len(batch.examples), batch.weights[: len(method.guesses)]
+        objective = Objective(reduction=method.reduction, batch_size=count, denominators=denominators)
+        total = torch.zeros_like(batch.gradient)
+        for example in batch.examples:
+            found = attempt(self.gradient, [example], objective)
+            if not isinstance(found, Exception) and found.isfinite().all():  # as in a training
+                total += found
+        return relative_error(total / count, batch.gradient)
+
+    def _growth(self, objective: Objective, examples: Sequence[Any]) -> float:
+        if objective.reduction is Reduction.MEAN:
+            return 0.0
+        once, twice = (self.gradient(examples[1:2], replace(objective, batch_size=size)) for size in (1, 2))
+        share = min(relative_error(twice, once), 1.0)
+        return 4.0 ** round(math.log(share, 4)) if share else 1.0
+
+    def _can_vectorize(self, objective: Objective, examples: Sequence[Any]) -> bool:
+        if len({layout(self._collated([example])) for example in examples}) > 1:  # vmap would get one at a time
+            return False
+        pair = examples[1:3]
+        expected = torch.stack([self.gradient([example], objective) for example in pair])
+        with self._mode:
+            found = vectorized(self._trainer, objective, [self._collated([example]) for example in pair])
+        return relative_error(found.values, expected) <= self._mode.tolerance
+
+
+@dataclass(frozen=True, slots=True)
+class _Batch:
+    examples: list[Any]
+    gradient: Any
+    weights: list[float]
+    """The true denominators."""
+    guesses: tuple[float, ...]
+
+
+def relative_error(found: Any, expected: Any) -> float:
+    """Return the distance of two gradients, as a share of the second one."""
+    if found.shape != expected.shape:
+        return math.inf
+    found, expected = found.nan_to_num(0.0, 0.0, 0.0), expected.nan_to_num(0.0, 0.0, 0.0)
+    return float((found - expected).norm() / expected.norm().clamp(min=1e-30))

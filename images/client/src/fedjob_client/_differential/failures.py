@@ -1,0 +1,45 @@
+"""Tell the errors of the machine from those that one example causes."""
+
+import errno
+import re
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final, TypeVar
+
+from fedjob_client._gpu import code_of
+from fedjob_client.errors import Cancelled, StoreUnreachableError
+
+Result = TypeVar("Result")
+
+NO_MEMORY: Final = re.compile(r"DefaultCPUAllocator|bad_alloc|bad allocation")
+"""PyTorch raises a plain `RuntimeError` if the main memory is full."""
+OF_CONTENT: Final = (None, errno.EINVAL, errno.EISDIR, errno.ENAMETOOLONG)
+"""Numbers of an `OSError` for a damaged image, or for a row with a wrong file name."""
+MAX_CAUSES: Final = 10
+
+
+def attempt(compute: Callable[..., Result], *arguments: object) -> Result | Exception:
+    """Return a result, or the error that examples have caused. Raise an error of the machine, also a wrapped one."""
+    try:
+        return compute(*arguments)
+    except Exception as error:  # noqa: BLE001 - the trainer's own
+        cause: BaseException | None = error
+        for _ in range(MAX_CAUSES):
+            if cause is None:
+                break
+            if _is_of_machine(cause):
+                raise cause from None
+            cause = cause.__cause__ or cause.__context__
+        return error
+
+
+def _is_of_machine(error: BaseException) -> bool:
+    if isinstance(error, MemoryError | ConnectionError | TimeoutError | StoreUnreachableError | Cancelled):
+        return True
+    if isinstance(error, FileNotFoundError):  # one file, or the whole volume?
+        return isinstance(error.filename, str | Path) and not Path(error.filename).parent.exists()
+    if isinstance(error, OSError):
+        return error.errno not in OF_CONTENT
+    if isinstance(error, ValueError | LookupError):  # their text may quote an example that mentions CUDA
+        return False
+    return code_of(error) is not None or bool(NO_MEMORY.search(str(error)))

@@ -1,0 +1,142 @@
+"""Compute the gradient of each example with autograd.
+
+The trainer sees every example as a batch of its own, so none can affect another. ``torch.func.vmap`` runs many such
+batches at once. Rules for single layers, as in Opacus, miss every other use of a parameter.
+"""
+
+import warnings
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Any, NamedTuple
+
+import torch
+
+from fedjob_client._differential.denominators import WeightedMeans
+from fedjob_client.errors import TrainerError
+from fedjob_client.torch._trainer import TorchTrainer, on_device
+
+
+class Reduction(Enum):
+    """The way in which a loss grows with its batch."""
+
+    MEAN = auto()
+    """Not at all: means and penalties."""
+    MIXED = auto()
+    """``loss`` has sums, and perhaps means and penalties too."""
+    SUM = auto()
+    """In proportion, by sums in ``forward``."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Objective:
+    """Makes a loss for each example, whose mean is the trainer's loss of a batch."""
+
+    reduction: Reduction = Reduction.MEAN
+    batch_size: int = 1
+    denominators: Sequence[float] = ()
+
+    def loss(self, trainer: TorchTrainer, batch: Any) -> tuple[Any, Any]:
+        """Return the loss of a batch of one example, and its weight in each of the `denominators`."""
+        means, count = WeightedMeans(self.denominators), len(self.denominators)
+        with means if count else nullcontext():
+            answer = trainer.forward(batch)
+            if self.reduction is Reduction.MIXED:
+                # A second copy of the example adds to the sums, but neither to means nor to penalties.
+                in_forward = len(means.weights)
+                twice = trainer.loss(*mapped(answer, _doubled))
+                del means.weights[in_forward:]
+                once = trainer.loss(*answer)
+                loss = once + (self.batch_size - 1) * (twice - once)
+            else:
+                loss = trainer.loss(*answer) * (self.batch_size if self.reduction is Reduction.SUM else 1)
+        weights = means.weights[:count]
+        weights += [torch.zeros((), device=loss.device)] * (count - len(weights))
+        return loss.reshape(()), torch.stack(weights).detach() if count else torch.zeros(0)
+
+
+class Gradients(NamedTuple):
+    """One row for each example."""
+
+    values: Any
+    """In float64, in the order of the `trainable` parameters."""
+    weights: Any
+
+
+def trainable(trainer: TorchTrainer) -> list[Any]:
+    """Return the parameters that get a gradient; tied ones once."""
+    return [item for item in trainer.model.parameters() if item.requires_grad]
+
+
+def single(trainer: TorchTrainer, objective: Objective, batch: Any) -> Gradients:
+    """Return the gradient of one batch, by an ordinary backward pass."""
+    trainer.model.zero_grad()
+    try:
+        loss, weights = objective.loss(trainer, on_device(trainer.device, batch))
+        loss.backward()
+        parts = [torch.zeros_like(item) if item.grad is None else item.grad.to_dense() for item in trainable(trainer)]
+    finally:
+        trainer.model.zero_grad()
+    return Gradients(torch.cat([part.reshape(1, -1) for part in parts], dim=1).double(), weights[None])
+
+
+def vectorized(trainer: TorchTrainer, objective: Objective, batches: Sequence[Any]) -> Gradients:
+    """Do the same as `single` for batches with one `layout`. Many kinds of code raise an error instead."""
+    columns = (torch.stack(column) for column in zip(*map(leaves, batches), strict=True))
+    stacked = on_device(trainer.device, mapped(batches[0], lambda _: next(columns)))
+    module = _Loss(trainer, objective)
+    values = {id(item): item.detach() for item in trainable(trainer)}
+    # Each place once: functional_call does not restore a layer that has two names.
+    places = {
+        name: id(item)
+        for path, layer in module.named_modules()
+        for name, item in layer.named_parameters(path, recurse=False, remove_duplicate=False)
+        if item.requires_grad
+    }
+
+    def loss_of(given: Mapping[int, Any], batch: Any) -> Any:
+        parameters = {name: given[key] for name, key in places.items()}
+        return torch.func.functional_call(module, parameters, (batch,), tie_weights=False)
+
+    each = torch.func.vmap(torch.func.grad_and_value(loss_of, has_aux=True), (None, 0), randomness="different")
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "There is a performance drop")  # vmap loops over this operation
+        found, (losses, weights) = each(values, stacked)
+    if losses.requires_grad:
+        raise TrainerError("the loss uses a reference to a parameter that vmap cannot replace")
+    return Gradients(torch.cat([found[key].reshape(len(batches), -1) for key in values], dim=1).double(), weights)
+
+
+class _Loss(torch.nn.Module):  # type: ignore[misc, unused-ignore]
+    def __init__(self, trainer: TorchTrainer, objective: Objective) -> None:
+        super().__init__()
+        self.model = trainer.model
+        self.forward = lambda batch: objective.loss(trainer, batch)
+
+
+def layout(batch: Any) -> str:
+    """Return a text that is equal for batches whose tensors can be stacked."""
+    return repr(mapped(batch, lambda item: (item.shape, item.dtype) if torch.is_tensor(item) else None))
+
+
+def leaves(value: Any) -> Iterator[Any]:
+    """Yield the values in nested tuples, lists and mappings."""
+    if isinstance(value, Mapping | tuple | list):
+        for item in value.values() if isinstance(value, Mapping) else value:
+            yield from leaves(item)
+    else:
+        yield value
+
+
+def mapped(value: Any, change: Callable[[Any], Any]) -> Any:
+    """Return a copy with other `leaves`."""
+    if isinstance(value, Mapping):
+        return {name: mapped(item, change) for name, item in value.items()}
+    if isinstance(value, tuple | list):
+        return getattr(value, "_make", type(value))([mapped(item, change) for item in value])
+    return change(value)
+
+
+def _doubled(value: Any) -> Any:
+    return torch.cat([value, value]) if torch.is_tensor(value) and value.ndim else value

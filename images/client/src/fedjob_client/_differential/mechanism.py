@@ -1,0 +1,74 @@
+"""The steps of DP-SGD: Abadi et al., "Deep Learning with Differential Privacy", arXiv 1607.00133, algorithm 1."""
+
+import math
+from collections.abc import Callable, Iterator
+from typing import Final, TypeAlias
+
+import numpy as np
+
+from fedjob_client.errors import SettingsError
+from fedjob_client.trainer import Array, TrainConfig
+from fedjob_protocol._privacy.accountant import record_steps
+from fedjob_protocol._privacy.noise import SecretRandom, discrete_gaussian, grid_sensitivity
+from fedjob_protocol._privacy.settings import Differential
+
+GRID_BITS: Final = 24
+"""The grid has 2^24 steps per clipNorm, so its precision does not depend on that."""
+
+ClippedSum: TypeAlias = Callable[[Array, float], Array]
+"""Returns the sum of the gradients of some rows as one float64 vector, each clipped to a norm. There may be no rows."""
+
+
+def clipping_factors(squared_norms: Array, limit: float) -> Array:
+    """Return the factor for each example's gradient; 0 if its norm is not finite."""
+    return np.where(np.isfinite(squared_norms), limit / np.maximum(np.sqrt(squared_norms), limit), 0.0)
+
+
+def poisson_batch(examples: int, rate: float, source: SecretRandom) -> Array:
+    """Return rows that are each chosen with a probability. Drawing the gaps between them takes no time per row."""
+    if rate >= 1:
+        return np.arange(examples)
+    parts, last = [], -1.0
+    while last < examples:
+        gaps = np.floor(np.log1p(-source.uniform(math.ceil(examples * rate) + 16)) / math.log1p(-rate)) + 1
+        parts.append(last + np.cumsum(gaps))
+        last = parts[-1][-1]
+    rows = np.concatenate(parts)
+    return rows[rows < examples].astype(np.int64)
+
+
+class Mechanism:
+    """The batches and the noise of one training. Neither follows from the seed, which the server knows."""
+
+    def __init__(self, settings: Differential, examples: int, config: TrainConfig) -> None:
+        if config.local_steps:  # the operator refuses it too, but a site does not rely on that
+            raise SettingsError("training.localSteps: differential privacy for records needs whole epochs; use epochs")
+        self._settings, self._examples, self._config = settings, examples, config
+        self.sampling_rate, self.steps = record_steps(examples, config.batch_size, config.epochs)
+        self.clip_norm = settings.clip_norm
+        self._source = SecretRandom()
+        # Adding n gradients in float64 is off by less than n² 2^-53 of their norm, with an example and without it.
+        most = min(examples, 2 * config.batch_size + 1000)  # a larger batch has a probability below 1e-140
+        self._limit = settings.clip_norm / (1 + most**2 * 2.0**-52)
+
+    def gradients(self, clipped_sum: ClippedSum) -> Iterator[Array]:
+        """Yield the noisy mean gradient of each step, and report the epochs without metrics."""
+        config = self._config
+        for epoch in range(1, config.epochs + 1):
+            for _ in range(self.steps // config.epochs):
+                config.check_cancelled()
+                rows = poisson_batch(self._examples, self.sampling_rate, self._source)
+                yield self._noisy_mean(clipped_sum(rows, self._limit))
+            config.on_epoch(epoch, {})
+
+    def variance(self, bound: float) -> float:
+        """Return the largest variance of a noisy mean of values up to ``bound``, both in units of ``clipNorm``."""
+        size = min(self._config.batch_size, self._examples)
+        return (self._settings.noise_multiplier / size) ** 2 + (1 - self.sampling_rate) * bound**2 / size
+
+    def _noisy_mean(self, total: Array) -> Array:
+        unit = math.ldexp(self._settings.clip_norm, -GRID_BITS)
+        sigma = self._settings.noise_multiplier * grid_sensitivity(1.0, GRID_BITS, total.size)
+        noisy = np.rint(total / unit).astype(np.int64) + discrete_gaussian(sigma, total.size, self._source)
+        # The true size of the batch is secret.
+        return np.asarray(noisy * (unit / min(self._config.batch_size, self._examples)))

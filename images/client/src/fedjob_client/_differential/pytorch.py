@@ -1,0 +1,193 @@
+"""Train a `TorchTrainer` with differential privacy for records."""
+
+import copy
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence, Sized
+from contextlib import contextmanager
+from functools import partial
+from typing import Any, Final
+
+import numpy as np
+import torch
+from torch.utils.data import DataLoader, IterableDataset, RandomSampler, SequentialSampler
+
+from fedjob_client._differential.class_weights import warn_of_clipping
+from fedjob_client._differential.comparison import Method
+from fedjob_client._differential.denominators import SHARE, Denominators
+from fedjob_client._differential.errors import UnsupportedError
+from fedjob_client._differential.failures import attempt
+from fedjob_client._differential.gradients import Gradients, Objective, layout, single, trainable, vectorized
+from fedjob_client._differential.mechanism import Mechanism, clipping_factors
+from fedjob_client.randomness import mark_private
+from fedjob_client.torch._tensors import Fingerprint, fingerprint
+from fedjob_client.torch._trainer import TorchTrainer
+from fedjob_client.trainer import Array, Metrics, Params, TrainConfig, Update
+
+MAX_VALUES: Final = 1 << 24
+"""Values of the gradients that are in memory at a time, unless one example has more."""
+MAX_ROWS: Final = 256
+
+_log = logging.getLogger(__name__)
+
+
+def refusal(trainer: TorchTrainer, problem: str) -> UnsupportedError:
+    """Return the error for a trainer that noise cannot protect."""
+    return UnsupportedError(f"privacy.differential: with unit Record, {type(trainer).__name__} is refused: {problem}")
+
+
+class Examples:
+    """The training examples of a trainer by their number, and their gradients.
+
+    Args:
+        trainer: The trainer.
+        method: The result of its checks. Without it, each example has the trainer's loss for a batch of one.
+        batch_size: Expected size of a batch.
+
+    Raises:
+        UnsupportedError: Its loader chooses the examples itself.
+    """
+
+    def __init__(self, trainer: TorchTrainer, method: Method | None = None, batch_size: int = 1) -> None:
+        self._trainer, self._method, self._batch_size = trainer, method or Method(), batch_size
+        self.parameters = trainable(trainer)
+        self.size = sum(item.numel() for item in self.parameters)
+        self.has_failures = False
+        self.loader: Any = None
+        self._denominators = self._method.denominators.setdefault(
+            trainer.context.index, Denominators(self._method.guesses)
+        )
+        self.count = 0
+        if trainer.num_examples == 0:  # such a loader cannot be created
+            return
+        self.loader = loader = trainer.make_loader("train", 1, torch.Generator())
+        if not (
+            isinstance(loader, DataLoader)
+            and isinstance(loader.dataset, Sized)
+            and not isinstance(loader.dataset, IterableDataset)
+            and type(loader.sampler) in {RandomSampler, SequentialSampler}
+            and loader.batch_size is not None
+        ):
+            problem = "fedjob has to draw the batches; return DataLoader(dataset, batch_size) from make_loader"
+            raise refusal(trainer, f"{problem}, with a data set that has a length, and without a sampler")
+        self.count = len(loader.dataset)
+        self._batch_size = min(batch_size, self.count)
+
+    @contextmanager
+    def hooked(self) -> Iterator[None]:
+        """Run a compiled module as plain Python for a while, so that we can take part in its passes."""
+        with torch.compiler.set_stance("force_eager"):
+            yield
+
+    def gradients(self, rows: Sequence[int]) -> Any:
+        """Return one row of float64 for each example. Call it while the module is `hooked`."""
+        return torch.cat([single(self._trainer, self._objective, self.batch(row)).values for row in rows])
+
+    def batch(self, row: int) -> Any:
+        """Return an example as a batch of its own."""
+        return self.loader.collate_fn([self.loader.dataset[row]])
+
+    def clipped_sum(self, rows: Array, limit: float) -> Array:
+        """Implement `fedjob_client._differential.mechanism.ClippedSum`. The examples' weights follow the gradient."""
+        total, step = np.zeros(self.size + len(self._method.guesses)), min(max(MAX_VALUES // self.size, 1), MAX_ROWS)
+        for begin in range(0, len(rows), step):
+            for values, weights in self._usable(rows[begin : begin + step].tolist()):
+                encoded = self._denominators.encoded(weights.cpu().double().numpy())
+                squares = (torch.linalg.vector_norm(values, dim=1).cpu().numpy() / self._scale) ** 2
+                factors = clipping_factors(squares / (1 - (encoded**2).sum(axis=1)), limit) / self._scale
+                total[: self.size] += (values.new_tensor(factors) @ values.nan_to_num_(0.0, 0.0, 0.0)).cpu().numpy()
+                total[self.size :] += limit * encoded.sum(axis=0)
+        return total
+
+    def noisy_gradients(self, begin: Callable[[int], Mechanism]) -> Iterator[Array]:
+        """Charge a training, and yield the gradient of each step."""
+        self._check_machine()
+        if (least := min(self._method.guesses, default=1)) < 1:
+            warn_of_clipping(1 / least)
+        mechanism = begin(self.count)
+        for mean in mechanism.gradients(self.clipped_sum):
+            self._check_machine()
+            self._denominators.add(mean[self.size :] / mechanism.clip_norm, mechanism.variance(SHARE))
+            yield mean[: self.size] * self._scale
+
+    @property
+    def _objective(self) -> Objective:
+        estimates = self._denominators.estimates()
+        return Objective(reduction=self._method.reduction, batch_size=self._batch_size, denominators=estimates)
+
+    @property
+    def _scale(self) -> float:
+        """Factor that is applied after the noise, so that ``clipNorm`` limits one term of a sum."""
+        return 1 + (self._batch_size - 1) * self._method.growth
+
+    def _check_machine(self) -> None:
+        """Raise any error that a made-up example has too.
+
+        It runs in every step. If it ran only after an error, its failure would tell that an example had one.
+        """
+        if self.count and (examples := list(self._method.examples[:1])):
+            single(self._trainer, self._objective, self.loader.collate_fn(copy.deepcopy(examples)))
+
+    def _usable(self, rows: Sequence[int]) -> Iterator[Gradients]:
+        """Yield the gradients of those examples that raise no error. A failed training would tell of the others."""
+        groups = defaultdict(list)
+        for batch in map(partial(attempt, self.batch), rows):
+            if isinstance(batch, Exception):
+                self.has_failures = True
+            else:
+                groups[layout(batch)].append(batch)
+        for batches in groups.values():
+            yield from self._computed(self._objective, batches)
+
+    def _computed(self, objective: Objective, batches: Sequence[Any]) -> Iterator[Gradients]:
+        found = attempt(vectorized, self._trainer, objective, batches) if self._method.is_vectorized else None
+        if isinstance(found, Gradients):
+            yield found
+        elif len(batches) > 1:  # with vmap again, so that one example does not choose the method of the others
+            del found  # its traceback holds the tensors
+            for half in (batches[::2], batches[1::2]):
+                yield from self._computed(objective, half)
+        elif isinstance(found := attempt(single, self._trainer, objective, batches[0]), Gradients):
+            yield found
+        else:
+            self.has_failures = True
+
+
+def fixed_tensors(model: Any) -> dict[str, Fingerprint]:
+    """Return the fingerprints of the tensors that get no noisy gradient."""
+    tensors = (*model.named_buffers(), *model.named_parameters())
+    return {name: fingerprint(value) for name, value in tensors if not value.requires_grad}
+
+
+def check_unchanged(trainer: TorchTrainer, before: Mapping[str, Fingerprint]) -> None:
+    """Refuse a trainer whose passes have changed one of the `fixed_tensors`."""
+    if fixed_tensors(trainer.model) != before:
+        raise refusal(trainer, "training changes a buffer or a frozen parameter, which gets no noise; remove that")
+
+
+def train_torch(
+    trainer: TorchTrainer,
+    params: Params,
+    config: TrainConfig,
+    begin: Callable[[int], Mechanism],
+    *,
+    method: Method | None = None,
+) -> Update:
+    """Train a module. ``begin`` charges the training for a number of examples, once the settings are checked."""
+
+    def fit(config: TrainConfig) -> tuple[int, Metrics]:
+        examples, before = Examples(trainer, method, config.batch_size), fixed_tensors(trainer.model)
+        optimizer = trainer.make_optimizer(examples.parameters, config)
+        sizes = [item.numel() for item in examples.parameters]
+        with examples.hooked(), np.errstate(invalid="ignore", over="ignore"):
+            for gradient in examples.noisy_gradients(begin):
+                for item, part in zip(examples.parameters, torch.from_numpy(gradient).split(sizes), strict=True):
+                    item.grad = part.reshape(item.shape).to(item)
+                optimizer.step()
+        if examples.has_failures:
+            _log.warning("round %d: examples that raised an error have counted as zero", config.round)
+        check_unchanged(trainer, before)
+        return examples.count, {}
+
+    mark_private("privacy.differential")  # with a known seed, one example would shift the dropout of all later ones
+    return trainer.train_with(fit, params, config)

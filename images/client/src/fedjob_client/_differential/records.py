@@ -1,0 +1,44 @@
+"""A trainer with differential privacy for records, and its updates."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from fedjob_client._differential.mechanism import Mechanism
+from fedjob_client._differential.support import Loop
+from fedjob_client._policy.audit import Proof
+from fedjob_client._training.encoding import EncodedUpdate
+from fedjob_client.trainer import Params, TrainConfig, Update
+from fedjob_protocol._privacy.settings import Differential
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NoisyUpdate(EncodedUpdate):
+    """An update that was charged to the ledgers."""
+
+    proof: Proof
+
+
+def proof_of(update: EncodedUpdate) -> Proof | None:
+    """Return what the audit log says about the noise in an update."""
+    return update.proof if isinstance(update, NoisyUpdate) else None
+
+
+@dataclass(frozen=True, slots=True)
+class NoisyTrainer:
+    """Stands in for the ``train`` of a trainer."""
+
+    loop: Loop
+    settings: Differential
+    charge: Callable[[Mechanism], object]
+    """Called before an example is used."""
+    backend: str = "cpu"
+
+    def train(self, params: Params, config: TrainConfig) -> Update:
+        """Train with noise."""
+
+        def begin(examples: int) -> Mechanism:
+            mechanism = Mechanism(self.settings, examples, config)
+            self.charge(mechanism)
+            return mechanism
+
+        return self.loop(params, config, begin)

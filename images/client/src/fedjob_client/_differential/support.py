@@ -1,0 +1,113 @@
+"""Decide whether the noise covers all that a job's settings and trainer reveal, and choose the loop that adds it."""
+
+import sys
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, TypeAlias
+from weakref import finalize
+
+from fedjob_client._differential.dense import LAYERS, train_dense
+from fedjob_client._differential.errors import UnsupportedError
+from fedjob_client._differential.mechanism import Mechanism
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.trainer import ClientContext, Params, TrainConfig, Trainer, Update, load_trainer, make_trainer
+from fedjob_protocol._privacy.settings import PrivacyUnit
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._tables.summary import TABLE, Outcome
+from fedjob_protocol.config import ClientConfig, Device
+
+RECORDS: Final = "privacy.differential: with unit Record,"
+OWN_FILES: Final = frozenset({"csv", "npz", TABLE})
+"""Data sets that find their classes in the labels, unless they are given."""
+
+Loop: TypeAlias = Callable[[Params, TrainConfig, Callable[[int], Mechanism]], Update]
+"""Trains with noise. It calls its last argument with the number of examples, before it uses one."""
+
+_methods: dict[int, Any] = {}
+"""Results of the checks, by the identity of a trainer."""
+
+
+def check_settings(config: ClientConfig, unit: PrivacyUnit) -> None:
+    """Raise `UnsupportedError` for a job that cannot have differential privacy, whatever the data."""
+    if config.traits.has_site_code:
+        name = config.site_algorithm.name
+        raise UnsupportedError(f"privacy.differential: {name} sends exact sums; use another strategy")
+    has_classes = config.trainer is None and model_traits(config.model.name).outcome is Outcome.CLASSES
+    if unit is PrivacyUnit.RECORD:
+        if config.model.exclude:
+            raise UnsupportedError(f"{RECORDS} personal layers are refused; remove model.exclude")
+        if config.trainer is None:
+            _check_built_in(config)
+        else:
+            has_classes = _torch_class(config.trainer, config.trainer_path).task == "classification"
+    given = config.data.parameters
+    if unit is PrivacyUnit.RECORD and config.data.name == "csv" and given.get("group") is not None:
+        remedy = "keep one row of each patient and remove it, or use Client"
+        raise UnsupportedError(f"{RECORDS} single rows are protected, so data.parameters.group is refused; {remedy}")
+    is_fixed = given.get("classes") not in (None, "Auto") or (config.data.name == TABLE and given.get("positive"))
+    if has_classes and config.data.name in OWN_FILES and not is_fixed:
+        raise UnsupportedError("privacy.differential: the model would tell the labels; set data.parameters.classes")
+    if "Balanced" in (given.get("classWeights"), given.get("class_weights")):
+        raise UnsupportedError(
+            "privacy.differential: classWeights: Balanced needs exact counts; give the weights as numbers"
+        )
+
+
+def _check_built_in(config: ClientConfig) -> None:
+    if config.model.name not in LAYERS:
+        raise UnsupportedError(
+            f"{RECORDS} the model {config.model.name} is refused; use {', '.join(LAYERS)} or a TorchTrainer"
+        )
+    if config.device is Device.GPU:
+        raise UnsupportedError(f"{RECORDS} the built-in models train on the CPU; set device to Auto or CPU")
+
+
+def _torch_class(reference: str, path: str | None) -> Any:
+    kind: Any = load_trainer(reference, path)
+    module = sys.modules.get("fedjob_client.torch._trainer")
+    if module is None or not isinstance(kind, type) or not issubclass(kind, module.TorchTrainer):
+        raise UnsupportedError(
+            f"{RECORDS} {reference} is refused, because fedjob has to run the loop; use a built-in model, or a "
+            "subclass of fedjob_client.torch.TorchTrainer"
+        )
+    base, methods = module.TorchTrainer, ("fit", "train", "train_with", "init")
+    own = [name for name in methods if getattr(kind, name) is not getattr(base, name)]
+    if own := own + ["adds_proximal_term"] * bool(getattr(kind, "adds_proximal_term", False)):
+        raise UnsupportedError(
+            f"{RECORDS} {reference} is refused, because fedjob has to run the loop; remove its {' and '.join(own)}"
+        )
+    return kind
+
+
+def loop_for(config: ClientConfig, context: ClientContext, trainer: Trainer) -> Loop:
+    """Return the loop of a job that has passed `check_settings`. The trainer of a table has to be prepared.
+
+    Raises:
+        UnsupportedError: The trainer's module or loader cannot be protected.
+    """
+    if isinstance(trainer, TableTrainer):
+        context = replace(context, dataset=trainer.dataset, preparation=trainer.preparation)
+        trainer = trainer.prepared
+    if isinstance(trainer, BuiltinTrainer):
+        trainer.stay_on_cpu("differential privacy for records works on the CPU only")
+        return partial(train_dense, config.model.name, trainer)
+    return _torch_loop(context, trainer)
+
+
+def _torch_loop(context: ClientContext, trainer: Any) -> Loop:
+    # Imported here, because PyTorch is optional.
+    from fedjob_client._differential import pytorch, pytorch_checks  # noqa: PLC0415
+
+    if id(trainer) not in _methods:
+        pytorch_checks.check_module(trainer)
+        make: Any = partial(make_trainer, type(trainer))
+        # A client with few examples cannot run all experiments for the others of its host.
+        name = ("independence", min(trainer.num_examples or 0, pytorch_checks.PROBED + 1))
+        method = context.once(name, partial(pytorch_checks.check_independence, context, make))
+        if not method.examples and pytorch.Examples(trainer).count:
+            raise pytorch.refusal(trainer, "make_loader selects examples by their values; select them in the file")
+        _methods[id(trainer)] = method
+        finalize(trainer, _methods.pop, id(trainer), None)
+    return partial(pytorch.train_torch, trainer, method=_methods[id(trainer)])

@@ -1,0 +1,26 @@
+"""Hold a model of tables to the columns and classes that the site has fixed.
+
+The server writes the preparation into the model. If it could name any class or column, the errors of the client would
+tell it which of them occur in the rows.
+"""
+
+from fedjob_client._policy.records import record_demand
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client.errors import RefusedError
+from fedjob_client.trainer import Trainer
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import NO, YES
+from fedjob_protocol.config import ClientConfig
+
+
+def check_preparation(config: ClientConfig, trainer: Trainer, preparation: Preparation | None) -> None:
+    """Raise `RefusedError` if a site with ``require.recordPrivacy`` has not listed a column or a class."""
+    demand = record_demand(config)
+    if demand is None or preparation is None or not isinstance(trainer, TableTrainer):
+        return
+    for feature in preparation.features:
+        demand.check_column(feature.key, is_category=feature.levels is not None)
+    design = trainer.site.design
+    classes = design.classes if design.positive is None else (NO, YES)
+    if set(preparation.classes) != set(classes or ()):
+        raise RefusedError(f"require.recordPrivacy: the model has other classes than the site lists for {demand.data}")

@@ -1,0 +1,158 @@
+"""Find a site's verdict on a job, from its policy, keys, approvals and member. It reads no row, and stores nothing."""
+
+from dataclasses import dataclass, replace
+
+from fedjob_client._federation.approval.protection import protection
+from fedjob_client._federation.approval.records import JobRecord, JobStore, Scope
+from fedjob_client._federation.trust import KeyTrust
+from fedjob_client._policy.admission import check_epochs, check_steps, permitted
+from fedjob_client._policy.data_files import data_version, is_absent_path
+from fedjob_client._policy.job_columns import visible_columns
+from fedjob_client._policy.job_policy import check_takes_code, under_mandate
+from fedjob_client._policy.mandate import Mandate
+from fedjob_client._policy.member_refusal import read_refusal, refusal_basis
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client.errors import ClientError, RefusedError
+from fedjob_protocol._federation.catalogue import ApprovalMode
+from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._federation.jobs import Verdict
+from fedjob_protocol._privacy.secure_api import digest_of
+from fedjob_protocol._runtime.process import utc_now
+from fedjob_workloads._finetuning.policy import base_in_words, listed_base, tuned_data_set
+
+
+@dataclass(frozen=True, slots=True)
+class Assessment:
+    """A verdict, and its reason as the hub may read it."""
+
+    verdict: Verdict
+    message: str = ""
+    terms: Mandate | None = None
+    """Set if the policy allows the job. Only with the verdict ``Approved`` may a member get them."""
+
+
+def subject_of(analysis: JobScope) -> str:
+    """Return the digest of what makes a job the same, so that a hub cannot reuse its old keys for another study."""
+    config = analysis.config.model_copy(update={"epochs": None, "local_steps": None, "training": None})
+    return digest_of("subject", config, analysis.sites, analysis.code)
+
+
+def assess(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyTrust) -> Assessment:
+    """Return the site's present answer."""
+    if record.rejection is not None:
+        return Assessment(Verdict.REJECTED, record.rejection)
+    if not record.is_open:
+        return final_verdict(store, record)
+    consent = _consent(store, record, policy, trust)
+    if consent.verdict is not Verdict.APPROVED or consent.terms is None:
+        return consent
+    obstacle = _absent_file(policy, consent.terms) or _member_refusal(policy, consent.terms)
+    return Assessment(Verdict.REFUSED, obstacle) if obstacle else consent
+
+
+def final_verdict(store: JobStore, record: JobRecord) -> Assessment:
+    """Return the answer to a job that has ended. Later policies and keys do not change it."""
+    notice = record.notice
+    if record.rejection is not None:
+        return Assessment(Verdict.REJECTED, record.rejection)
+    folder = store.folder.job_folder(notice.uid)
+    if record.approval and (refusal := read_refusal(folder)):
+        return Assessment(Verdict.REFUSED, refusal.message)
+    last = store.last_decision(notice.uid)
+    if last and last.verdict is Verdict.REFUSED and last.analysis == notice.analysis:
+        return Assessment(Verdict.REFUSED, last.message)
+    return Assessment(Verdict.APPROVED if record.approval else Verdict.AWAITING_APPROVAL)
+
+
+def _absent_file(policy: SitePolicy, terms: Mandate) -> str | None:
+    """Return which of a job's files is absent, without its path."""
+    config = terms.config
+    remedy = "the site has to restore it, or correct the path in its policy"
+    entry = policy.data.get(config.data.name)
+    if entry and is_absent_path(entry.path):
+        return f"data: {config.data.name} is unavailable, since its file is absent; {remedy}"
+    if tuned_data_set(config) and is_absent_path(listed_base(policy, config.model).folder):
+        return f"bases: the site's copy of {base_in_words(config.model)} is absent; {remedy}"
+    return None
+
+
+def _member_refusal(policy: SitePolicy, terms: Mandate) -> str | None:
+    """Return why a job's member has refused it, unless it is to be tried again."""
+    if (refusal := read_refusal(terms.folder)) is None:
+        return None
+    basis = refusal_basis(terms, data_version(policy, terms.config.data.name))
+    return refusal.message if refusal.holds(basis, utc_now()) else None
+
+
+def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyTrust) -> Assessment:
+    """Return the answer of the policy and the site's people to an open job."""
+    approval = record.approval
+    by_person = approval is not None and approval.by_person
+    found = if_approved(store, record, policy, trust, approval if by_person or record.start else None)
+    if found.terms is None or by_person:
+        return found
+    if found.terms.analysis.code is None and policy.approval is ApprovalMode.POLICY:
+        return found
+    if record.approvals and not approval:
+        why = "the analysis has changed since its approval"
+    elif record.expired:
+        why = "the job has ended at this site before, and its approval with it"
+    elif found.terms.analysis.code:
+        why = "a person has to approve its code"
+    else:
+        why = ""
+    return replace(found, verdict=Verdict.AWAITING_APPROVAL, message=why)
+
+
+def if_approved(
+    store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyTrust, scope: Scope | None = None
+) -> Assessment:
+    """Return the answer under an approval; by default under a new one, for the columns that are offered now."""
+    notice, start, site = record.notice, record.start, store.folder.site
+    try:
+        analysis = _verified(store, record, policy)
+        pinned = start.keys if start and start.subject == subject_of(analysis) else None
+        keys = protection(analysis, policy.require, trust, notice.keys, pinned)
+    except RefusedError as error:
+        return Assessment(Verdict.REFUSED, str(error))
+    if analysis.code and not store.has_code(notice.uid, analysis.code):
+        return Assessment(Verdict.AWAITING_APPROVAL, "the site has not received the code with the job's digest")
+    terms = Mandate(
+        site=site,
+        analysis=analysis,
+        folder=store.folder.job_folder(notice.uid),
+        rule=keys.rule,
+        columns=scope.columns if scope else None,
+        waives_secure_sums=keys.waives_secure_sums,
+        policy=digest_of("policy", policy),
+    )
+    try:
+        check_epochs(policy, analysis.training.epochs)
+        check_steps(policy, analysis.training.local_steps)
+        data = permitted(under_mandate(policy, terms), terms.config).data
+    except ClientError as error:
+        return Assessment(Verdict.REFUSED, str(error))
+    terms = terms if scope else terms.model_copy(update={"columns": visible_columns(data)})
+    return Assessment(Verdict.AWAITING_KEYS if keys.awaited else Verdict.APPROVED, keys.awaited or "", terms)
+
+
+def _verified(store: JobStore, record: JobRecord, policy: SitePolicy) -> JobScope:
+    notice, enrolment = record.notice, store.folder.enrolment()
+    if record.clash:
+        raise RefusedError(f"job: it would replace the files of the job {record.clash} at the site; create it anew")
+    if (analysis := store.analysis(notice.uid, notice.analysis)) is None:
+        found = "the site has received none with the announced digest"
+        raise RefusedError(f"analysis: {found}; if that lasts, use the same version at hub and site")
+    if enrolment.site not in analysis.sites or len({*analysis.sites}) < len(analysis.sites):
+        raise RefusedError(f"analysis: it must list {enrolment.site}, and no site twice; correct external.members")
+    if analysis.config.job_name != notice.name:  # the audit log must name the job as the person has seen it
+        raise RefusedError("analysis: it belongs to a job with another name; create the job anew")
+    tried, rate = analysis.config.training, {"learning_rate": analysis.training.learning_rate}
+    if tried and tried.model_copy(update=rate) != analysis.training:  # the person sees only the latter
+        raise RefusedError("analysis: it has two different settings of the training; create the job anew")
+    if (rule := policy.require.federation_rule) and rule.federation != enrolment.hub.federation:
+        found = f"it names another federation than {enrolment.hub.federation}"
+        raise RefusedError(f"require.secureAggregation: {found}; correct the site's policy")
+    if analysis.code:
+        check_takes_code(policy)
+    return analysis

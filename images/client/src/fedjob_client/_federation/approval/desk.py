@@ -1,0 +1,178 @@
+"""The agent's side of approval: store what the hub announces, and say which jobs may run."""
+
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from fedjob_client._federation.approval.assessment import Assessment, assess, final_verdict, subject_of
+from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Start
+from fedjob_client._federation.folder import AgentFolder
+from fedjob_client._federation.results import has_any_result, has_results
+from fedjob_client._federation.trust import KeyTrust
+from fedjob_client._policy.mandate import Mandate, state_name
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client.errors import RefusedError
+from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._federation.jobs import Decision, Verdict
+from fedjob_protocol._federation.site_api import JobNotice
+from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES, digest_of
+from fedjob_protocol.wire import MAX_MESSAGE
+
+KEPT_STATES: Final = 3
+"""Ended jobs whose trainers' states and personal layers are kept."""
+
+
+class Desk:
+    """Decides on jobs. Methods raise `SettingsError` if the site's folder cannot be used."""
+
+    def __init__(self, folder: AgentFolder) -> None:
+        self._folder, self._store = folder, JobStore(folder)
+        self._mismatched: dict[str, JobNotice] = {}
+
+    def lacks_analysis(self, notice: JobNotice) -> bool:
+        """Return whether a job's analysis has to be fetched. A wrong one is refused until the notice changes."""
+        if self._mismatched.get(notice.uid) == notice:
+            return False
+        try:
+            return self._store.analysis(notice.uid, notice.analysis) is None
+        except RefusedError:  # it is there, and waits for an upgrade
+            return False
+
+    def receive(self, notice: JobNotice, analysis: bytes | None) -> None:
+        """Store the news about a job, and its analysis if that was fetched."""
+        with self._store.changing(notice.uid) as old:
+            if old and old.notice.uid != notice.uid:
+                return
+            record = self._updated(old, notice)
+            if record.is_open and old and self._has_ended(old):
+                record = self._updated(self._next_run(old), notice)
+            if analysis is not None:
+                self._store.keep_analysis(record, analysis)
+                self._mismatched.pop(notice.uid, None)
+                if self.lacks_analysis(notice):
+                    self._mismatched[notice.uid] = notice
+            if record != old:
+                self._store.write(record)
+            if old and old.is_open and not record.is_open:
+                self._tidy(record)
+
+    def lacks_code(self, notice: JobNotice, policy: SitePolicy) -> bool:
+        """Return whether a job's code may be fetched, and has to be."""
+        analysis = self._analysis(notice) if policy.code == "Ask" else None
+        return bool(analysis and analysis.code and not self._store.has_code(notice.uid, analysis.code))
+
+    def receive_code(self, notice: JobNotice, archive: bytes) -> None:
+        """Store a job's code; raise `RefusedError` unless its analysis names this archive."""
+        analysis = self._analysis(notice)
+        if analysis is None or len(archive) > MAX_ARCHIVE_BYTES or digest_of(archive) != analysis.code:
+            raise RefusedError("code: the archive is too large, or not the one in the analysis; submit the job again")
+        self._store.keep_code(notice.uid, archive)
+
+    def decide(self, notice: JobNotice, policy: SitePolicy, trust: KeyTrust) -> tuple[Decision, Mandate | None]:
+        """Return the site's answer, and for an approved job that has not ended the terms of its member."""
+        with self._store.changing(notice.uid) as old:
+            record = self._updated(old, notice)
+            if record.is_open and old and not record.clash and self._has_ended(old):
+                # Only `receive` reopens a job: this notice may be older than the stored end.
+                found = final_verdict(self._store, old)
+            else:
+                found = assess(self._store, record, policy, trust)
+            terms, approval = found.terms if found.verdict is Verdict.APPROVED else None, record.approval
+            if terms and (approval is None or approval.columns != terms.columns):
+                by_policy = Approval(analysis=notice.analysis, columns=terms.columns, at=utc_now(), by_person=False)
+                self._store.write(record.with_approval(by_policy))
+        return self._decision(record, found), terms
+
+    def conclude(self, notice: JobNotice) -> Decision | None:
+        """Return the site's answer to a job that has ended; ``None`` unless the site had approved it."""
+        if not self.was_approved(notice):
+            return None
+        record = self._updated(self._store.read(notice.uid), notice)
+        return self._decision(record, final_verdict(self._store, record))
+
+    def results_folder(self, notice: JobNotice) -> Path:
+        """Return the folder for the results of a job's current run."""
+        return self._store.results_folder(self._updated(self._store.read(notice.uid), notice))
+
+    def started(self, notice: JobNotice) -> None:
+        """Pin the list of keys of an approved job, before its member starts."""
+        with self._store.changing(notice.uid) as record:
+            if record is None or (analysis := self._analysis(notice)) is None:
+                return
+            start = Start(keys=notice.keys, subject=subject_of(analysis), state=state_name(analysis.config))
+            if record.start is None or record.start.subject != start.subject:
+                self._store.write(record.model_copy(update={"start": start}))
+
+    def was_approved(self, notice: JobNotice) -> bool:
+        """Return whether the site has approved a job's analysis, and not withdrawn that."""
+        record = self._store.read(notice.uid)
+        return record is not None and self._updated(record, notice).approval is not None
+
+    def was_read(self, uid: str) -> bool:
+        """Return whether a person has read or rejected a job. Further jobs must not make the site forget that."""
+        record = self._store.read(uid)
+        return record is not None and (record.shown is not None or record.rejection is not None)
+
+    def _decision(self, record: JobRecord, assessment: Assessment) -> Decision:
+        notice = record.notice
+        return Decision(
+            verdict=assessment.verdict,
+            analysis=notice.analysis,
+            keys=notice.keys,
+            message=assessment.message[:MAX_MESSAGE],
+            has_results=not record.clash and has_results(notice, self._store.results_folder(record)),
+        )
+
+    def _has_ended(self, record: JobRecord) -> bool:
+        """Return whether a job's current run has ended. After version 0.3.0, only its results may show that."""
+        return not record.is_open or self._has_any_result(record)
+
+    def _has_any_result(self, record: JobRecord) -> bool:
+        return not record.clash and has_any_result(self._store.results_folder(record))
+
+    def _next_run(self, ended: JobRecord) -> JobRecord:
+        """Return the record of a job that is announced after its end: without approvals, and without results."""
+        earlier_runs = ended.earlier_runs
+        if self._has_any_result(ended):
+            self._keep_own_models(ended)
+            earlier_runs += (ended.notice.analysis,)
+        expired = ended.approval or ended.expired
+        return ended.model_copy(update={"approvals": (), "expired": expired, "earlier_runs": earlier_runs})
+
+    def _keep_own_models(self, ended: JobRecord) -> None:
+        """Copy the personal layers and the model that the site has trained alone, which the next run replaces."""
+        analysis = self._analysis(ended.notice)
+        if analysis is None or not (analysis.config.model.exclude or analysis.config.baseline):
+            return
+        target = self._store.earlier_state(ended.notice.uid, ended.run)
+        for client in (self._folder.state_dir / state_name(analysis.config)).glob("client-*/"):
+            shutil.copytree(client, target / client.name, dirs_exist_ok=True)
+
+    def _analysis(self, notice: JobNotice) -> JobScope | None:
+        with suppress(RefusedError):
+            return self._store.analysis(notice.uid, notice.analysis)
+        return None
+
+    def _updated(self, old: JobRecord | None, notice: JobNotice) -> JobRecord:
+        notice = notice.model_copy(update={"member_pass": None})
+        if old and old.notice.uid != notice.uid:  # the file system ignores letter case
+            return JobRecord(notice=notice, clash=old.notice.uid)
+        if old and old.notice.name == notice.name:
+            return old.model_copy(update={"notice": notice})
+        others = (each.notice for each in self._store.all()[0] if each.notice.uid != notice.uid and not each.clash)
+        places = {self._folder.results_folder(each).name.lower(): each.uid for each in others}
+        clash = places.get(self._folder.results_folder(notice).name.lower())
+        if old is None:
+            return JobRecord(notice=notice, clash=clash)
+        return old.model_copy(update={"notice": notice, "clash": clash, "approvals": (), "start": None})
+
+    def _tidy(self, ended: JobRecord) -> None:
+        """Delete the states of old jobs, so that a hub cannot fill the disk with them."""
+        records = [*self._store.all()[0], ended]
+        in_use = {state_name(it.config) for each in records if each.is_open and (it := self._analysis(each.notice))}
+        names = dict.fromkeys(each.start.state for each in reversed(records) if each.start and not each.is_open)
+        states = [path for name in names if name not in in_use and (path := self._folder.state_dir / name).is_dir()]
+        for state in states[KEPT_STATES:]:
+            shutil.rmtree(state, ignore_errors=True)

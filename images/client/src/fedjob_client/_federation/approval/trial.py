@@ -1,0 +1,41 @@
+"""Try a job on the site's rows, for its own people. Nothing is sent or stored."""
+
+import os
+from pathlib import Path
+
+from fedjob_client._federation.folder import AgentFolder
+from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.job_policy import JobPolicy, under_mandate
+from fedjob_client._policy.mandate import Mandate
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client.errors import ClientError, explained
+from fedjob_client.settings import prepare_environment
+from fedjob_protocol._privacy.accountant import MAX_TRAININGS
+
+
+def policy_to_check(site: SitePolicy, state_dir: Path) -> SitePolicy:
+    """Return a federation's policy as it would apply once a job is approved and the keys are confirmed."""
+    trust = AgentFolder(state_dir).trust()
+    is_waived = trust.newest is not None and trust.newest.digest in trust.without_secure_sums
+    return JobPolicy.model_construct(**dict(site), waives_secure_sums=is_waived)
+
+
+def findings(policy: SitePolicy, terms: Mandate, state_dir: Path) -> list[str]:
+    """Return the lines of `fedjob-client check` for a job that the policy allows."""
+    analysis = terms.analysis
+    if analysis.code:
+        return ["The job was not tried, since that would run its code."]
+    prepare_environment(os.environ)
+    from fedjob_client._checks.member import disclosures  # noqa: PLC0415 - imports NumPy
+    from fedjob_client._checks.spending import Plan  # noqa: PLC0415
+
+    rounds = min(max(analysis.rounds, 1), MAX_TRAININGS)
+    plan = Plan.model_validate({"rounds": rounds, "training": analysis.training.model_dump()})
+    try:
+        site = under_mandate(policy, terms)
+        return disclosures(site, permitted(site, terms.config), plan, lambda: state_dir)
+    except ClientError as error:
+        return [
+            f"The site would refuse the job: {explained(error)}",
+            "Once the job is approved, the coordinator learns of this refusal.",
+        ]

@@ -1,0 +1,61 @@
+"""Change a site's key, and leave the federation. Both can be repeated after a crash."""
+
+from contextlib import suppress
+
+from fedjob_client._federation.folder import AgentFolder, read_record
+from fedjob_client._federation.key_lists import fetch_keys
+from fedjob_client._federation.link import DismissedError, check_membership, open_link
+from fedjob_client._federation.members import MANDATE_FILE
+from fedjob_client._federation.own_key import OwnKey
+from fedjob_client._federation.transport import HubError
+from fedjob_client._policy.mandate import Mandate
+from fedjob_client.errors import SettingsError
+from fedjob_protocol._federation import routes
+from fedjob_protocol._federation.keys import Succession, succession_statement
+
+
+async def rotate_key(folder: AgentFolder, *, is_forced: bool = False) -> str:
+    """Replace the site's key by one that it signs; return the new public key."""
+    check_membership(folder)
+    if not is_forced:
+        _check_unused(folder)
+    own = OwnKey(folder)
+    async with open_link(folder) as link:
+        await link.connect()  # finishes an earlier change that has reached the hub
+        with folder.locked():
+            old, new = next(iter(own.candidates().values())), own.successor()
+        statement = succession_statement(folder.hub.id, folder.site, old.public, new.public)
+        change = Succession(old=old.public, new=new.public, signature=old.sign(statement), proof=new.sign(statement))
+        folder.audit("federation", told={"event": "rotate", "old": old.public, "new": new.public})
+        await link.send("PUT", routes.KEY_PATH, change)
+        with folder.locked():
+            own.settle(new.public)
+        with suppress(HubError):  # the agent fetches it too
+            await fetch_keys(link)
+    return new.public
+
+
+def _check_unused(folder: AgentFolder) -> None:
+    if folder.policy().require.secure_aggregation is not None:
+        remedy = "add --force, and then list the new key in the policies of all parties"
+        raise SettingsError(f"{folder.policy_file} lists this key in require.secureAggregation.parties; {remedy}")
+    own = {*OwnKey(folder).candidates()}
+    for file in sorted(folder.jobs.glob(f"*/{MANDATE_FILE}")):
+        if (mandate := read_record(file, Mandate)) and mandate.rule and mandate.rule.parties.get(folder.site) in own:
+            found = f"job {file.parent.name[:8]} has not ended, and its secure aggregation needs the current key"
+            raise SettingsError(
+                f"{found}; wait for its end (`{folder.command('jobs')}`), or give up a paused one with --force"
+            )
+
+
+async def leave_federation(folder: AgentFolder) -> None:
+    """Stop the agent, and then tell the hub: withdrawing must not depend on it."""
+    folder.amend(has_left=True)
+    folder.audit("federation", told={"event": "leave"})
+    try:
+        with suppress(DismissedError):  # it knows already
+            async with open_link(folder) as link:
+                await link.send("DELETE", routes.POLL_PATH)
+    except HubError as error:
+        remedy = f"run `{folder.command('leave')}` again later, or ask the coordinator to remove the site"
+        raise HubError(f"this site has left, but the hub does not know it ({error}); {remedy}") from error

@@ -1,0 +1,270 @@
+"""The commands of a site in a federation. Each imports what it needs, since every client starts with this module."""
+
+import asyncio
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Annotated, Final, Literal
+
+from cyclopts import App, Parameter
+
+from fedjob_client._federation.options import AgentOptions, DraftOptions, FolderOptions
+from fedjob_client._federation.service import EXIT_DISMISSED, systemd_unit
+from fedjob_client._federation.terminal import require_consent, say
+from fedjob_client.errors import ClientError, SettingsError
+from fedjob_protocol._runtime.process import log_to_stderr
+from fedjob_protocol._runtime.system import escape_unencodable_output
+from fedjob_protocol.wire import printable
+
+_TYPED: Final = Parameter(allow_config=False)
+"""A forgotten environment variable must not stand for consent."""
+
+
+def add_commands(app: App) -> None:
+    """Add the commands to the client's command line."""
+    for command in (join, keys, confirm, predict, export, compare, rotate, leave, service):
+        app.command(command, help_epilogue="")
+
+
+def join(
+    invitation: Path | None = None,
+    /,
+    *,
+    draft: DraftOptions = DraftOptions(),  # noqa: B008 - frozen
+    yes: Annotated[bool, _TYPED] = False,
+    no_start: Annotated[bool, _TYPED] = False,
+    where: FolderOptions = FolderOptions(),
+    options: AgentOptions = AgentOptions(),  # noqa: B008
+) -> None:
+    """Join a federation and run the site's agent; if the site has joined, only start the agent.
+
+    The agent is the program that receives the federation's jobs and runs the approved ones. The command shows what the
+    site would offer, and asks for your consent before it sends anything. HTTPS_PROXY and NO_PROXY apply. Exit code 4
+    means that the site has left or was removed, or that another agent has its key.
+
+    Args:
+        invitation: Invitation file from the coordinator. A new invitation for the same site replaces a lost or stolen
+            key.
+        draft: The new policy.
+        yes: Give consent without being asked.
+        no_start: Join and exit, for example to run the agent as a service.
+        where: The site's folder.
+        options: The settings of the agent.
+    """
+    from filelock import Timeout
+
+    from fedjob_client._federation.joining import join_federation
+    from fedjob_client._federation.loop import run_agent
+
+    with _reporting(options.log_level):
+        folder = where.find()
+        has_joined, published = join_federation(folder, invitation, draft, options, has_consent=yes)
+        if no_start:
+            say(f"Start the agent with `{folder.command('join')}`, or see `{folder.command('service')}`.")
+            return
+        try:
+            with folder.lock("agent").acquire(timeout=0):
+                asyncio.run(run_agent(folder, published))
+        except Timeout:
+            if not has_joined:
+                raise SettingsError(f"an agent is already running for {folder.state_dir}; one is enough") from None
+            say("The agent that is already running goes on with the new key.")
+
+
+def keys(
+    *,
+    output: Annotated[Literal["text", "json"], Parameter(alias="-o"), _TYPED] = "text",
+    where: FolderOptions = FolderOptions(),
+) -> None:
+    """Show the sites of the federation, and a code to compare with them to verify the public keys.
+
+    Args:
+        output: Output format.
+        where: The site's folder.
+    """
+    from fedjob_client._federation.key_lists import newest_keys, show_keys
+
+    with _reporting():
+        _, report = newest_keys(folder := where.open())
+        if output == "json":
+            say(*report.model_dump_json(indent=2).splitlines())
+        else:
+            show_keys(folder, report)
+
+
+def confirm(
+    code: Annotated[list[str], _TYPED],
+    /,
+    *,
+    without_secure_aggregation: Annotated[bool, _TYPED] = False,
+    where: FolderOptions = FolderOptions(),
+) -> None:
+    """Trust the public keys of the federation's sites.
+
+    First check that `fedjob-client keys` shows the same code at every site.
+
+    Args:
+        code: The code that you have compared with the other sites, with dashes or spaces.
+        without_secure_aggregation: With fewer than three sites: agree to jobs without secure aggregation.
+        where: The site's folder.
+    """
+    from fedjob_client._federation.key_lists import confirm_keys
+
+    with _reporting():
+        confirm_keys(where.open(), "".join(code).strip(), agrees_to_plain_sums=without_secure_aggregation)
+
+
+def predict(
+    job: str, file: Path, /, *, alone: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()
+) -> None:
+    """Apply the model of a complete job to new data, and print CSV. Nothing is sent.
+
+    Args:
+        job: Name of the job, or the first characters of its id.
+        file: Data with this site's column names, units and codes, which are converted as the policy says. The outcome
+            column is not needed.
+        alone: Use the model that this site has trained alone.
+        where: The site's folder.
+    """
+    from fedjob_client._federation.prediction import predictions
+    from fedjob_protocol._storage.prediction_table import write_csv
+
+    with _reporting():
+        rows, notes = predictions(where.open(), job, file, is_alone=alone)
+    sys.stderr.writelines(f"note: {printable(note)}\n" for note in notes)
+    write_csv(rows, sys.stdout)
+
+
+def export(
+    job: str,
+    /,
+    *,
+    file: Annotated[Path, _TYPED],
+    kind: Annotated[
+        Literal["safetensors", "pretrained", "xgboost"], Parameter(name="--format"), _TYPED
+    ] = "safetensors",
+    alone: Annotated[bool, _TYPED] = False,
+    force: Annotated[bool, _TYPED] = False,
+    where: FolderOptions = FolderOptions(),
+) -> None:
+    """Write this site's personal model of a job that has ended.
+
+    The personal model is the job's final model plus the layers that stayed at this site. Nothing leaves the site.
+
+    Args:
+        job: Name of the job, or the first characters of its id.
+        file: File to write; for pretrained, a new folder.
+        kind: File format. pretrained writes a fine-tuned model as a folder for transformers. xgboost writes the
+            trees of a job as JSON for XGBoost, for the columns of this site's file.
+        alone: Write the model that this site has trained alone instead.
+        force: Replace an existing file.
+        where: The site's folder.
+    """
+    from fedjob_client._federation.export import export_own_model, export_trees
+
+    with _reporting():
+        if kind == "xgboost":
+            notes = export_trees(where.find(), job, file, is_alone=alone, force=force)
+            say(f"The trees are in {file}.", *(f"note: {note}" for note in notes))
+            return
+        own = export_own_model(where.find(), job, file, is_alone=alone, as_folder=kind == "pretrained", force=force)
+        say(f"The {own.title} is in {file}.")
+
+
+def compare(
+    job: str,
+    /,
+    *,
+    output: Annotated[Literal["text", "json", "html"], Parameter(alias="-o"), _TYPED] = "text",
+    where: FolderOptions = FolderOptions(),
+) -> None:
+    """Show whether federating has helped this site, in a job with secure aggregation and localBaseline.
+
+    Nothing leaves the site.
+
+    Args:
+        job: Name of the job, or the first characters of its id.
+        output: Output format; html draws the curves.
+        where: The site's folder.
+    """
+    from fedjob_client._baseline.page import as_html
+    from fedjob_client._baseline.reading import as_lines
+    from fedjob_client._federation.comparison import comparison_of
+
+    with _reporting():
+        found = comparison_of(where.find(), job)
+        if output == "text":
+            say(*as_lines(found))
+        else:
+            text = as_html(found) if output == "html" else found.model_dump_json(by_alias=True, indent=2)
+            sys.stdout.write(f"{text}\n")
+
+
+def rotate(*, force: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()) -> None:
+    """Replace this site's key between jobs. For a lost or stolen key, join with a new invitation instead.
+
+    Args:
+        force: Replace the key even if a paused job or the policy still needs the old one.
+        where: The site's folder.
+    """
+    from fedjob_client._federation.changes import rotate_key
+
+    with _reporting(), (folder := where.open()).locked("command"):
+        key = asyncio.run(rotate_key(folder, is_forced=force))
+        say(f"The new key is {key}.", "The old key has signed it, so sites that have confirmed that one accept it.")
+
+
+def leave(*, yes: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()) -> None:
+    """Leave the federation, and stop the site's agent and its jobs.
+
+    Args:
+        yes: Do not ask for confirmation.
+        where: The site's folder.
+    """
+    from fedjob_client._federation.changes import leave_federation
+
+    with _reporting(), (folder := where.open()).locked("command"):
+        name = folder.hub.federation
+        question = f"Jobs that need this site will fail, and returning takes a new invitation. Leave {name}?"
+        require_consent(question, "--yes", is_given=yes or not os.isatty(0))
+        asyncio.run(leave_federation(folder))
+        say(f"{folder.site} has left the federation {name}. Audit log, ledgers and results stay in {folder.state_dir}.")
+
+
+def service(*, where: FolderOptions = FolderOptions()) -> None:
+    """Print a systemd unit that runs the site's agent."""
+    with _reporting():
+        folder = where.open()
+        unit = systemd_unit(
+            folder.state_dir,
+            federation=folder.hub.federation,
+            site=folder.site,
+            user=_owner(folder.enrolment_file),
+            python=sys.executable,
+            environment=os.environ,
+        )
+        say(*unit.splitlines())
+
+
+def _owner(file: Path) -> str:
+    """Under sudo, the current user would be root."""
+    try:
+        return file.owner()
+    except (KeyError, NotImplementedError):
+        return str(file.stat().st_uid)
+
+
+@contextmanager
+def _reporting(level: str = "INFO") -> Iterator[None]:
+    """End the program with one line for an expected error."""
+    from fedjob_client._federation.link import DismissedError
+
+    log_to_stderr(level)
+    escape_unencodable_output()
+    try:
+        yield
+    except (ClientError, OSError) as error:
+        sys.stderr.write(f"fedjob-client: {printable(str(error))}\n")
+        sys.exit(EXIT_DISMISSED if isinstance(error, DismissedError) else 1)

@@ -1,0 +1,157 @@
+"""Turn the hub's notices into decisions and members, and keep the folders of jobs. All of it blocks."""
+
+import logging
+import shutil
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from datetime import timedelta
+from pathlib import Path
+from typing import Final
+
+from fedjob_client._federation.approval.desk import Desk
+from fedjob_client._federation.approval.records import DECISION_FILE
+from fedjob_client._federation.folder import AgentFolder, read_record, write_record
+from fedjob_client._federation.members import LOG_FILE, MANDATE_FILE, Launch
+from fedjob_client._federation.own_key import OwnKey
+from fedjob_client._federation.status_log import StatusLog
+from fedjob_client._federation.transport import route_of
+from fedjob_client._federation.trust import KeyTrust
+from fedjob_client._policy.mandate import STATE_PREFIX, UPDATE_FILE, Mandate, state_name
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_protocol._federation.jobs import Decision, JobState, Verdict
+from fedjob_protocol._federation.routes import MEMBERS_ROOT
+from fedjob_protocol._federation.site_api import MAX_JOBS, JobNotice
+from fedjob_protocol._runtime.process import utc_now
+
+ENDED: Final = frozenset({JobState.COMPLETE, JobState.FAILED})
+UNLISTED_TIME: Final = timedelta(days=90)
+"""A hub lists only the latest jobs, so one that it does not list may be paused for so long."""
+INVALID_POLICY: Final = "the site's policy is not valid; the log of its agent has the cause"
+
+
+@dataclass(frozen=True, slots=True)
+class JobsReview:
+    """What a site does about the jobs of a notice."""
+
+    decisions: dict[str, Decision] = field(default_factory=dict)
+    launches: dict[str, Launch] = field(default_factory=dict)
+    uncollected: list[tuple[JobNotice, Path]] = field(default_factory=list)
+    """Complete jobs whose results it lacks, each with the folder for them."""
+
+
+class SiteJobs:
+    """The jobs at one site."""
+
+    def __init__(self, folder: AgentFolder, desk: Desk) -> None:
+        self._folder = folder
+        self._desk = desk
+        self._status = StatusLog()
+
+    def review(self, jobs: Sequence[JobNotice], policy: SitePolicy | None) -> JobsReview:
+        """Decide on each job; ``policy`` is ``None`` while it is invalid. One job's error spares the others."""
+        review, trust = JobsReview(), self._folder.trust()
+        for job in jobs:
+            with self._status.attempt(f"job {job.name}"):
+                if job.state in ENDED:
+                    self._review_ended(job, review)
+                elif not self._desk.lacks_analysis(job):
+                    self._review_open(job, policy, trust, review)
+        return review
+
+    def tidy(self, jobs: Sequence[JobNotice], running: Collection[str]) -> None:
+        """Delete the unmasked updates of complete jobs, and the folders of old jobs that were neither read nor run."""
+        listed, unused = {job.uid: job.state for job in jobs}, []
+        for path in self._folder.jobs.glob("*/"):
+            if path.name in running or listed.get(path.name, JobState.FAILED) not in ENDED:
+                continue
+            if path.name in listed or path.stat().st_mtime < (utc_now() - UNLISTED_TIME).timestamp():
+                self._close(path, keeps_update=listed.get(path.name) is JobState.FAILED)
+            if path.name not in listed and not any(path.glob(f"{LOG_FILE}*")):
+                unused.append(path)
+        for path in sorted(unused, key=lambda path: path.stat().st_mtime)[:-MAX_JOBS]:
+            if not self._desk.was_read(path.name):
+                shutil.rmtree(path)
+
+    def _close(self, job: Path, *, keeps_update: bool) -> None:
+        """A job that continues the volume of a failed one has to repeat the update of a sealed sum."""
+        if not keeps_update and (mandate := read_record(job / MANDATE_FILE, Mandate)):
+            for file in self._folder.state_dir.glob(f"{state_name(mandate.analysis.config)}/{UPDATE_FILE}*"):
+                file.unlink(missing_ok=True)
+        (job / MANDATE_FILE).unlink(missing_ok=True)
+
+    def _review_open(self, job: JobNotice, policy: SitePolicy | None, trust: KeyTrust, review: JobsReview) -> None:
+        decision, mandate = self._desk.decide(job, policy, trust) if policy else (_refusal(job, INVALID_POLICY), None)
+        review.decisions[job.uid] = self._audited(job, decision)
+        level = logging.WARNING if decision.verdict is Verdict.REFUSED else logging.INFO
+        self._status.tell(job.uid, f"job {job.name} {self._standing(job, decision)}", level)
+        if policy and mandate and job.member_pass and job.state is JobState.ACTIVE:
+            self._folder.check_room()  # each request to a member adds to the audit log
+            self._desk.started(job)
+            review.launches[job.uid] = self._launch(job, job.member_pass, mandate, policy)
+
+    def _review_ended(self, job: JobNotice, review: JobsReview) -> None:
+        if job.uid in self._status:  # not for all old jobs at each start
+            end = "is complete" if job.state is JobState.COMPLETE else "has failed"
+            end += f"; the hub says: {job.message}" if job.state is JobState.FAILED and job.message else ""
+            self._status.tell(job.uid, f"job {job.name} {end}")
+        if (decision := self._desk.conclude(job)) is None:
+            return
+        if decision.has_results or decision.verdict is Verdict.REFUSED:
+            review.decisions[job.uid] = self._audited(job, decision)
+        if job.state is JobState.COMPLETE and not decision.has_results:
+            review.uncollected.append((job, self._desk.results_folder(job)))
+
+    def _audited(self, job: JobNotice, decision: Decision) -> Decision:
+        file = self._folder.job_folder(job.uid) / DECISION_FILE
+        if not file.exists() or file.read_bytes().strip() != decision.model_dump_json(by_alias=True).encode():
+            self._folder.check_room()
+            refused = decision.message if decision.verdict is Verdict.REFUSED else None
+            told = decision.model_dump(mode="json", by_alias=True)
+            self._folder.audit("decision", job=job.name, job_uid=job.uid, told=told, refused=refused)
+            write_record(file, decision)
+        return decision
+
+    def _standing(self, job: JobNotice, decision: Decision) -> str:
+        show = self._folder.command(f"show {job.uid[:8]}")  # the name could be anything, and people paste commands
+        match decision.verdict:
+            case Verdict.AWAITING_APPROVAL:
+                return f"waits for your approval; read it with `{show}`, then approve or reject it"
+            case Verdict.AWAITING_KEYS:
+                return f"waits until you confirm the keys of the sites; run `{self._folder.command('keys')}`"
+            case Verdict.APPROVED:
+                return "is paused" if job.state is JobState.PAUSED else "is approved"
+            case Verdict.REJECTED:
+                return "is rejected"
+            case _:
+                return f"is refused: {decision.message} (see `{show}`)"
+
+    def _launch(self, job: JobNotice, member_pass: str, mandate: Mandate, policy: SitePolicy) -> Launch:
+        folder, enrolment = self._folder, self._folder.enrolment()
+        route = route_of(enrolment)
+        given = {
+            "--server-url": route.url + MEMBERS_ROOT.format(job=job.uid),
+            "--site": folder.policy_file,
+            "--state-dir": folder.state_dir,
+            "--device": enrolment.device,
+            "--threads": enrolment.threads,
+        }
+        options = [str(word) for pair in given.items() if pair[1] for word in pair]
+        return Launch(
+            name=job.name,
+            options=(*options, *(["--insecure"] if enrolment.insecure else [])),
+            authorities=route.authorities,
+            member_pass=member_pass,
+            mandate=mandate,
+            policy=policy,
+            key=next(iter(OwnKey(folder).candidates())),
+        )
+
+
+def close_jobs(folder: AgentFolder) -> None:
+    """Delete all files that only unfinished jobs need."""
+    for file in (*folder.state_dir.glob(f"{STATE_PREFIX}*/{UPDATE_FILE}*"), *folder.jobs.glob(f"*/{MANDATE_FILE}")):
+        file.unlink(missing_ok=True)
+
+
+def _refusal(job: JobNotice, message: str) -> Decision:
+    return Decision(verdict=Verdict.REFUSED, analysis=job.analysis, keys=job.keys, message=message)

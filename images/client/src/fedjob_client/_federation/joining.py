@@ -1,0 +1,215 @@
+"""Join a federation: verify the hub, ask for consent, and use the invitation.
+
+The key and the consent are stored before the hub hears of them, so a second try sends the same request.
+"""
+
+import asyncio
+import logging
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from pydantic import Field
+
+from fedjob_client._federation.folder import AgentFolder, Enrolment, read_record, write_record
+from fedjob_client._federation.invitation import fingerprint, read_invitation
+from fedjob_client._federation.key_lists import fetch_keys
+from fedjob_client._federation.link import NOT_ACCEPTED, check_membership, greet, log_in, open_link
+from fedjob_client._federation.loop import publish_offer
+from fedjob_client._federation.offer.draft import consent_lines
+from fedjob_client._federation.offer.snapshot import OfferSnapshot, take_snapshot
+from fedjob_client._federation.options import AgentOptions, DraftOptions
+from fedjob_client._federation.own_key import OwnKey, identity_of, new_secret
+from fedjob_client._federation.policy_options import check_options, drafted
+from fedjob_client._federation.terminal import require_consent, say
+from fedjob_client._federation.transport import HubError, open_session, request, route_of
+from fedjob_client._federation.trust import KeyRecord
+from fedjob_client._policy.policy_file import read_site
+from fedjob_client.errors import SettingsError
+from fedjob_protocol._codes.errors import ErrorCode
+from fedjob_protocol._federation import routes
+from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._federation.keys import join_statement
+from fedjob_protocol._federation.site_api import Invitation, Join
+from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol._storage.durable import write_durably
+from fedjob_protocol.wire import Answer
+
+LOST_FOLDER: Final = (
+    "Warning: {site} has joined this federation before, but {folder} has no record of that. Without its earlier "
+    "state directory, the site has no history of used rows, so it accepts a job that shows single patients when an "
+    "earlier one is subtracted. Its spent privacy budgets and its audit log are missing too. If you can, restore "
+    "that directory or name it with --state-dir, and join then."
+)
+
+_log = logging.getLogger("fedjob_client.agent")
+
+
+class _Joining(Answer):
+    """An invitation that the site has agreed to, and that the hub may have taken."""
+
+    enrolment: Enrolment
+    secret: str = Field(repr=False)
+    key: str = Field(repr=False)
+
+
+def join_federation(
+    folder: AgentFolder, file: Path | None, draft: DraftOptions, options: AgentOptions, *, has_consent: bool
+) -> tuple[bool, OfferSnapshot | None]:
+    """Join unless that is done; return whether an invitation was used, and the offer that was published."""
+    invitation = read_invitation(file) if file else None
+    if invitation is None and not folder.joining_file.exists():
+        folder.enrolment()
+    with folder.locked("command"):
+        joining = read_record(folder.joining_file, _Joining)
+        known = joining.enrolment if joining else read_record(folder.enrolment_file, Enrolment)
+        if invitation and (known is None or fingerprint(invitation) not in known.invitations):
+            joining = _begin(folder, invitation, joining, draft, options, has_consent=has_consent)
+        elif joining:
+            enrolment = _with_options(folder, joining.enrolment, draft, options, has_consent=has_consent)
+            joining = joining.model_copy(update={"enrolment": enrolment})
+        else:
+            check_membership(folder)
+            OwnKey(folder).candidates()
+            _with_options(folder, folder.enrolment(), draft, options, has_consent=has_consent)
+            folder.amend(**options.given())
+            return False, None
+        # Made first, so that the catalogue is whole as soon as the last site has joined.
+        policy = folder.policy(joining.enrolment)
+        snapshot = take_snapshot(policy, folder.state_dir)
+        write_record(folder.joining_file, joining)
+        asyncio.run(_finish(folder, joining))
+    is_published = asyncio.run(_introduce(folder, snapshot.offer))
+    say(f"{folder.site} has joined the federation {folder.hub.federation}.")
+    return True, snapshot if is_published else None
+
+
+def _with_options(
+    folder: AgentFolder, known: Enrolment, draft: DraftOptions, options: AgentOptions, *, has_consent: bool
+) -> Enrolment:
+    """Check the options of a later start. Another policy than before needs consent."""
+    enrolment = known.model_copy(update=options.given())
+    route_of(enrolment)
+    file = folder.policy_file_of(enrolment)
+    if file.resolve() != folder.policy_file_of(known).resolve() or (draft.data and not file.exists()):
+        _agree(folder, enrolment, draft, "Use this policy?", has_consent=has_consent)
+    elif draft != DraftOptions():
+        check_options(draft, folder.policy(enrolment), file)
+    return enrolment
+
+
+def _begin(
+    folder: AgentFolder,
+    invitation: Invitation,
+    unfinished: _Joining | None,
+    draft: DraftOptions,
+    options: AgentOptions,
+    *,
+    has_consent: bool,
+) -> _Joining:
+    known, own = read_record(folder.enrolment_file, Enrolment), OwnKey(folder)
+    _check_invitation(folder, invitation, known or (unfinished.enrolment if unfinished else None))
+    adopted = None if known else own.secret()
+    if known is None and adopted is None and own.file.exists():
+        raise SettingsError(f"{own.file} is damaged; restore it, or delete it to join with a new key")
+    public = identity_of(adopted).public if adopted else None
+    base = known or Enrolment(site=invitation.site, hub=invitation.hub, adopted_key=public)
+    fields = {"hub": invitation.hub, "invitations": (*base.invitations, fingerprint(invitation)), "has_left": False}
+    enrolment = asyncio.run(_verified(base.model_copy(update=fields | options.given())))
+    hub = enrolment.hub
+    say(f"This invitation lets the site {enrolment.site} join the federation {hub.federation} at {hub.url}.")
+    if known:
+        say("The site has joined before. It gets a new key, so all sites have to confirm a new code.")
+    elif invitation.has_joined_before:
+        say(LOST_FOLDER.format(site=enrolment.site, folder=folder.state_dir))
+    if known and (known.hub.id, known.hub.key) != (hub.id, hub.key):
+        say("The hub has another key than before. Go on only if your coordinator has told you so, as by phone.")
+    _agree(folder, enrolment, draft, "Join on these terms?", has_consent=has_consent)
+    key = unfinished.key if unfinished else adopted or new_secret()
+    return _Joining(enrolment=enrolment, secret=invitation.secret, key=key)
+
+
+def _check_invitation(folder: AgentFolder, invitation: Invitation, known: Enrolment | None) -> None:
+    hub = invitation.hub
+    if known:
+        # A hub that was set up anew has another id, but its old address.
+        is_same_hub = known.hub.id == hub.id or known.hub.url == hub.url or known.has_left
+        if (known.site, known.hub.federation) != (invitation.site, hub.federation) or not is_same_hub:
+            raise SettingsError(
+                f"{folder.state_dir} belongs to the site {known.site} of {known.hub.federation} at {known.hub.url}, "
+                f"but the invitation is for {invitation.site} of {hub.federation} at {hub.url}; "
+                "name another folder with --state-dir"
+            )
+    if invitation.expires_at < utc_now():
+        remedy = "ask the coordinator for a new one" + (", or start without it to keep the old key" if known else "")
+        raise SettingsError(f"the invitation has expired on {invitation.expires_at:%Y-%m-%d}; {remedy}")
+
+
+async def _verified(enrolment: Enrolment) -> Enrolment:
+    async with open_session() as session:
+        return (await greet(session, enrolment))[0]
+
+
+def _agree(folder: AgentFolder, enrolment: Enrolment, draft: DraftOptions, question: str, *, has_consent: bool) -> None:
+    """Show what the policy offers, and ask; then store it if it is new."""
+    file, text = folder.policy_file_of(enrolment), None
+    if file.exists():
+        is_in_use = folder.enrolment_file.exists() and file == folder.policy_file
+        if not is_in_use:
+            read_site(file)  # refuses a mistyped path
+        check_options(draft, policy := folder.policy(enrolment), file)
+        lines = consent_lines(policy, folder.state_dir)
+    else:
+        new = drafted(draft, enrolment.hub.federation, file)
+        text, lines = new.text, new.consent
+    say("", *lines, "", f"The policy {'is' if text is None else 'will be'} in {file}. You can edit it at any time.")
+    require_consent(question, "--yes", is_given=has_consent)
+    if text is not None:
+        if file.exists() or file.is_symlink():
+            raise SettingsError(f"{file} exists, and is never overwritten; check it, and run this command again")
+        write_durably(file, [text.encode()])
+
+
+async def _finish(folder: AgentFolder, joining: _Joining) -> None:
+    key = identity_of(joining.key)
+    async with open_session() as session:
+        enrolment, _ = await greet(session, joining.enrolment)
+        hub, site = enrolment.hub, enrolment.site
+        signature = key.sign(join_statement(hub.id, site, joining.secret))
+        message = Join(site=site, secret=joining.secret, key=key.public, signature=signature)
+        told = {"event": "join", "federation": hub.federation, "hub": hub.key, "site": site, "key": key.public}
+        folder.audit("federation", server=hub.url, told=told)
+        try:
+            await request(session, route_of(enrolment), "POST", routes.JOIN_PATH, message)
+        except HubError as refusal:
+            if refusal.code not in NOT_ACCEPTED:
+                raise HubError(f"{refusal}; run this command again") from refusal
+            try:
+                await log_in(session, enrolment, key)  # an earlier try may have arrived before the invitation ended
+            except HubError as error:
+                if error.code == ErrorCode.FORBIDDEN:
+                    folder.joining_file.unlink()
+                raise HubError(f"the hub refuses the invitation: {refusal}") from refusal
+    _enrol(folder, enrolment, joining.key)
+
+
+def _enrol(folder: AgentFolder, enrolment: Enrolment, key: str) -> None:
+    with folder.locked():
+        previous = None
+        with suppress(SettingsError):  # a new invitation is the remedy for a damaged list
+            previous = folder.key_record().previous
+        OwnKey(folder).replace(key, enrolment.adopted_key)
+        write_record(folder.keys_file, KeyRecord(previous=previous))
+        write_record(folder.enrolment_file, enrolment)
+        folder.joining_file.unlink()
+
+
+async def _introduce(folder: AgentFolder, offer: SiteOffer) -> bool:
+    try:
+        async with open_link(folder) as link:
+            await publish_offer(link, offer)
+            await fetch_keys(link)
+    except HubError as error:
+        _log.warning("the agent will publish the offer later: %s", error)
+        return False
+    return True

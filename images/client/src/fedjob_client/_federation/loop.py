@@ -1,0 +1,326 @@
+"""The agent: it polls the hub, watches the site's files, and runs a member for each approved job."""
+
+import asyncio
+import logging
+import secrets
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from fedjob_client._federation.approval.desk import Desk
+from fedjob_client._federation.folder import AgentFolder
+from fedjob_client._federation.jobs import ENDED, JobsReview, SiteJobs, close_jobs
+from fedjob_client._federation.key_lists import ALARM, fetch_keys, keep_invited
+from fedjob_client._federation.link import DismissedError, HubLink, open_link
+from fedjob_client._federation.members import Members
+from fedjob_client._federation.offer.snapshot import OfferSnapshot, data_versions, take_snapshot
+from fedjob_client._federation.results import fetch_results
+from fedjob_client._federation.status_log import StatusLog
+from fedjob_client._federation.transport import HubError, parsed
+from fedjob_client._policy.data_files import file_version
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._policy.policy_file import _absent_paths
+from fedjob_client.errors import ClientError
+from fedjob_protocol._codes.errors import ErrorCode, backoff_seconds, shortened
+from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._federation import routes
+from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._federation.jobs import JobFile, Verdict
+from fedjob_protocol._federation.site_api import AgentPoll, JobNotice, Notice
+from fedjob_protocol._messages.registration import POLL_SECONDS
+from fedjob_protocol._runtime.concurrency import cancel_all
+from fedjob_protocol._runtime.process import stop_on_signals
+from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES
+
+WATCH_SECONDS: Final = 0.25
+SAVING_SECONDS: Final = 0.05
+"""An editor empties or removes a file for a moment when it saves."""
+DATA_SECONDS: Final = 3.0
+"""Time between two looks at the data's files. A changed file is read once it has stayed the same for as long."""
+FIRST_PAUSE_SECONDS: Final = 0.1
+LONGEST_PAUSE_SECONDS: Final = 15.0
+FAREWELL_SECONDS: Final = 1.0
+BURST_NOTICES: Final = 100
+"""Notices that are taken without a pause. After them, a hub or proxy that never waits gets one poll a second."""
+MAX_ANALYSIS_BYTES: Final = 1 << 20
+NO_CONTACT: Final = "no contact with the hub, retrying"
+
+_log = logging.getLogger("fedjob_client.agent")
+
+
+class Agent:
+    """The agent of a site. ``published`` is the offer that the hub has, if that is known."""
+
+    def __init__(self, link: HubLink, published: OfferSnapshot | None = None) -> None:
+        self._link, self._folder, self._desk = link, link.folder, Desk(link.folder)
+        self._wake, self._changed, self._reviewing = asyncio.Event(), asyncio.Condition(), asyncio.Lock()
+        self._members, self._status = Members(self._wake.set), StatusLog()
+        self._jobs = SiteJobs(self._folder, self._desk)
+        self._boot_id, self._enrolment = secrets.token_hex(8), self._folder.enrolment()
+        self._published, self._review, self._next_poll = published, JobsReview(), 0.0
+        self._policy: SitePolicy | None = None
+        self._snapshot = published
+        self._notice: Notice | None = None
+        self._seen: str | None = None
+        self._confirmed: str | None = None
+        self._stamp: object = None
+        self.stopping = asyncio.Event()
+
+    async def run(self) -> None:
+        """Work until `stopping` is set or the site leaves; raise `DismissedError`."""
+        await self._reconsider()
+        steps = {
+            NO_CONTACT: self._exchange,
+            "cannot read the state folder": self._watch,
+            "cannot publish the offer, retrying": self._publish,
+            "cannot fetch results, retrying": self._collect,
+        }
+        tasks = [asyncio.create_task(self._repeat(*each)) for each in steps.items()]
+        stopping, is_member = asyncio.create_task(self.stopping.wait()), True
+        try:
+            done, _ = await asyncio.wait([stopping, *tasks], return_when=asyncio.FIRST_COMPLETED)
+            if is_member := not self._folder.enrolment().has_left:
+                await asyncio.gather(*done)
+        finally:
+            await cancel_all([stopping, *tasks])
+            await self._members.close()
+        if not is_member:
+            close_jobs(self._folder)
+            _log.info("this site has left the federation, so its agent stops")
+            return
+        with suppress(ClientError, TimeoutError):
+            async with asyncio.timeout(FAREWELL_SECONDS):
+                await self._poll(self._state().model_copy(update={"is_stopping": True}), 0)
+
+    async def _repeat(self, topic: str, step: Callable[[], Awaitable[None]]) -> None:
+        failures = 0
+        while True:
+            with self._status.attempt(topic):
+                await step()
+            if failures := failures + 1 if topic in self._status else 0:
+                pause = backoff_seconds(failures, FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS)
+                await asyncio.sleep(pause * secrets.SystemRandom().uniform(0.5, 1))  # all sites lose a hub at once
+
+    async def _until(self, condition: Callable[[], object]) -> None:
+        async with self._changed:
+            await self._changed.wait_for(condition)
+
+    async def _announce_change(self) -> None:
+        async with self._changed:
+            self._changed.notify_all()
+
+    def _state(self) -> AgentPoll:
+        """Return the next poll. Approvals wait for the offer, by which the hub compares the units of columns."""
+        is_published = not self._has_unpublished_policy()
+        decisions = self._review.decisions.items()
+        return AgentPoll(
+            boot_id=self._boot_id,
+            version=__version__,
+            seen=self._seen,
+            confirmed=self._confirmed,
+            max_jobs=self._policy.limits.jobs if self._policy else None,
+            decisions={uid: each for uid, each in decisions if is_published or each.verdict is not Verdict.APPROVED},
+        )
+
+    def _has_unpublished_policy(self) -> bool:
+        if self._policy is None:
+            return False
+        return self._published is None or self._published.policy != self._policy
+
+    async def _exchange(self) -> None:
+        """Poll once, until the hub or the site has news."""
+        self._next_poll = max(self._next_poll + 1, time.monotonic() - BURST_NOTICES)
+        await asyncio.sleep(max(self._next_poll - time.monotonic(), 0))
+        await self._link.connect()
+        state, is_new = self._state(), self._notice is None or NO_CONTACT in self._status
+        poll = asyncio.create_task(self._poll(state, 0 if is_new else POLL_SECONDS))
+        news = asyncio.create_task(self._until(lambda: not is_new and self._state() != state))
+        try:
+            await asyncio.wait([poll, news], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            await cancel_all([poll, news])
+        if not poll.cancelled():
+            await self._take(poll.result())
+            if is_new:
+                hub = self._enrolment.hub
+                _log.info("%s is connected to the federation %s at %s", self._enrolment.site, hub.federation, hub.url)
+
+    async def _poll(self, state: AgentPoll, seconds: float) -> Notice:
+        try:
+            return parsed(Notice, await self._link.send("PUT", f"{routes.POLL_PATH}?wait={seconds:g}", state))
+        except HubError as error:
+            if error.code != ErrorCode.REPLACED:
+                raise
+        remedy = "if you did not start it, the key is stolen: tell the other sites, and ask for a new invitation"
+        raise DismissedError(f"another agent has connected with this site's key, so this one stops; {remedy}")
+
+    async def _take(self, notice: Notice) -> None:
+        """Fetch what a notice names. If that fails, the members of ended jobs still stop."""
+        try:
+            if notice.hub > self._folder.hub.number:
+                self._link.log_out()
+                await self._link.connect()
+            if (newest := self._folder.trust().newest) is None or newest.digest != notice.keys:
+                await fetch_keys(self._link)
+            keep_invited(self._folder, notice)
+            self._seen = notice.tag
+            for job in notice.jobs:
+                with self._status.attempt(topic := f"cannot fetch job {job.name}, retrying"):
+                    await self._receive(job)
+                if topic in self._status:
+                    self._seen, self._next_poll = None, time.monotonic()
+        finally:
+            self._notice = notice
+            self._wake.set()
+        await self._reconsider()
+
+    async def _receive(self, job: JobNotice) -> None:
+        analysis, is_open = None, job.state not in ENDED
+        if not is_open and not self._folder.job_folder(job.uid).exists():
+            return
+        if is_open and self._desk.lacks_analysis(job):
+            self._folder.check_room(MAX_ANALYSIS_BYTES)
+            path = routes.SITE_ANALYSIS_PATH.format(job=job.uid)
+            analysis = await self._link.send("GET", path, most=MAX_ANALYSIS_BYTES)
+        await asyncio.to_thread(self._desk.receive, job, analysis)
+        has_code = any(file.name == JobFile.CODE for file in job.files)
+        if is_open and has_code and self._policy and self._desk.lacks_code(job, self._policy):
+            self._folder.check_room(MAX_ARCHIVE_BYTES)
+            path = routes.SITE_FILE_PATH.format(job=job.uid, file=JobFile.CODE)
+            archive = await self._link.send("GET", path, most=MAX_ARCHIVE_BYTES)
+            await asyncio.to_thread(self._desk.receive_code, job, archive)
+
+    async def _watch(self) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(WATCH_SECONDS):
+                await self._wake.wait()
+        if self._wake.is_set():
+            await self._reconsider()
+        elif (stamp := self._file_stamp()) != self._stamp:
+            await asyncio.sleep(SAVING_SECONDS)
+            if stamp == self._file_stamp():
+                await self._reconsider()
+
+    def _file_stamp(self) -> object:
+        """Return a value that changes when a person edits the policy or runs a command, or when the disk fills."""
+        folder, jobs = self._folder, self._notice.jobs if self._notice else ()
+        files = [folder.enrolment_file, folder.keys_file, folder.policy_file_of(self._enrolment)]
+        files += [file for job in jobs if job.state not in ENDED for file in folder.job_folder(job.uid).glob("*.json")]
+        return {file: file_version(file) for file in files}, folder.has_room()
+
+    async def _reconsider(self) -> None:
+        """Decide anew from the last notice and the site's files, also while the hub is away."""
+        async with self._reviewing:
+            self._wake.clear()
+            self._stamp, review = self._file_stamp(), JobsReview()
+            with self._status.attempt("all jobs are stopped"):
+                self._read_site()
+                if self._notice and not self.stopping.is_set():
+                    review = await asyncio.to_thread(self._jobs.review, self._notice.jobs, self._policy)
+            self._review = review
+            self._members.keep(review.launches, self._policy.limits.jobs if self._policy else None)
+            await self._announce_change()
+            if self._notice:
+                with self._status.attempt("cannot delete the files of ended jobs"):
+                    await asyncio.to_thread(self._jobs.tidy, self._notice.jobs, self._members.running)
+
+    def _read_site(self) -> None:
+        enrolment, policy = self._folder.enrolment(), None
+        if enrolment.has_left:
+            self.stopping.set()
+        if enrolment.invitations != self._enrolment.invitations:  # it has joined again, perhaps at a new hub
+            self._notice = self._seen = self._published = None
+        self._enrolment = enrolment
+        with self._status.attempt("all jobs are refused until you correct the policy"):
+            policy = self._folder.policy()
+        if policy is not None and policy != self._policy:
+            _log.info("applying the policy in %s", self._folder.policy_file)
+        if policy is not None:
+            self._log_absent_files(policy)
+        self._policy, record = policy, self._folder.key_record()
+        self._confirmed = record.accepted[-1].keys.digest if record.accepted else None
+        if record.alarm:
+            self._status.tell("keys", ALARM % record.alarm, logging.ERROR)
+        elif record.newest:
+            step = f"not confirmed; once all sites have joined, run `{self._folder.command('keys')}`"
+            names = shortened([*record.newest.parties], 10)
+            self._status.tell("keys", f"the keys of {names} are {'confirmed' if record.is_confirmed else step}")
+
+    def _log_absent_files(self, policy: SitePolicy) -> None:
+        with self._status.attempt("jobs that need an absent file are refused"):
+            if problems := _absent_paths(policy):
+                raise ClientError("; ".join(problems.values()))
+
+    async def _publish(self) -> None:
+        """Send the offer after a change of the policy, and after a change of the files if that changes the offer."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DATA_SECONDS):
+                await self._until(self._has_unpublished_policy)
+        if (policy := self._policy) is None:
+            return
+        if self._snapshot is None or await _is_outdated(self._snapshot, policy):
+            self._snapshot = await asyncio.to_thread(take_snapshot, policy, self._folder.state_dir)
+            self._wake.set()  # verdicts depend on the files too
+        await self._until(lambda: self._notice is not None)
+        if policy != self._policy:
+            return
+        sent = self._published
+        if sent is None or (sent.policy, sent.offer) != (policy, self._snapshot.offer):
+            self._published = None  # the hub may take the offer although its answer is lost
+            await publish_offer(self._link, self._snapshot.offer)
+            self._published = self._snapshot
+            await self._announce_change()
+
+    async def _collect(self) -> None:
+        """Fetch the results of complete jobs. One that fails does not hold up the others."""
+        wanted, policy, errors = self._review.uncollected, self._policy, []
+        for job, target in wanted:
+            get = partial(self._piece, job)
+            try:
+                if policy and await fetch_results(job, target, get, policy.limits.max_model_bytes):
+                    self._status.tell(job.uid, f"the results of job {job.name} are in {target}")
+                    await self._reconsider()
+            except (ClientError, OSError) as error:
+                errors.append(f"job {job.name}: {error}")
+        if errors:
+            raise ClientError(errors[0])
+        await self._until(lambda: (self._review.uncollected, self._policy) != (wanted, policy))
+
+    async def _piece(self, job: JobNotice, file: JobFile, start: int, end: int) -> bytes:
+        self._folder.check_room(2 * max(each.size for each in job.files) - start)  # leaves room for further jobs
+        path = routes.SITE_FILE_PATH.format(job=job.uid, file=file)
+        return await self._link.send("GET", path, headers={"Range": f"bytes={start}-{end - 1}"}, most=end - start)
+
+
+async def _is_outdated(snapshot: OfferSnapshot, policy: SitePolicy) -> bool:
+    """Return whether to make the offer anew. An export that is still being written is not counted."""
+    if snapshot.policy != policy:
+        return True
+    versions = await asyncio.to_thread(data_versions, policy)
+    if versions == snapshot.versions:
+        return time.monotonic() >= snapshot.expires_at
+    await asyncio.sleep(DATA_SECONDS)
+    later = await asyncio.to_thread(data_versions, policy)
+    return any(later[name] == version != snapshot.versions[name] for name, version in versions.items())
+
+
+async def publish_offer(link: HubLink, offer: SiteOffer) -> None:
+    """Send the site's part of the catalogue, after its line in the audit log."""
+    await link.connect()  # so that an absent hub costs no lines
+    link.folder.check_room()
+    link.folder.audit("catalogue", told=offer.model_dump(mode="json", by_alias=True, exclude_none=True))
+    await link.send("PUT", routes.OFFER_PATH, offer)
+
+
+async def run_agent(folder: AgentFolder, published: OfferSnapshot | None) -> None:
+    """Run the agent until SIGTERM or SIGINT."""
+    async with open_link(folder) as link:
+        agent, loop = Agent(link, published), asyncio.get_running_loop()
+
+        def stop() -> None:
+            loop.call_soon_threadsafe(agent.stopping.set)
+
+        with stop_on_signals(stop):
+            await agent.run()

@@ -1,0 +1,236 @@
+"""The members that an agent runs: one child process for each job."""
+
+import asyncio
+import logging
+import os
+import re
+import signal
+import sys
+import time
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+from typing_extensions import override
+
+from fedjob_client._policy.data_files import data_version
+from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate
+from fedjob_client._policy.member_refusal import RETRY_TIME, MemberRefusal, refusal_basis, write_refusal
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client.settings import INDEX_VARIABLE
+from fedjob_protocol._codes.errors import backoff_seconds
+from fedjob_protocol._federation.routes import PASS_VARIABLE
+from fedjob_protocol._messages.registration import REGISTRATION_TOKEN_VARIABLE
+from fedjob_protocol._privacy.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
+from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
+from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
+from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol._runtime.system import DETACHED, IS_UNIX, UTF8_STREAMS
+from fedjob_protocol._storage.durable import write_durably
+from fedjob_protocol._user_code.settings import ARCHIVE_VARIABLE, DIGEST_VARIABLE
+from fedjob_protocol.config import CONFIG_VARIABLE, LOG_FORMAT_VARIABLE, TERMINATION_LOG_VARIABLE
+from fedjob_protocol.wire import printable
+
+MANDATE_FILE: Final = "mandate.json"
+"""In a job's folder from the first start of its member until the job ends."""
+LOG_FILE: Final = "member.log"
+MAX_LOG_BYTES: Final = 4 << 20
+"""Size at which a log becomes ``member.log.1``."""
+MAX_LINE_BYTES: Final = 64 << 10
+STOP_SECONDS: Final = 5.0
+FIRST_PAUSE_SECONDS: Final = 0.25
+LONGEST_PAUSE_SECONDS: Final = 60.0
+SETTLED_SECONDS: Final = 60.0
+"""A member that has run so long has started."""
+MAX_FAILED_STARTS: Final = 3
+CANNOT_START: Final = "the site's member cannot start; the log of its agent has the cause"
+
+_NOT_INHERITED: Final = frozenset(
+    {ARCHIVE_VARIABLE, DIGEST_VARIABLE, CONFIG_VARIABLE, INDEX_VARIABLE, LOG_FORMAT_VARIABLE, TERMINATION_LOG_VARIABLE}
+    | {TOKEN_VARIABLE, SHOWN_VARIABLE, REGISTRATION_TOKEN_VARIABLE, "CLIENT_URL"}
+    | {f"FEDJOB_{name}" for name in ("CLIENT_URL", "GROUP", "INDEX", "PORT", "METRICS_PORT", "SERVER_CA")}
+)
+"""Settings and tokens that the site may have for a client outside the federation."""
+_PROBLEM: Final = re.compile(r"\S+ \S+ (WARNING|ERROR|CRITICAL) [\w.]+: (.*)")
+
+_log = logging.getLogger("fedjob_client.agent")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Launch:
+    """All that a member depends on. If any of it changes, the member starts again."""
+
+    name: str = field(compare=False)
+    options: tuple[str, ...]
+    authorities: str | None
+    member_pass: str = field(repr=False)
+    mandate: Mandate
+    policy: SitePolicy
+    key: str
+    """The site's public key."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Running:
+    launch: Launch
+    stop: asyncio.Event
+    task: asyncio.Task[None]
+
+
+class Members:
+    """Runs the wanted members. ``changed`` is called when one has ended for good."""
+
+    def __init__(self, changed: Callable[[], None]) -> None:
+        self._changed = changed
+        self._running: dict[str, _Running] = {}
+
+    @property
+    def running(self) -> frozenset[str]:
+        """The jobs with a member, also one that is stopping."""
+        return frozenset(uid for uid, each in self._running.items() if not each.task.done())
+
+    def keep(self, wanted: Mapping[str, Launch], most: int | None = None) -> None:
+        """Stop other members, and start missing ones once they have a place. Running ones keep theirs."""
+        self._running = {uid: self._running[uid] for uid in self.running}
+        chosen = {uid: wanted[uid] for uid in sorted(wanted, key=lambda uid: uid not in self._running)[:most]}
+        for uid, member in self._running.items():
+            if chosen.get(uid) != member.launch:
+                member.stop.set()
+        for uid, launch in chosen.items():
+            if uid not in self._running and (most is None or len(self._running) < most):
+                stop = asyncio.Event()
+                task = asyncio.create_task(self._supervise(launch, stop))
+                task.add_done_callback(lambda _: self._changed())
+                self._running[uid] = _Running(launch, stop, task)
+
+    async def close(self) -> None:
+        """Stop all members, and wait for their end."""
+        self.keep({})
+        await asyncio.gather(*(each.task for each in self._running.values()))
+
+    async def _supervise(self, launch: Launch, stop: asyncio.Event) -> None:
+        log = _MemberLog(launch.mandate.folder / LOG_FILE, launch.name)
+        _log.info("job %s: starting its member, which logs to %s", launch.name, log.file)
+        crashes = failed_starts = 0
+        while not stop.is_set():
+            began = time.monotonic()
+            try:
+                code = await _run(launch, log, stop)
+            except (OSError, ValueError) as error:
+                code, log.last = 1, str(error)
+            if code is None:
+                return
+            is_early = time.monotonic() - began < SETTLED_SECONDS
+            crashes = crashes + 1 if is_early else 1
+            failed_starts = failed_starts + 1 if is_early and code > 0 else 0
+            if failed_starts >= MAX_FAILED_STARTS:
+                _log.error("job %s: its member cannot start (see %s): %s", launch.name, log.file, log.last)
+                with suppress(OSError):  # without a refusal, it is tried again after the pause
+                    await asyncio.to_thread(_give_up, launch)
+                    return
+            pause = backoff_seconds(crashes, FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS)
+            how = f"signal {-code}" if code < 0 else f"exit code {code}"
+            _log.warning("job %s: its member has ended with %s, and starts again in %g s", launch.name, how, pause)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(stop.wait(), pause)
+
+
+def _give_up(launch: Launch) -> None:
+    """Refuse a job in the place of its member, which cannot start; raise `OSError`."""
+    mandate = launch.mandate
+    basis = refusal_basis(mandate, data_version(launch.policy, mandate.config.data.name))
+    write_refusal(mandate.folder, MemberRefusal(message=CANNOT_START, basis=basis, expires_at=utc_now() + RETRY_TIME))
+
+
+class _MemberLog:
+    """Stores a member's output, and repeats its problems in the agent's log."""
+
+    def __init__(self, file: Path, job: str) -> None:
+        self.file, self._job, self.last = file, job, ""
+        self._repeated: deque[str] = deque(maxlen=20)
+
+    def add(self, output: bytes) -> None:
+        lines = [printable(line) for line in output.decode(errors="replace").splitlines()]
+        with suppress(OSError):  # a full disk must not block the member's pipe
+            with self.file.open("a", encoding="utf-8") as stream:
+                stream.writelines(f"{line}\n" for line in lines)
+            if self.file.stat().st_size > MAX_LOG_BYTES:
+                self.file.replace(self.file.with_suffix(".log.1"))
+        for line in filter(None, lines):
+            problem = _PROBLEM.fullmatch(line)
+            self.last = problem[2] if problem else line
+            if problem and self.last not in self._repeated:
+                self._repeated.append(self.last)
+                _log.log(logging.getLevelNamesMapping()[problem[1]], "job %s: %s", self._job, self.last)
+
+
+class _Child(asyncio.SubprocessProtocol):
+    """Notices the exit itself. `Process.wait` also waits for the pipes, which a trainer's children may hold."""
+
+    def __init__(self, log: _MemberLog) -> None:
+        self._log, self._rest = log, b""
+        self.exited: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+    @override
+    def pipe_data_received(self, fd: int, data: bytes) -> None:
+        data = self._rest + data
+        end = data.rfind(b"\n") + 1 or (len(data) if len(data) > MAX_LINE_BYTES else 0)
+        self._log.add(data[:end])
+        self._rest = data[end:]
+
+    @override
+    def process_exited(self) -> None:
+        self.exited.set_result(None)
+
+    @override
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._log.add(self._rest)
+        self.closed.set_result(None)
+
+
+async def _run(launch: Launch, log: _MemberLog, stop: asyncio.Event) -> int | None:
+    """Run a member once; return its exit code, or ``None`` if it was told to stop."""
+    command, environment = _prepare(launch)
+    process, child = await asyncio.get_running_loop().subprocess_exec(
+        lambda: _Child(log), *command, stderr=asyncio.subprocess.STDOUT, env=environment, **DETACHED
+    )
+    stopping: asyncio.Future[Any] = asyncio.create_task(stop.wait())
+    try:
+        await asyncio.wait([child.exited, stopping], return_when=asyncio.FIRST_COMPLETED)
+        if not child.exited.done():
+            _terminate(process)
+            await asyncio.wait([child.exited], timeout=STOP_SECONDS)
+        if IS_UNIX:  # with the trainer's children, which share the member's lock
+            with suppress(OSError):
+                os.killpg(process.get_pid(), signal.SIGKILL)
+        await asyncio.wait([child.closed], timeout=1.0)
+    finally:
+        stopping.cancel()
+        process.close()
+        await asyncio.wait([child.exited])
+    return None if stop.is_set() else process.get_returncode()
+
+
+def _terminate(process: asyncio.SubprocessTransport) -> None:
+    if IS_UNIX:
+        with suppress(ProcessLookupError):
+            os.kill(process.get_pid(), signal.SIGTERM)
+    elif isinstance(lifeline := process.get_pipe_transport(0), asyncio.WriteTransport):
+        lifeline.write(STOP_REQUEST)
+
+
+def _prepare(launch: Launch) -> tuple[list[str], dict[str, str]]:
+    """Write a member's files; return its command and environment."""
+    mandate, command = launch.mandate.folder / MANDATE_FILE, [sys.executable, "-P", "-m", "fedjob_client"]
+    write_durably(mandate, [launch.mandate.model_dump_json(by_alias=True).encode()])
+    command += launch.options
+    if launch.authorities:
+        write_durably(authorities := mandate.with_name("member.pem"), [launch.authorities.encode()])
+        command += ["--server-ca", str(authorities)]
+    inherited = {name: value for name, value in os.environ.items() if name not in _NOT_INHERITED}
+    own = {MANDATE_VARIABLE: str(mandate), PASS_VARIABLE: launch.member_pass, LIFELINE_VARIABLE: LIFELINE_ON_STDIN}
+    return command, {**FIXED_HASH_SEED, **inherited, **UTF8_STREAMS, **own}

@@ -1,0 +1,117 @@
+"""The site's part of the catalogue."""
+
+import logging
+import re
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import Final
+
+from pydantic import ValidationError
+
+from fedjob_client._datasets.parameters import first_error
+from fedjob_client._federation.offer.profiles import NPZ, FileProfile, read_profiles
+from fedjob_client._federation.offer.row_counts import published_rows
+from fedjob_client._federation.offer.withholding import patient_warnings, without_personal_values
+from fedjob_client._policy.columns import column_terms, offered_columns
+from fedjob_client._policy.data_files import is_absent_path
+from fedjob_client._policy.examples import class_names
+from fedjob_client._policy.offers import EXAMPLES, declared_format, is_built_in
+from fedjob_client._policy.policy import BUILT_IN, SitePolicy
+from fedjob_client.errors import SettingsError
+from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
+from fedjob_protocol.wire import WORD_PATTERN
+from fedjob_workloads._studies.policy import allows_site_estimates
+from fedjob_workloads._trees.policy import implied_algorithms
+
+MAX_OFFER_BYTES: Final = 1_000_000
+"""A hub, like nginx, takes requests of up to 1 MiB."""
+
+_log = logging.getLogger(__name__)
+
+
+def site_offer(policy: SitePolicy, state_dir: Path, *, is_sent: bool = True) -> SiteOffer:
+    """Return the offer to send. It blocks while the rows are counted; raises `SettingsError`."""
+    profiles = _counted(policy)
+    for name, profile in profiles.items():
+        if profile.problem:
+            _log.warning("cannot count the rows of %s: %s", name, profile.problem)
+        for warning in patient_warnings(policy, name, profile):
+            _log.warning("%s: %s", name, warning)
+    rows = published_rows(policy, profiles, state_dir, remembers=is_sent)
+    offer = stated_offer(policy, rows, unavailable=unavailable_data(policy, profiles))
+    return without_personal_values(offer, profiles)
+
+
+def _counted(policy: SitePolicy) -> dict[str, FileProfile]:
+    profiles = read_profiles(policy, policy.data, only_counts=True)
+    if len(profiles) > 1 and all(profile.problem for profile in profiles.values()):
+        # One file may have ended the process that read them all.
+        return {name: read_profiles(policy, [name], only_counts=True)[name] for name in profiles}
+    return profiles
+
+
+def unavailable_data(policy: SitePolicy, profiles: Mapping[str, FileProfile]) -> set[str]:
+    """Return the names of the data sets whose files are absent or cannot be read."""
+    names = {name for name, entry in policy.data.items() if is_absent_path(entry.path)}
+    has_own_trainer = policy.code == "Ask" or not all(name.startswith(BUILT_IN) for name in policy.trainers)
+    for name, profile in profiles.items():
+        may_have_other_arrays = has_own_trainer and declared_format(policy, name) == NPZ
+        is_private = name in policy.require.record_privacy  # one row can make a file unreadable
+        if profile.problem and not may_have_other_arrays and not is_private:
+            names.add(name)
+    return names
+
+
+def stated_offer(policy: SitePolicy, rows: Mapping[str, int], *, unavailable: Collection[str] = ()) -> SiteOffer:
+    """Return the offer of a policy with these numbers of rows; raise `SettingsError` if it is too large."""
+    rule = policy.require.federation_rule or policy.require.secure_aggregation
+    limits = policy.statistics.model_dump(by_alias=True) if policy.statistics else {}
+    limits["allowSiteEstimates"] = allows_site_estimates(policy)
+    try:
+        offer = SiteOffer(
+            data={
+                name: _data_set(policy, name, rows.get(name), is_unavailable=name in unavailable)
+                for name in policy.data
+                if is_data_name(name)
+            },
+            trainers=policy.trainers,
+            bases=tuple(base.stated for base in policy.bases) or None,
+            algorithms=(
+                *policy.algorithms,
+                *(name for name in implied_algorithms(policy) if name not in policy.algorithms),
+            ),
+            approval=policy.approval or ApprovalMode.ASK,
+            accepts_code=policy.code == "Ask",
+            requires_secure_aggregation=rule is not None,
+            allow=tuple(map(str, rule.allow)) if rule else (),
+            consents=tuple(key for key, value in limits.items() if value is True),
+        )
+    except ValidationError as error:
+        raise SettingsError(f"the policy does not fit into a catalogue: {first_error(error.errors())}") from None
+    if (size := len(offer.model_dump_json(by_alias=True).encode())) > MAX_OFFER_BYTES:
+        raise SettingsError(f"the offer has {size:,} bytes, the limit is {MAX_OFFER_BYTES:,}; offer fewer categories")
+    return offer
+
+
+def is_data_name(name: str) -> bool:
+    """Return whether a job can name a data set."""
+    return len(name) < 64 and bool(re.fullmatch(WORD_PATTERN, name))
+
+
+def _data_set(policy: SitePolicy, name: str, rows: int | None, *, is_unavailable: bool) -> OfferedDataSet:
+    reader = declared_format(policy, name)
+    columns = tuple(
+        OfferedColumn(name=column, kind=terms.kind, unit=terms.unit, categories=terms.categories)
+        for column, terms in zip(offered_columns(policy.data[name]), column_terms(policy, name).values(), strict=True)
+    )
+    is_ours = is_built_in(policy, name)
+    own = (policy.data[name].model_extra or {}) if is_ours and reader in EXAMPLES else {}
+    return OfferedDataSet(
+        format=reader if is_ours else None,
+        label=None if own.get("label") is None else str(own["label"]),
+        classes=class_names(own.get("classes")),
+        rows=None if is_unavailable else rows,
+        is_unavailable=is_unavailable,
+        columns=columns or None,
+        requires_record_privacy=name in policy.require.record_privacy,
+    )

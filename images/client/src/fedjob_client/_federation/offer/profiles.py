@@ -1,0 +1,134 @@
+"""What a site's files hold. A child process reads them, so that the agent keeps neither rows nor NumPy in memory."""
+
+import subprocess
+import sys
+from collections.abc import Iterable
+from typing import Any, Final
+
+from pydantic import TypeAdapter
+
+from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._datasets.reading.terms import ColumnTerms
+from fedjob_client._policy.columns import column_terms, listed_kinds
+from fedjob_client._policy.offers import CSV, EXAMPLES, declared_format, is_built_in
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_protocol._tables.summary import TABLE, Kind
+from fedjob_protocol.wire import Line, Message
+
+NPZ: Final = "npz"
+READING_SECONDS: Final = 1800.0
+
+
+class FileQuery(Message):
+    """A file, and the policy's settings for it."""
+
+    format: str
+    path: str
+    parameters: dict[str, Any]
+    offered: dict[str, ColumnTerms]
+    listed: dict[str, Kind]
+    min_cell: int
+    only_counts: bool
+
+
+class ColumnProfile(Message):
+    """A column after its rule. All of this stays at the site."""
+
+    name: Line
+    kind: Kind | None = None
+    """``None`` if it cannot be read."""
+    problem: Line | None = None
+    """Why it cannot be read, or how it contradicts the policy."""
+    unit: Line | None = None
+    common: tuple[int | Line, ...] = ()
+    """Of a category, or of a few codes: the values with at least ``minCell`` patients."""
+    has_rare: bool = False
+    rarely_used: tuple[Line, ...] = ()
+    """The policy's categories that some patients have, but fewer than ``minCell``."""
+    has_small_group: bool = False
+    gap_codes: tuple[int | float, ...] = ()
+    """Numbers that may stand for a gap."""
+    caution: Line | None = None
+    """Why a draft leaves it out, although it has numbers or categories."""
+    identifies: bool = False
+    """True if its values seem to stand for patients, so that none may be published."""
+    has_unchecked_list: bool = False
+    """True if it has many categories, and the policy neither names the patient nor declares the column ordinary."""
+    personal_content: str | None = None
+    """Its likely personal content, such as postcodes, unless the policy declares it to be ordinary."""
+    former_name: str = ""
+    """Its name in the file, if a rule renames it."""
+    is_numeric_id: bool = False
+    """True if it has long numbers that behave like the ids of patients."""
+    personal_values: tuple[Line, ...] = ()
+    """The policy's categories that ``minCell`` rows have, but fewer patients."""
+
+
+class FileProfile(Message):
+    """A file as the policy reads it."""
+
+    problem: Line | None = None
+    rows: int | None = None
+    columns: dict[str, ColumnProfile] = {}  # noqa: RUF012 - pydantic copies it
+    """By key; also those that are not offered."""
+    has_header: bool = True
+    begins_with_row: bool = False
+    """True if not even a title is above the rows."""
+    has_doubtful_header: bool = False
+    """True if the guessed names look like the rows below them."""
+    notes: tuple[Line, ...] = ()
+    label: ColumnProfile | None = None
+    """The classes of pictures or texts."""
+    patients: int | None = None
+    """Their number, if some have several rows: by the policy's ``group``, or else by `likely_group`."""
+    likely_group: Line | None = None
+    """The column that seems to name the patient, unless the policy names it."""
+    likely_split: Line | None = None
+    """The column that seems to state a split, unless the policy names one."""
+    split_parts_patients: bool = False
+    """True if that column has a patient on both sides."""
+
+
+QUERIES: Final = TypeAdapter(dict[str, FileQuery])
+PROFILES: Final = TypeAdapter(dict[str, FileProfile])
+
+
+def min_cell(policy: SitePolicy) -> int:
+    """Return the fewest patients that a value needs to be named."""
+    return (policy.statistics or Disclosure()).min_cell
+
+
+def read_profiles(policy: SitePolicy, names: Iterable[str], *, only_counts: bool = False) -> dict[str, FileProfile]:
+    """Read those of some data sets that are tables, arrays, pictures or texts. A failure is in the profile."""
+    queries = {
+        name: FileQuery(
+            format=declared_format(policy, name),
+            path=path,
+            parameters=policy.data[name].model_extra or {},
+            offered=column_terms(policy, name),
+            listed=listed_kinds(policy.data[name]),
+            min_cell=min_cell(policy),
+            only_counts=only_counts,
+        )
+        for name in names
+        if (path := policy.data[name].path) and _is_readable(policy, name)
+    }
+    return PROFILES.validate_json(_in_child(queries)) if queries else {}
+
+
+def _is_readable(policy: SitePolicy, name: str) -> bool:
+    reader = declared_format(policy, name)
+    is_surveyed = reader == TABLE or (reader in EXAMPLES and is_built_in(policy, name))
+    return reader in (NPZ, CSV) or (is_surveyed and policy.statistics is not None)
+
+
+def _in_child(queries: dict[str, FileQuery]) -> bytes:
+    command, given = [sys.executable, "-P", "-m", f"{__package__}.profiling"], QUERIES.dump_json(queries)
+    try:
+        return subprocess.run(command, input=given, capture_output=True, timeout=READING_SECONDS, check=True).stdout  # noqa: S603 - our module
+    except subprocess.CalledProcessError as error:
+        last = error.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        cause = f"its reader ended with code {error.returncode}: {last or 'check that there is enough memory'}"
+    except (OSError, subprocess.TimeoutExpired) as error:
+        cause = str(error)
+    return PROFILES.dump_json(dict.fromkeys(queries, FileProfile(problem=f"the file cannot be read: {cause}")))

@@ -1,0 +1,372 @@
+"""The program that reads a site's files for `fedjob_client._federation.offer.profiles`."""
+
+import re
+import sys
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+
+from fedjob_client._datasets.downloads import local_copy
+from fedjob_client._datasets.groups import singles_out
+from fedjob_client._datasets.media.picture_folders import list_folder
+from fedjob_client._datasets.npz import read_array
+from fedjob_client._datasets.reading import roles
+from fedjob_client._datasets.reading.columns import Columns
+from fedjob_client._datasets.reading.formats import read_grid
+from fedjob_client._datasets.reading.grid import Grid, distinct
+from fedjob_client._datasets.reading.header import SAMPLE_ROWS
+from fedjob_client._datasets.reading.keys import folded, key_among, name_key, value_key
+from fedjob_client._datasets.reading.limits import check_limit
+from fedjob_client._datasets.reading.margins import _UNIT
+from fedjob_client._datasets.reading.offered import as_stated, contradiction, value_counts, with_terms
+from fedjob_client._datasets.reading.options import FileFormat, Wanted
+from fedjob_client._datasets.reading.personal import (
+    MAX_CODES,
+    has_id_form,
+    identifies_patients,
+    personal_content,
+    second_ids,
+    stand_ins,
+)
+from fedjob_client._datasets.reading.reader import naming
+from fedjob_client._datasets.reading.recoding import recoded
+from fedjob_client._datasets.reading.table import Column
+from fedjob_client._datasets.reading.terms import MAX_LISTED, ColumnTerms
+from fedjob_client._datasets.split_column import given_split
+from fedjob_client._datasets.table import TableParameters
+from fedjob_client._federation.offer.profiles import (
+    NPZ,
+    PROFILES,
+    QUERIES,
+    ColumnProfile,
+    FileProfile,
+    FileQuery,
+)
+from fedjob_client._policy.examples import class_names
+from fedjob_client._policy.offers import CSV, EXAMPLES
+from fedjob_client._tables.cells import gaps
+from fedjob_client._tables.example_table import ExampleTable
+from fedjob_client._tables.missing_codes import missing_codes
+from fedjob_client._tables.site_table import Rows
+from fedjob_client.data.dataset import Array
+from fedjob_client.errors import ClientError, DataError
+from fedjob_protocol._survey.rules import ENOUGH_ROWS
+from fedjob_protocol._tables.patients import (
+    has_repeats,
+    patient_total,
+    patients_by_code,
+    patients_of,
+)
+from fedjob_protocol._tables.summary import IMAGES, MAX_COLUMNS, NO, UNUSABLE, YES, Kind
+from fedjob_protocol.config import DataConfig
+from fedjob_protocol.wire import integral
+
+_ANSWERS: Final = {NO: "no", YES: "yes"}
+
+
+def profiles_json(queries: bytes) -> bytes:
+    """Answer the parent."""
+    return PROFILES.dump_json({name: _file(query) for name, query in QUERIES.validate_json(queries).items()})
+
+
+def _file(query: FileQuery) -> FileProfile:
+    if query.format == CSV:
+        return _csv(query)
+    try:
+        path = Path(local_copy(query.path))
+        if query.format == NPZ:
+            return FileProfile(rows=read_array(path, "y_train").size)
+        if query.format in EXAMPLES:
+            return _examples(path, query)
+        with naming(query.path):
+            return _table(path, query)
+    except ClientError as error:
+        return FileProfile(problem=str(error))
+
+
+def _csv(query: FileQuery) -> FileProfile:
+    """Look only for repeated patients. The site's own trainer may read a file that this reader cannot."""
+    given = query.parameters
+    form = FileFormat(**{name: value for name, value in given.items() if name in FileFormat.model_fields})
+    wanted = Wanted(only=frozenset(), allows_short_rows=True).with_roles(given.get("group"))
+    released = {name_key(name) for name in (given.get("label"), *(given.get("features") or ())) if name is not None}
+    try:
+        grid = read_grid(Path(local_copy(query.path)), form, wanted, [])
+        grid, likely = _with_patients(grid, form, wanted, released, [])
+    except ClientError:
+        return FileProfile()
+    if grid.patients is None:
+        return FileProfile()
+    likely_group = None if likely is None else grid.name(likely)
+    return FileProfile(patients=patient_total(grid.rows, grid.patients), likely_group=likely_group)
+
+
+def _examples(path: Path, query: FileQuery) -> FileProfile:
+    has_patients = not query.parameters.keys().isdisjoint({"groupPattern", "group_pattern"})
+    is_folder = query.format == IMAGES and path.is_dir() and "file" not in query.parameters
+    if query.only_counts and is_folder and not has_patients:
+        return FileProfile(rows=len(list_folder(path, only_held_out=False, classes=frozenset()).files))  # decodes none
+    parameters = {key: value for key, value in query.parameters.items() if key != "classes"}
+    site = ExampleTable(DataConfig(name=query.format, path=query.path, parameters=parameters))
+    unusable = [f"{site.unreadable} examples cannot be used, and are left out"] if site.unreadable else []
+    table = site.train.table
+    patients = site.train.groups if site.train.listing.has_patients else None
+    likely_group = next((key for key, codes in table.identifiers.items() if roles.is_repeated(codes)), None)
+    if likely_group is not None:
+        patients = table.identifiers[likely_group].astype(np.uint64)
+    return FileProfile(
+        rows=table.rows,
+        notes=(*table.notes, *table.warnings, *unusable),
+        label=None if site.train.listing.label is None else _classes(site, patients, query),
+        patients=patient_total(table.rows, patients) if has_repeats(patients) else None,
+        likely_group=likely_group,
+        likely_split=table.split_column,
+    )
+
+
+def _classes(site: ExampleTable, patients: Array | None, query: FileQuery) -> ColumnProfile:
+    """Describe the label of pictures or texts, given the patient of each example in the first file or folder."""
+
+    def counted(rows: Rows, numbers: Array, owners: Array | None) -> Counter[str]:
+        sizes = patients_by_code(rows.label.values[numbers], patients_of(owners, numbers))
+        return +Counter(dict(zip(rows.label.levels, sizes.tolist(), strict=False)))
+
+    train, test = site.train, site.test
+    trained = counted(train, train.numbers, patients)
+    examples = counted(train, train.numbers, None) + counted(test, test.numbers, None)
+    if patients is None:
+        counts = examples
+    elif test.listing is train.listing:
+        counts = counted(train, np.union1d(train.numbers, test.numbers), patients)
+    else:
+        counts = trained
+    listed = class_names(query.parameters.get("classes")) or ()
+    return ColumnProfile(
+        name=train.label.name,
+        common=tuple(_spelt(train.label, key) for key in train.label.levels if counts[key] >= query.min_cell),
+        has_rare=any(counts[key] < query.min_cell for key in examples),
+        has_small_group=any(trained[key] < query.min_cell for key in examples),
+        caution=f"has more than {MAX_LISTED} classes" if len(examples) > MAX_LISTED else None,
+        personal_values=_personal_values(listed, examples, counts, query.min_cell),
+    )
+
+
+def _personal_values(
+    listed: Iterable[str], rows: Mapping[str, int], patients: Mapping[str, int], cell: int
+) -> tuple[str, ...]:
+    """Return the listed values that are common only because their patients have several rows."""
+    keys = {name: key_among(value_key(name), rows) for name in listed}
+    return tuple(name for name, key in keys.items() if patients.get(key, 0) < cell <= rows.get(key, 0))
+
+
+def _table(path: Path, query: FileQuery) -> FileProfile:
+    settings, notes = TableParameters.model_validate(query.parameters), list[str]()
+    outcome = (name_key(name) for name in (settings.label, settings.time, settings.event) if name is not None)
+    released = {*query.listed, *outcome}
+    expected = frozenset(key for key in (*query.offered, *released) if not key.isdecimal())
+    wanted = Wanted(expected=expected, only=frozenset()).with_roles(settings.group, settings.split)
+    raw = read_grid(path, settings, wanted, notes)
+    ignored = frozenset(map(name_key, settings.ignore))
+    if not query.offered and not query.only_counts:
+        remedy = "list some in data.parameters.offer, or set data.parameters.name to csv"
+        check_limit(len(raw.columns) - len(ignored), MAX_COLUMNS, "columns", remedy)
+    terms = {key: ColumnTerms(kind=kind) for key, kind in query.listed.items()} | query.offered
+    numeric = frozenset(key for key, each in terms.items() if each.kind is Kind.NUMBER)
+    # The catalogue needs only the columns whose values it lists.
+    published = frozenset(key for key, each in query.offered.items() if each.categories) if query.only_counts else None
+    wanted = replace(wanted, ignored=ignored, numeric=numeric, only=published, allows_idle_rules=query.only_counts)
+    grid = recoded(raw, settings, wanted, [])
+    grid, likely = _with_patients(grid, settings, wanted, released, notes)
+    keys = [name_key(grid.name(place)) for place in range(len(grid.columns))]
+    identifiers = {key for key, each in terms.items() if each.kind is Kind.IDENTIFIER}
+    grid = with_terms(grid, {place: terms[key] for place, key in enumerate(keys) if key in identifiers})
+    # As in a job, a mere guess at the patient changes no column's kind.
+    judged = grid if likely is None or roles.means_person(grid, likely) else replace(grid, patients=None)
+    cells = Columns(judged, settings, notes)
+    split = _split_place(grid, cells, wanted.split, query.path)
+    likely_split = split if wanted.split is None and split is not None and keys[split] not in released else None
+    columns, usable = _columns(grid, cells, terms, released, query.min_cell)
+    suspects = stand_ins(usable) if judged.patients is None else second_ids(usable, judged.patients)
+    id_keys = {
+        keys[place] for place, codes in roles.identifier_codes(grid, settings).items() if codes.max() >= MAX_LISTED
+    }
+    for key in usable.keys() - released:
+        columns[key] = _with_caution(columns[key], usable[key], is_stand_in=key in suspects, is_id=key in id_keys)
+        listed = max(len(usable[key].levels), len(terms.get(key, ColumnTerms()).categories or ()))
+        columns[key] = columns[key].model_copy(
+            update={"has_unchecked_list": wanted.group is None and listed > MAX_LISTED}
+        )
+    patients = grid.patients
+    if patients is None and (numeric_ids := [key for key, column in columns.items() if column.is_numeric_id]):
+        likely = keys.index(numeric_ids[0])
+        patients = roles.patient_keys(grid, likely, settings, [])
+    if split is not None and keys[split] not in released:
+        columns[keys[split]] = columns[keys[split]].model_copy(update={"caution": "marks training and test rows"})
+    return FileProfile(
+        rows=grid.rows,
+        columns=columns,
+        patients=None if patients is None else patient_total(grid.rows, patients),
+        likely_group=None if likely is None else grid.name(likely),
+        likely_split=None if likely_split is None else grid.name(likely_split),
+        split_parts_patients=split is not None and roles.parts_patients(cells.texts(split), patients),
+        has_header=grid.header is not None,
+        begins_with_row=grid.header is None and grid.line_of(0) == 1,
+        has_doubtful_header=bool(raw.header) and settings.header is None and _has_row_as_names(raw),
+        notes=tuple(dict.fromkeys(notes)),
+    )
+
+
+def _with_patients(
+    grid: Grid, settings: FileFormat, wanted: Wanted, released: Collection[str], notes: list[str]
+) -> tuple[Grid, int | None]:
+    """Return the grid with the policy's patients, or else the likely ones, and the position of a guessed column."""
+    if wanted.group is not None:
+        place = roles.place_of(grid, wanted.group, "group")
+        patients = roles.patient_keys(grid, place, settings, notes)
+        grid = roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients)
+    identifiers = roles.identifier_codes(grid, settings)
+    likely = roles.likely_group(grid, identifiers, released)
+    if grid.patients is not None or likely is None:
+        return grid, None
+    if wanted.group is not None and not roles.is_repeated(identifiers[likely]):
+        return grid, None
+    patients = roles.patient_keys(grid, likely, settings, [])
+    if roles.means_person(grid, likely):
+        grid = grid.changed(likely, kind=Kind.IDENTIFIER)
+    return roles.by_patient(grid, patients), likely
+
+
+def _split_place(grid: Grid, cells: Columns, key: str | None, source: str) -> int | None:
+    """Return the position of the policy's ``split``, or else of a likely one; raise `DataError` for a wrong cell."""
+    if key is None:
+        return roles.likely_split(grid)
+    place = roles.place_of(grid, key, "split")
+    given_split(key, cells.texts(place), source, grid.line_of)
+    return place
+
+
+def _has_row_as_names(grid: Grid) -> bool:
+    """Return whether many names have the form of cells below them. One word among numbers misleads the reader."""
+    alike = []
+    for place, cells in enumerate(grid.columns):
+        texts = grid.name(place), *distinct(cells[:SAMPLE_ROWS])[0].to_pylist()
+        name, *below = (re.sub(r"\d+([.,]\d+)?", "0", folded(text)) for text in texts)
+        alike += [name] if name in below else []
+    # A column "smoker" may have the value "smoker".
+    return 3 * len(alike) >= len(grid.columns) and (len(alike) > 1 or "0" in alike[0])
+
+
+def _columns(
+    grid: Grid, cells: Columns, terms: Mapping[str, ColumnTerms], released: Collection[str], cell: int
+) -> tuple[dict[str, ColumnProfile], dict[str, Column]]:
+    """Return the profile of each column, and the cells of those with numbers or categories."""
+    keys = [name_key(grid.name(place)) for place in range(len(grid.columns))]
+    counts = Counter(keys)
+    profiles = {}
+    usable = {}
+    for place, key in enumerate(keys):
+        if counts[key] > 1:
+            profiles[key] = ColumnProfile(name=grid.name(place), problem="two columns have this name")
+            continue
+        try:
+            column = as_stated(cells, place, terms.get(key, ColumnTerms()), is_released=key in released)
+        except DataError as error:
+            profiles[key] = ColumnProfile(name=grid.name(place), problem=str(error))
+            continue
+        if key not in terms and key not in released and cells.patients(place) is not None:  # each may have many rows
+            column = replace(column, kind=Kind.IDENTIFIER)
+        profiles[key] = _column(grid, place, column, terms.get(key), cell)
+        if column.kind in (Kind.NUMBER, Kind.CATEGORY):
+            usable[key] = column
+    return profiles, usable
+
+
+def _with_caution(profile: ColumnProfile, column: Column, *, is_stand_in: bool, is_id: bool) -> ColumnProfile:
+    """Add the reason not to offer a column, or not to list its values, if there is one."""
+    is_long = len(column.levels) > MAX_LISTED
+    caution = None
+    content = personal_content(column)
+    if is_id and content is None:
+        content = "the ids of patients"
+    if content:
+        caution = f"seems to have {content}"
+    elif is_stand_in and has_id_form(column):
+        return profile.model_copy(update={"caution": "seems to have the ids of patients", "is_numeric_id": True})
+    elif is_stand_in and column.kind is Kind.NUMBER:
+        return profile.model_copy(update={"common": ()})
+    elif is_stand_in:
+        caution = "may stand for patients, since each of its values comes with the same values in other columns"
+    elif is_long:
+        caution = f"has more than {MAX_LISTED} values, which may identify patients"
+    return profile.model_copy(
+        update={
+            "caution": caution,
+            "personal_content": content,
+            "identifies": identifies_patients(column, is_stand_in=is_stand_in),
+        }
+    )
+
+
+def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, cell: int) -> ColumnProfile:
+    problem = terms and contradiction(column, terms, grid.patients)
+    found = ColumnProfile(
+        name=column.name,
+        kind=column.kind,
+        problem=problem,
+        identifies=column.kind in UNUSABLE,
+        former_name=grid.facts_of(place).former_name,
+    )
+    if column.kind not in (Kind.NUMBER, Kind.CATEGORY):
+        return found
+    values, is_number = column.values[~gaps(column)], column.kind is Kind.NUMBER
+    has_levels = not is_number or (not (values % 1).any() and len(np.unique(values)) <= MAX_CODES)
+    listed = (terms and terms.categories) or ()
+    rows = value_counts(column, grid.patients) if has_levels or listed else {}
+    patients = patients_of(grid.patients, ~gaps(column))
+    figures = {
+        "unit": _unit(grid, place, column) if is_number else None,
+        "common": tuple(_spelt(column, key) for key, count in rows.items() if count >= cell),
+        "has_rare": any(count < cell for count in rows.values()),
+        "rarely_used": tuple(name for name in listed if rows.get(key_among(value_key(name), rows), cell) < cell),
+        "has_small_group": patient_total(len(values), patients) < cell or singles_out(values, cell, patients),
+        "personal_values": _personal_values(listed, value_counts(column, None), rows, cell) if listed else (),
+        "gap_codes": _gap_codes(values) if is_number and not column.is_worded else (),
+    }
+    return found.model_copy(update=figures)
+
+
+def _spelt(column: Column, key: str) -> int | str:
+    if column.kind is Kind.NUMBER and column.is_worded:
+        return _ANSWERS[key]
+    word = column.spellings[column.levels.index(key)] if column.levels else key
+    if value_key(word) != key:  # a y means yes only beside an n, which may be too rare to be named
+        return _ANSWERS.get(key, key) if word.isalpha() else key
+    return int(key) if word == key and re.fullmatch("-?[0-9]{1,15}", key) else word
+
+
+def _unit(grid: Grid, place: int, column: Column) -> str | None:
+    rule = grid.facts_of(place).rule
+    if rule.factor != 1 or rule.shift:
+        return None
+    if grid.header and column.title:  # from the row below the names
+        return column.title
+    endings = (re.findall(r"[(\[]([^()\[\]]+)[)\]]$", text) for text in (column.title, column.name))
+    texts = (*(text for found in endings for text in found), *[column.title] * (name_key(column.title) != column.key))
+    return next((text.strip().removeprefix("in ") for text in texts if _UNIT.fullmatch(folded(text))), None)
+
+
+def _gap_codes(values: Array) -> tuple[object, ...]:
+    """Return codes such as 999; and 0, if it is the only number or far below the measurements."""
+    codes = missing_codes(values)
+    others = values[~np.isin(values, [0, *codes])]
+    is_apart = len(np.unique(others)) > MAX_CODES and others.min() > others.std()
+    is_only = not len(others) and len(values) >= ENOUGH_ROWS
+    return tuple(map(integral, [0, *codes] if (values == 0).any() and (is_apart or is_only) else codes))
+
+
+if __name__ == "__main__":
+    sys.stdout.buffer.write(profiles_json(sys.stdin.buffer.read()))

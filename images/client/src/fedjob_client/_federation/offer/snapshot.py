@@ -1,0 +1,41 @@
+"""A site's offer, with the policy and the versions of the files that it was made from. All of it blocks."""
+
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from fedjob_client._federation.offer.catalogue import site_offer
+from fedjob_client._policy.data_files import data_version
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_protocol._federation.catalogue import SiteOffer
+
+RECOUNT_SECONDS: Final = 24 * 3600.0
+"""Changes in an object store, or deep in a large folder, are noticed only by reading the data."""
+RETRY_SECONDS: Final = 600.0
+"""Time after which unavailable data are read again, although their files seem unchanged."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OfferSnapshot:
+    """An offer and its sources."""
+
+    offer: SiteOffer
+    policy: SitePolicy
+    versions: dict[str, str]
+    expires_at: float
+    """In monotonic seconds."""
+
+
+def data_versions(policy: SitePolicy) -> dict[str, str]:
+    """Return the version of each data set's files."""
+    return {name: data_version(policy, name) for name in policy.data}
+
+
+def take_snapshot(policy: SitePolicy, state_dir: Path) -> OfferSnapshot:
+    """Make the offer to send; raise `SettingsError`."""
+    versions = data_versions(policy)  # first, so that a change during the reading is noticed later
+    offer = site_offer(policy, state_dir)
+    lacks_data = any(data.is_unavailable for data in offer.data.values())
+    seconds = RETRY_SECONDS if lacks_data else RECOUNT_SECONDS
+    return OfferSnapshot(offer=offer, policy=policy, versions=versions, expires_at=time.monotonic() + seconds)

@@ -1,0 +1,68 @@
+"""Keep values that identify patients out of the catalogue, even if the policy lists them. Pure."""
+
+from collections.abc import Iterator, Mapping
+
+from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._federation.offer.changes import Change
+from fedjob_client._federation.offer.profiles import ColumnProfile, FileProfile
+from fedjob_client._policy.columns import offered_columns
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
+from fedjob_protocol._tables.summary import Kind
+
+
+def without_personal_values(offer: SiteOffer, profiles: Mapping[str, FileProfile]) -> SiteOffer:
+    """Return an offer without the values of few patients, and without those that could not be checked in the file."""
+    checked = {name: _data_set(data, profiles[name]) for name, data in offer.data.items() if name in profiles}
+    return offer.model_copy(update={"data": {**offer.data, **checked}})
+
+
+def patient_warnings(policy: SitePolicy, name: str, profile: FileProfile) -> Iterator[str]:
+    """Yield a line for each way in which a policy fails to protect the patients of a data set."""
+    entry = Change(("data", name), None).key
+    if profile.patients is not None and profile.likely_group is not None:
+        problem = f"patients seem to have several rows, and the limits count rows until {entry}.group names them"
+        yield f"{problem}; set it to {profile.likely_group!r}"
+    if profile.patients is not None and name in policy.require.record_privacy:
+        yield "require.recordPrivacy protects single rows, but patients have several; keep one row of each"
+    for column_name, offered in offered_columns(policy.data[name]).items():
+        column = profile.columns.get(name_key(column_name))
+        if column and column.personal_content and not column.identifies:
+            declaration = "numeric" if column.kind is Kind.NUMBER else "categorical"
+            remedy = f"remove it from {entry}.offer, or to keep it, list it in {entry}.{declaration}"
+            yield f"{column_name!r} is offered, but seems to have {column.personal_content}; {remedy}"
+        if column is None or not (offered.categories or column.kind is Kind.CATEGORY):
+            continue
+        if column.identifies:
+            remedy = f"remove it from {entry}.offer, or if that is a mistake, list it in {entry}.categorical"
+            yield f"{column_name!r} seems to identify patients, so the catalogue leaves it out; {remedy}"
+        elif column.has_unchecked_list and offered.categories:
+            problem = f"the many values of {column_name!r} may identify patients"
+            remedy = f"set {entry}.group, remove the column, or if they are harmless, list it in {entry}.categorical"
+            yield f"{problem}, so the catalogue lacks them, although a job can learn them; {remedy}"
+        elif column.personal_values:
+            yield f"the catalogue leaves out values of {column_name!r} that few patients have; remove them from {entry}"
+    if profile.label and profile.label.personal_values:
+        yield f"the catalogue leaves out classes that few patients have; remove them from {entry}.classes"
+
+
+def _data_set(data: OfferedDataSet, profile: FileProfile) -> OfferedDataSet:
+    if data.requires_record_privacy and profile.patients is None:  # its offer must not depend on a single row
+        return data
+    columns = []
+    for offered in data.columns or ():
+        column = profile.columns.get(name_key(offered.name))
+        if column is None or column.kind is None:
+            columns.append(offered.model_copy(update={"categories": None}))
+        elif not (column.identifies and offered.categories):
+            columns.append(offered.model_copy(update={"categories": _common(offered.categories, column)}))
+    classes = None if profile.problem else data.classes
+    if profile.label is not None:
+        classes = _common(classes, profile.label)
+    return data.model_copy(update={"columns": tuple(columns) or None, "classes": classes})
+
+
+def _common(listed: tuple[str, ...] | None, column: ColumnProfile) -> tuple[str, ...] | None:
+    if column.has_unchecked_list:
+        return None
+    return tuple(value for value in listed or () if value not in column.personal_values) or None

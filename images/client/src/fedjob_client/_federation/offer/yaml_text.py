@@ -1,0 +1,116 @@
+"""Write a policy's new content into its text, and leave all other lines as their owner wrote them.
+
+ruamel.yaml would format the whole file anew, and reads ``no`` and ``010`` differently from the policy's loader.
+"""
+
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import pairwise
+from typing import Any, TypeAlias
+
+import yaml
+from typing_extensions import override
+
+from fedjob_client._policy.policy_file import _Loader, _parsed
+
+Document: TypeAlias = dict[Any, Any]
+"""The content of a policy's file."""
+_Edit: TypeAlias = tuple[int, int, str]
+"""Start and end of a part of the text, and its replacement."""
+
+
+class _Dumper(yaml.SafeDumper):
+    @override
+    def ignore_aliases(self, data: Any) -> bool:
+        return True
+
+    @override
+    def choose_scalar_style(self) -> str:
+        """Use double quotes, which escape line breaks, and can stand within a shell's single ones."""
+        return '"' if super().choose_scalar_style() else ""
+
+
+def flow(value: Any) -> str:
+    """Return a value as YAML in one line."""
+    text = yaml.dump(
+        [value], None, _Dumper, default_flow_style=True, width=sys.maxsize, allow_unicode=True, sort_keys=False
+    )
+    return text.strip()[1:-1]
+
+
+def is_offer(path: Sequence[Any]) -> bool:
+    """Return whether a key is the offer of a data set."""
+    return len(path) == 3 and (path[0], path[2]) == ("data", "offer")
+
+
+def comments(text: str) -> list[str]:
+    """Return the comments of valid YAML."""
+    gaps = (
+        text[first.end_mark.index : second.start_mark.index] for first, second in pairwise(yaml.scan(text, _Loader))
+    )
+    return [comment.strip() for gap in gaps for comment in re.findall("#[^\r\n]*", gap)]
+
+
+def rewritten(text: str, document: Document) -> str:
+    """Return a text with this content. It keeps the comments, unless aliases or the like need a new layout."""
+    newline, text = "\r\n" if "\r\n" in text else "\n", re.sub("\r\n?", "\n", text).removesuffix("\n") + "\n"
+    with suppress(ValueError):
+        if (root := yaml.compose(text, _Loader)) and _is_block(root):
+            for start, end, new in reversed([*_edits(text, root, _parsed(text), document, ())]):
+                text = text[:start] + new + text[end:]
+        if _is_same(_parsed(text), document):
+            return text.replace("\n", newline)
+    return "".join(_lines(document, (), 0)).replace("\n", newline)
+
+
+def _is_same(first: Any, second: Any) -> bool:
+    """Compare in any order of keys, but tell ``true`` from 1."""
+    if isinstance(first, dict) and isinstance(second, dict):
+        return first.keys() == second.keys() and all(_is_same(first[key], second[key]) for key in first)
+    return repr(first) == repr(second)
+
+
+def _is_block(node: yaml.Node) -> bool:
+    return isinstance(node, yaml.CollectionNode) and not node.flow_style and bool(node.value)
+
+
+def _end(node: yaml.Node) -> int:
+    """Return the end of the last value; that of a block includes the next comments."""
+    if not _is_block(node):
+        return int(node.end_mark.index)
+    return _pair_end(*node.value[-1]) if isinstance(node, yaml.MappingNode) else _end(node.value[-1])
+
+
+def _pair_end(key: yaml.Node, value: yaml.Node) -> int:
+    """A bare ``statistics:`` has no position, and an alias has that of its anchor."""
+    return max(_end(key) + 1, _end(value) if value.end_mark else 0)
+
+
+def _edits(text: str, node: yaml.Node, old: Document, new: Document, path: tuple[Any, ...]) -> Iterator[_Edit]:
+    indent = node.value[0][0].start_mark.column
+    for key_node, value_node in node.value:
+        key = "<<" if key_node.value == "<<" else _parsed(text[key_node.start_mark.index : _end(key_node)])
+        if key not in old or (key in new and _is_same(old[key], new[key])):
+            continue
+        start, end = key_node.start_mark.index - indent, _pair_end(key_node, value_node)
+        if key not in new:
+            yield start, text.index("\n", end - 1) + 1, ""
+        elif _is_block(value_node) and isinstance(old[key], dict) and isinstance(new[key], dict) and new[key]:
+            yield from _edits(text, value_node, old[key], new[key], (*path, key))
+        else:
+            yield start, end, "".join(_lines({key: new[key]}, path, indent)).rstrip("\n")
+    end = text.index("\n", _end(node) - 1) + 1
+    yield end, end, "".join(_lines({key: new[key] for key in new if key not in old}, path, indent))
+
+
+def _lines(mapping: Document, above: tuple[Any, ...], indent: int) -> Iterator[str]:
+    """Give each data set a block, and each column a line."""
+    for key, value in mapping.items():
+        path, start = (*above, key), f"{' ' * indent}{flow(key)}:"
+        if value and isinstance(value, dict) and (is_offer(path) or (path[0] == "data" and len(path) < 3)):
+            yield f"{start}\n"
+            yield from _lines(value, path, indent + 2)
+        else:
+            yield f"{start} {flow(value)}\n"

@@ -1,0 +1,98 @@
+"""Fetch the model and the report of a complete job, in pieces, and store them for the site's people."""
+
+import asyncio
+import filecmp
+import hashlib
+import json
+import os
+import re
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Final, TypeAlias
+
+from fedjob_client.errors import RefusedError
+from fedjob_protocol._federation.jobs import FileInfo, JobFile, JobState
+from fedjob_protocol._federation.site_api import JobNotice
+from fedjob_protocol._storage.durable import write_durably
+
+Get: TypeAlias = Callable[[JobFile, int, int], Awaitable[bytes]]
+"""Returns the bytes of a file from a start up to an end, which is not included."""
+
+RESULTS: Final = (JobFile.REPORT, JobFile.REPORT_JSON, JobFile.MODEL)
+PIECE_BYTES: Final = 4 << 20
+MAX_REPORT_BYTES: Final = 32 << 20
+RECEIPT: Final = ".received"
+"""File with the digest of each stored file, as it was sent."""
+PAGE_HEAD: Final = (
+    b'\xef\xbb\xbf<!doctype html><meta http-equiv="Content-Security-Policy" '
+    b"content=\"default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'\">\n"
+)
+"""The page comes from another organisation. After this line it can neither run scripts nor load anything."""
+_PRAGMA: Final = re.compile(rb'http-equiv(?!="Content-Security-Policy")', re.IGNORECASE)
+"""No such policy stops a refresh, which would open another page."""
+
+
+def has_results(notice: JobNotice, target: Path) -> bool:
+    """Return whether the model of a complete job, and all other results that the hub lists, have been stored."""
+    has_model = JobFile.MODEL in _receipt(target)  # the hub lists its files only for a week
+    return notice.state is JobState.COMPLETE and has_model and not _lacking(notice, target)
+
+
+def has_any_result(target: Path) -> bool:
+    """Return whether a folder has a result, or has had one."""
+    return any((target / name).exists() for name in (RECEIPT, *RESULTS))
+
+
+async def fetch_results(notice: JobNotice, target: Path, get: Get, max_model_bytes: int) -> bool:
+    """Store the files that the site lacks, and return `has_results`. After an error, the next call continues.
+
+    Raises:
+        RefusedError: A file is too large, is not the one that the hub has listed, or would replace another.
+        OSError: It cannot be stored.
+    """
+    for name, file in _lacking(notice, target).items():
+        if file.size > (most := max_model_bytes if name is JobFile.MODEL else MAX_REPORT_BYTES):
+            remedy = "raise limits.maxModelBytes" if name is JobFile.MODEL else "ask the coordinator for it"
+            raise RefusedError(f"{name} has {file.size} bytes, more than {most}; {remedy}")
+        await asyncio.to_thread(target.mkdir, parents=True, exist_ok=True)
+        part = target / f".{name}.part"
+        with part.open("ab") as stream:
+            while (start := stream.tell()) < file.size:
+                end = min(start + PIECE_BYTES, file.size)
+                piece = await get(name, start, end)
+                if len(piece) != end - start:
+                    raise RefusedError(f"the hub has sent {len(piece)} bytes of {name} in place of {end - start}")
+                await asyncio.to_thread(stream.write, piece)
+        await asyncio.to_thread(_keep, part, name, file.digest)
+    return has_results(notice, target)
+
+
+def _lacking(notice: JobNotice, target: Path) -> dict[JobFile, FileInfo]:
+    listed = {file.name: file for file in notice.files if notice.state is JobState.COMPLETE}
+    stored = _receipt(target)
+    return {name: listed[name] for name in RESULTS if name in listed and name not in stored}
+
+
+def _receipt(target: Path) -> dict[str, str]:
+    try:
+        return dict(json.loads((target / RECEIPT).read_bytes()))
+    except (OSError, TypeError, ValueError):
+        return {}
+
+
+def _keep(part: Path, name: JobFile, digest: str) -> None:
+    """Give a whole download its name."""
+    with part.open("r+b") as stream:
+        found = f"sha256:{hashlib.file_digest(stream, 'sha256').hexdigest()}"
+        os.fsync(stream.fileno())
+    if found != digest:
+        part.unlink()
+        raise RefusedError(f"{name} has the digest {found}, but the hub lists {digest}; it is fetched again")
+    if name is JobFile.REPORT:
+        write_durably(part, [PAGE_HEAD, _PRAGMA.sub(b"data-equiv", part.read_bytes())])
+    file = part.with_name(name.value)
+    if file.exists() and not filecmp.cmp(part, file, shallow=False):  # an equal one lacks only its receipt
+        part.unlink()
+        raise RefusedError(f"{file} differs from the hub's, and is never overwritten; move it away to get that one")
+    part.replace(file)
+    write_durably(part.with_name(RECEIPT), [json.dumps(_receipt(part.parent) | {name: digest}).encode()])

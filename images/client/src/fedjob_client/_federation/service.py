@@ -1,0 +1,77 @@
+"""The systemd unit of an agent."""
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from fedjob_client.errors import SettingsError
+from fedjob_protocol._codes.errors import quote
+
+EXIT_DISMISSED: Final = 4
+"""Exit code of an agent that a supervisor should not start again."""
+KEPT_VARIABLES: Final = ("HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy", "SSL_CERT_FILE", "PYTHONPATH")
+ENVIRONMENT_FILE: Final = "agent.env"
+
+_UNIT: Final = """\
+# Save this as /etc/systemd/system/{name}.service, stop the agent in your terminal, and run:
+#   sudo systemctl enable --now {name}
+#   journalctl --follow --unit {name}
+[Unit]
+Description=fedjob agent of {site} in the federation {federation}
+Wants=network-online.target
+After=network-online.target
+
+[Service]
+User={user}
+ExecStart={command}
+{variables}# Every user can read a unit. Put passwords into this file instead, as lines NAME=VALUE:
+EnvironmentFile=-{secrets}
+Restart=on-failure
+RestartSec=10
+RestartPreventExitStatus={dismissed}
+# The agent stops its members itself, and starts one again that has run out of memory.
+KillMode=mixed
+OOMPolicy=continue
+NoNewPrivileges=yes
+UMask=0077
+
+[Install]
+WantedBy=multi-user.target"""
+
+
+def systemd_unit(
+    state_dir: Path, *, federation: str, site: str, user: str, python: str, environment: Mapping[str, str]
+) -> str:
+    """Return the unit that starts the agent of a folder; raise `SettingsError` if systemd could not read it."""
+    if re.search(r"""["'\\]""", python):
+        raise SettingsError(f"systemd refuses the program {python}; install fedjob at a path without quotes")
+    variables = [
+        f"# {name} has a password: add it to the file below.\n"
+        if "@" in value and name.upper() == "HTTPS_PROXY"
+        else f"Environment={_quoted(f'{name}={value}')}\n"
+        for name in KEPT_VARIABLES
+        if (value := environment.get(name))
+    ]
+    # Variables are expanded only in arguments, and patterns only in EnvironmentFile, which takes no quotes.
+    folder = _quoted(str(state_dir)).replace("$", "$$")
+    return _UNIT.format(
+        name=f"fedjob-{federation}-{site}",
+        site=site,
+        federation=federation,
+        user=_literal(user),
+        command=f"{_quoted(python)} -P -m fedjob_client join --state-dir {folder}",
+        variables="".join(variables),
+        secrets=re.sub(r"[][*?\\]", r"\\\g<0>", _literal(str(state_dir / ENVIRONMENT_FILE))),
+        dismissed=EXIT_DISMISSED,
+    )
+
+
+def _literal(text: str) -> str:
+    if not text.isprintable():
+        raise SettingsError(f"{quote(text)} has a character that a unit cannot hold; change it")
+    return text.replace("%", "%%")
+
+
+def _quoted(text: str) -> str:
+    return '"' + _literal(text).replace("\\", "\\\\").replace('"', '\\"') + '"'

@@ -1,0 +1,157 @@
+"""Requests to a hub, with limits on their time and on the size of answers."""
+
+import os
+import ssl
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+from http import HTTPStatus
+from typing import Final, TypeVar
+
+import aiohttp
+from pydantic import BaseModel, ValidationError
+
+from fedjob_client._datasets.parameters import first_error
+from fedjob_client._federation.folder import Enrolment
+from fedjob_client._policy.authority import server_context
+from fedjob_client._policy.certificate_dates import remedy_for_dates
+from fedjob_client._policy.proxies import Proxy, proxies_for
+from fedjob_client.errors import ClientError, SettingsError
+from fedjob_client.settings import Settings
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.errors import ProblemDetails, quote
+from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol.wire import MAX_MESSAGE, printable
+
+MAX_ANSWER_BYTES: Final = 4 << 20
+MAX_PROBLEM_BYTES: Final = 64 << 10
+CONNECT_SECONDS: Final = 10.0
+SILENCE_SECONDS: Final = 45.0
+TRY_SECONDS: Final = 600.0
+"""Long enough for a piece of a model on a slow line."""
+
+_OTHER_HOST: Final = (62, 64)
+"""OpenSSL's ``X509_V_ERR_HOSTNAME_MISMATCH`` and ``X509_V_ERR_IP_ADDRESS_MISMATCH``."""
+
+Reply = TypeVar("Reply", bound=BaseModel)
+
+
+class HubError(ClientError):
+    """A request has failed. It has a ``code`` if the hub has refused it."""
+
+    def __init__(self, message: str, code: str | None = None) -> None:
+        super().__init__(printable(message)[:MAX_MESSAGE])
+        self.code = code
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Route:
+    """The way to a hub."""
+
+    url: str
+    authorities: str | None
+    """As PEM; ``None`` for those of the system."""
+    proxy: Proxy | None
+
+
+def route_of(enrolment: Enrolment) -> Route:
+    """Return the way to a site's hub; raise `SettingsError` if a member would refuse it."""
+    url, file = enrolment.hub.url.rstrip("/"), enrolment.server_ca
+    if not url.isprintable() or set(url) & set(" ,?#@"):
+        raise SettingsError(f"the hub's address {quote(url)} is not valid; tell the coordinator")
+    Settings(server_urls=(url,), server_ca=str(file) if file else None, insecure=enrolment.insecure).check()
+    # With both, the site can be behind a proxy that inspects TLS.
+    known = (enrolment.hub.authority, file.read_text("ascii", "ignore") if file else None)
+    proxy = proxies_for([url], os.environ).get(url)
+    return Route(url=url, authorities="\n".join(filter(None, known)) or None, proxy=proxy)
+
+
+def open_session() -> aiohttp.ClientSession:
+    """Open the HTTP session, inside the event loop."""
+    headers = {routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION), "Accept-Encoding": "identity"}
+    return aiohttp.ClientSession(headers=headers, auto_decompress=False, cookie_jar=aiohttp.DummyCookieJar())
+
+
+async def request(
+    session: aiohttp.ClientSession,
+    route: Route,
+    method: str,
+    path: str,
+    message: BaseModel | None = None,
+    *,
+    headers: Mapping[str, str] | None = None,
+    most: int = MAX_ANSWER_BYTES,
+) -> bytes:
+    """Send a request, and return an answer of at ``most`` so many bytes; raise `HubError`."""
+    try:
+        async with session.request(
+            method,
+            route.url + path,
+            data=None if message is None else message.model_dump_json(by_alias=True, exclude_none=True).encode(),
+            headers={**({} if message is None else {"Content-Type": "application/json"}), **(headers or {})},
+            timeout=aiohttp.ClientTimeout(total=TRY_SECONDS, sock_connect=CONNECT_SECONDS, sock_read=SILENCE_SECONDS),
+            allow_redirects=False,
+            ssl=_context(route.authorities) if route.url.startswith("https://") else True,
+            proxy=route.proxy.url if route.proxy else None,
+            proxy_headers=route.proxy.headers if route.proxy else None,
+        ) as response:
+            if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
+                raise _refusal(route, response.status, await _read(response, MAX_PROBLEM_BYTES))
+            return await _read(response, most)
+    except (aiohttp.ClientError, OSError) as error:
+        way = f" through the proxy {route.proxy.url}" if route.proxy else ""
+        raise HubError(f"cannot reach the hub at {route.url}{way}: {_cause(error, route)}") from error
+
+
+def parsed(kind: type[Reply], answer: bytes) -> Reply:
+    """Return an answer as a message; raise `HubError`."""
+    try:
+        return kind.model_validate_json(answer)
+    except ValidationError as error:
+        raise HubError(f"the hub's answer is not valid: {first_error(error.errors())}") from None
+
+
+@lru_cache(maxsize=4)
+def _context(authorities: str | None) -> ssl.SSLContext:
+    """Connections are reused only with the same object."""
+    try:
+        return server_context(None, content=authorities)
+    except (OSError, TypeError, ValueError):
+        raise HubError("the hub's authority is damaged; ask the coordinator to send the invitation again") from None
+
+
+async def _read(response: aiohttp.ClientResponse, most: int) -> bytes:
+    body = bytearray()
+    async for chunk in response.content.iter_any():
+        body += chunk
+        if len(body) > most:
+            raise HubError(f"the answer from {response.url} (status {response.status}) has more than {most} bytes")
+    return bytes(body)
+
+
+def _refusal(route: Route, status: int, body: bytes) -> HubError:
+    try:
+        problem = ProblemDetails.model_validate_json(body)
+    except ValidationError:
+        return HubError(f"{route.url} answers with status {status}; the hub may be down, or a proxy blocks it")
+    return HubError(problem.detail, problem.code)
+
+
+def _cause(error: Exception, route: Route) -> str:
+    if isinstance(error, aiohttp.ClientConnectorCertificateError):
+        found = getattr(error.certificate_error, "verify_message", error.certificate_error)
+        remedy = _certificate_remedy(error.certificate_error)
+        return f"its certificate is not trusted ({found}); {remedy}"
+    if getattr(error, "status", None) == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+        return "check user and password in HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT"
+    found = error.strerror if isinstance(error, aiohttp.ClientConnectorError) else str(error)
+    hint = "; check HTTPS_PROXY, or add the hub to NO_PROXY to connect directly"
+    return (found or "no answer") + (hint if route.proxy else "; if this lasts, ask the coordinator whether it runs")
+
+
+def _certificate_remedy(error: Exception) -> str:
+    if remedy := remedy_for_dates(error, utc_now()):
+        return remedy
+    if getattr(error, "verify_code", None) in _OTHER_HOST:
+        return "ask the coordinator for a certificate that names the hub's address"
+    return "if your proxy or another authority signs it, name that authority's file with `join --server-ca`"

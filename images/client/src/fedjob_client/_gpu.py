@@ -1,0 +1,187 @@
+"""Detect GPUs through the CUDA driver, and convert its errors."""
+
+import ctypes
+import os
+import re
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import cache
+from types import MappingProxyType
+from typing import Any, Final
+
+from fedjob_client.errors import GpuFailedError, GpuOutOfMemoryError, GpuUnavailableError, SettingsError, one_line
+from fedjob_protocol._runtime.gpu_driver import LIBRARY as LIBRARY  # noqa: PLC0414 - released here
+from fedjob_protocol._runtime.gpu_driver import visible_gpus
+from fedjob_protocol._runtime.gpus import GPUS_VARIABLE, SLOT_VARIABLE, gpus_of_slot
+
+OUT_OF_MEMORY: Final = 2
+NO_DEVICE: Final = 100
+UNKNOWN: Final = 999
+UNAVAILABLE: Final = MappingProxyType(
+    {
+        3: "the driver is shutting down",
+        34: "the CUDA library is a stub without a driver behind it: run on a node with NVIDIA's driver",
+        35: "NVIDIA's driver is too old for these kernels: update it",
+        46: "the GPU is busy or not available: another program uses it exclusively",
+        NO_DEVICE: "there is a driver, but no GPU; NVIDIA_VISIBLE_DEVICES or CUDA_VISIBLE_DEVICES may hide it",
+        101: "the GPU is not a valid device",
+        209: "these kernels do not run on this GPU: it is too old or too new for them",
+        218: "the driver cannot read these kernels: update it",
+        222: "NVIDIA's driver is too old for these kernels: update it",
+        802: "the GPU is not ready: its fabric is still being set up",
+        803: "driver and kernel module are of different versions: the node has to be restarted",
+        804: "the driver does not support this GPU in compatibility mode: update it",
+    }
+)
+"""``CUresult`` values of the driver API after which no GPU can be used."""
+_NAMED: Final = MappingProxyType(
+    {
+        "CUDA_ERROR_OUT_OF_MEMORY": OUT_OF_MEMORY,
+        "CUDA_ERROR_NO_DEVICE": NO_DEVICE,
+        "CUDA_ERROR_NO_BINARY_FOR_GPU": 209,
+        "CUDA_ERROR_INVALID_PTX": 218,
+        "CUDA_ERROR_UNSUPPORTED_PTX_VERSION": 222,
+    }
+)
+"""For exceptions of ``cuda.core``, which have the name of a result in their message, and no code."""
+_CODES: Final = MappingProxyType(
+    {"CudaAPIError": "code", "CudaRuntimeAPIError": "code", "AcceleratorError": "error_code"}
+)
+"""Attributes of Numba's and PyTorch's exceptions with a result. Codes of other exceptions mean something else."""
+_MESSAGES: Final = re.compile(
+    r"CUDA_ERROR_[A-Z_]+|(CUDA|CUDA driver|HIP) error: "
+    r"|(CU(BLAS|DNN|SOLVER|SPARSE)_STATUS|CUFFT)_(ALLOC_FAILED|EXEC|INTERNAL_ERROR|MAPPING_ERROR|NOT_INITIALIZED)"
+)
+"""The other results of these libraries are mistakes in a call, which a new process would repeat."""
+
+
+def code_of(error: BaseException) -> int | None:
+    """Return the driver's result code in an exception of Numba, ``cuda.core`` or PyTorch, if there is one."""
+    code = getattr(error, _CODES.get(type(error).__name__, ""), None)
+    if code is not None:
+        return int(code)
+    if type(error).__name__ == "OutOfMemoryError":  # of PyTorch; it has no code
+        return OUT_OF_MEMORY
+    name = _MESSAGES.search(str(error))
+    return None if name is None else _NAMED.get(name.group(), UNKNOWN)
+
+
+@contextmanager
+def named(doing: str) -> Iterator[None]:
+    """Convert errors of the driver to `GpuOutOfMemoryError`, `GpuFailedError` or `GpuUnavailableError`.
+
+    Args:
+        doing: The operation, for the message, such as "copying the examples to the GPU".
+    """
+    try:
+        yield
+    except (GpuFailedError, GpuOutOfMemoryError, GpuUnavailableError):
+        raise
+    except Exception as error:
+        code = code_of(error)
+        if code is None:
+            raise
+        if code == OUT_OF_MEMORY:
+            raise GpuOutOfMemoryError(f"{doing}: the GPU has too little memory left") from error
+        if code in UNAVAILABLE:
+            raise GpuUnavailableError(f"{doing}: {UNAVAILABLE[code]} (CUDA error {code})") from error
+        raise GpuFailedError(f"{doing}: {one_line(error)}; the client has to be restarted") from error
+
+
+SIMULATOR_VARIABLE: Final = "NUMBA_ENABLE_CUDASIM"
+MIN_VERSION: Final = 12_000
+"""Required CUDA version, 1000 · major + 10 · minor."""
+MIN_DRIVER: Final = "525"
+"""The first version of NVIDIA's driver that supports it."""
+
+
+def ask_driver(load: Callable[[str], Any] = ctypes.CDLL) -> str:
+    """Describe what this process can use, such as ``2 GPUs, driver for CUDA 12.8``.
+
+    Args:
+        load: Loads a shared library by its name.
+
+    Raises:
+        GpuUnavailableError: There is no usable driver, or no GPU.
+    """
+    try:
+        library = load(LIBRARY)
+        start, version_of, count_of = library.cuInit, library.cuDriverGetVersion, library.cuDeviceGetCount
+    except (OSError, AttributeError) as error:
+        raise GpuUnavailableError(
+            f"there is no NVIDIA driver ({LIBRARY} cannot be loaded): the machine has no GPU, or the container was "
+            "started without one, or LD_LIBRARY_PATH lacks the driver's folder"
+        ) from error
+    version, count = ctypes.c_int(0), ctypes.c_int(0)
+    if version_of(ctypes.byref(version)) == 0 and version.value < MIN_VERSION:  # works before cuInit
+        raise GpuUnavailableError(
+            f"NVIDIA's driver supports CUDA {_dotted(version.value)}, these kernels need {_dotted(MIN_VERSION)}: "
+            f"update it to version {MIN_DRIVER} or later"
+        )
+    code = start(0) or count_of(ctypes.byref(count))
+    if code:
+        meaning = UNAVAILABLE.get(code, "the driver cannot be started")
+        raise GpuUnavailableError(f"{meaning} (CUDA error {code})")
+    if count.value < 1:
+        raise GpuUnavailableError(UNAVAILABLE[NO_DEVICE])
+    return f"{count.value} GPUs, driver for CUDA {_dotted(version.value)}"
+
+
+def check_driver_for(library: str, release: str) -> None:
+    """Raise `GpuUnavailableError` if the driver is too old for a library built for a CUDA release such as ``13.2``."""
+    major, version = int(release.partition(".")[0]), ctypes.c_int(0)
+    if ctypes.CDLL(LIBRARY).cuDriverGetVersion(ctypes.byref(version)) == 0 and version.value // 1000 < major:
+        raise GpuUnavailableError(
+            f"NVIDIA's driver supports CUDA {_dotted(version.value)}, but {library} is installed for CUDA {major}: "
+            f"update the driver, or install the build for CUDA {version.value // 1000}"
+        )
+
+
+def is_simulated() -> bool:
+    """Return whether Numba uses its CUDA simulator."""
+    return os.environ.get(SIMULATOR_VARIABLE, "0") not in {"", "0"}
+
+
+@cache
+def cuda_available() -> bool:
+    """Return whether this machine has a usable GPU and driver."""
+    try:
+        return is_simulated() or bool(ask_driver())
+    except GpuUnavailableError:
+        return False
+
+
+def requested_gpus() -> int:
+    """Return the ``gpus`` of this process, at least 1."""
+    return _number(GPUS_VARIABLE) or 1
+
+
+def gpu_slot() -> int | None:
+    """Return the place of this process among those that share the machine's GPUs; ``None`` if it has none."""
+    return _number(SLOT_VARIABLE)
+
+
+def own_ordinal() -> int:
+    """Return the GPU of this process among the visible ones, as NVIDIA's driver numbers them."""
+    if not (slot := gpu_slot()):
+        return 0
+    return next(iter(gpus_of_slot([name for name, _ in visible_gpus()], slot, 1)), 0)
+
+
+def _number(variable: str) -> int | None:
+    text = os.environ.get(variable, "")
+    if text and not (text.isascii() and text.isdigit() and len(text) < 10):
+        raise SettingsError(f"{variable} is {text[:20]!r}; set it to a whole number, or unset it")
+    return int(text) if text else None
+
+
+def _dotted(version: int) -> str:
+    return f"{version // 1000}.{version % 1000 // 10}"
+
+
+if __name__ == "__main__":
+    try:
+        sys.stdout.write(f"{ask_driver()}\n")
+    except GpuUnavailableError as error:
+        sys.exit(f"no GPU: {error}")

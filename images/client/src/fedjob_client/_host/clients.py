@@ -1,0 +1,88 @@
+"""The clients of one process, each of which behaves as if it had a process of its own."""
+
+from collections.abc import Callable
+from functools import lru_cache, partial
+from typing import TypeVar
+
+from fedjob_client._datasets.shared import SharedData
+from fedjob_client._lifecycle.blank_trainer import BlankTrainer
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.loader import MAX_KNOWN_CLIENTS, TrainerLoader, trainer_class
+from fedjob_client._lifecycle.state_files import Step, is_training
+from fedjob_client._lifecycle.trainer_cache import TrainerCache
+from fedjob_client.errors import Cancelled
+from fedjob_client.settings import Settings
+from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import SURVEYED
+from fedjob_protocol.config import ClientConfig
+
+Result = TypeVar("Result")
+
+
+class HostedClients:
+    """Imports the trainer once, and creates a client's trainer for each call. Use it from one thread.
+
+    Args:
+        config: The job, as the first client has it.
+        settings: Of the process.
+        secret: Seeds the global generators that the trainer leaves unseeded. Default: the job's seed.
+
+    Raises:
+        ClientError: The trainer, the data or the model file cannot be used.
+    """
+
+    def __init__(self, config: ClientConfig, settings: Settings, secret: bytes | None = None) -> None:
+        self.indices = range(config.index, config.index + (config.hosts or 1))
+        self._config_of = lru_cache(MAX_KNOWN_CLIENTS)(config.of_client)
+        self._loader = TrainerLoader(config, settings, SharedData(), secret)
+        self._cache = TrainerCache(self._loader.profile.is_shared)
+        # These wrap the trainer, or learn from its examples.
+        is_wrapped = config.model.exclude or config.data.name in ("csv", *SURVEYED)
+        self._blank = BlankTrainer(None if is_wrapped else trainer_class(config), self._loader.construct, self._cache)
+        self._residents: dict[int, Loaded] = {}
+        """Clients whose state is in no folder, or whose algorithm has a cache."""
+
+    def call(
+        self,
+        index: int,
+        function: Callable[[Loaded], Result],
+        *,
+        step: tuple[int, int] | None = None,
+        columns: tuple[str, ...] | None = None,
+        preparation: Preparation | None = None,
+    ) -> Result:
+        """Do `Loaded.call` for one client. The function must not keep the job."""
+        resident, create = self._residents.get(index), partial(self._create, index, step)
+        loaded = resident or self._loader.load(self._config_of(index), columns, create, step)
+        try:
+            result = loaded.call(index, function, step=step, columns=columns, preparation=preparation)
+        except Cancelled:
+            raise
+        except BaseException:
+            self._loader.bases.clear()
+            raise
+        # A trainer that may have a state has to be created within a step, so one that only answers queries is dropped.
+        may_stay = step is not None or (loaded.site_cache.is_used and self._loader.profile.keeps_nothing)
+        if may_stay and not loaded.is_disposable:
+            self._residents[index] = loaded
+        is_unchanged = is_training(step) and index not in self._residents and loaded.keeper.has_no_state
+        if self._cache.release(is_unchanged=is_unchanged):
+            loaded.keeper.hand_over()
+        return result
+
+    def known_examples(self, index: int, *, follows: bool = False) -> int | None:
+        """Return the number of a client's examples, if that needs no trainer of its own.
+
+        ``follows``: nothing has run in this thread since this method returned a number.
+        """
+        if index in self._residents or self._loader.profile.unstable:
+            return None
+        config = self._config_of(index)
+        return self._blank.examples(config, partial(self._loader.context, config), follows=follows)
+
+    def _create(self, index: int, step: Step | None, make: Callable[[], Trainer], context: ClientContext) -> Trainer:
+        if self._loader.profile.unstable or index in self._residents:  # such trainers are never the same
+            return make()
+        self._loader.profile.first_states.reset_keras()  # a cached trainer's training seeds the others
+        return self._cache.trainer(make, context, is_training=is_training(step))

@@ -1,0 +1,92 @@
+"""Cox's proportional hazards: the hazard is proportional to exp(x · w), with a baseline for each client.
+
+Rows are only compared with those of the same client, or of the same batch. Ties: Efron, "The Efficiency of Cox's
+Likelihood Function for Censored Data", JASA 72, 1977. Parameter ``w`` (features,), float64.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_client._models.family import Family
+from fedjob_client._models.model import Sums
+from fedjob_client.trainer import Array, Params
+from fedjob_protocol._tables.summary import Outcome
+from fedjob_protocol.declaration import ModelTraits, built_in
+
+SMALLEST_EXPONENT: Final = -600.0
+"""Keeps the sum of the risks above 0 where the estimates have no limit."""
+
+
+def survival_labels(times: Array, has_event: Array) -> Array:
+    """Return one label per row: the rank of its time from 1, negative if the observation ended without the event."""
+    ranks = np.unique(times, return_inverse=True)[1] + 1.0
+    return np.where(has_event, ranks, -ranks)
+
+
+class PartialLikelihood:
+    """The negative logarithm of the partial likelihood at some linear predictors, and its derivatives."""
+
+    def __init__(self, predictors: Array, y: Array) -> None:
+        self._time, self._has_event = np.unique(np.abs(y), return_inverse=True)[1], y > 0
+        shifted = np.maximum(predictors - predictors.max(), SMALLEST_EXPONENT)
+        self._risks = np.exp(shifted)
+        at = self._event_times = np.sort(self._time[self._has_event])
+        self._gone = (np.arange(len(at)) - np.searchsorted(at, at)) / np.bincount(at)[at]
+        """For each event, the share of its ties that Efron takes to have happened before it."""
+        self._totals = self._at_risk(self._risks)
+        self.loss = float(np.log(self._totals).sum() - shifted[self._has_event].sum())
+        hazard, tied = (np.bincount(at, share / self._totals, len(y)) for share in (1.0, self._gone))
+        self._expected = self._risks * (np.cumsum(hazard)[self._time] - self._has_event * tied[self._time])
+
+    def _at_risk(self, values: Array) -> Array:
+        """Return for each event the sum of the values over the rows that are at risk."""
+        later = np.cumsum(np.bincount(self._time, values)[::-1])[::-1]
+        tied = np.bincount(self._time, values * self._has_event)
+        return np.asarray(later[self._event_times] - self._gone * tied[self._event_times])
+
+    def score(self, x: Array) -> Array:
+        """Return the gradient of the logarithm."""
+        return np.asarray((self._has_event - self._expected) @ x)
+
+    def information(self, x: Array) -> Array:
+        """Return the Hessian of the loss."""
+        means = np.stack([self._at_risk(self._risks * column) / self._totals for column in x.T])
+        return np.asarray((x.T * self._expected) @ x - means @ means.T)
+
+
+@built_in("cox")
+class CoxRegression(Family):
+    """The model ``cox``."""
+
+    traits = ModelTraits(
+        title="Cox regression",
+        outcome=Outcome.SURVIVAL,
+        has_intercept=False,
+        ratio="hazard ratio",
+        assumptions=(
+            "It was stratified by site, with Efron's method for ties; proportional hazards were assumed, not tested."
+        ),
+    )
+
+    @override
+    def derivatives(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Params:
+        x = x - x.mean(axis=0)  # changes nothing but the rounding
+        partial = PartialLikelihood(x @ at, y)
+        return {"loss": np.array(partial.loss), "score": partial.score(x), "information": partial.information(x)}
+
+    @override
+    def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
+        likelihood = PartialLikelihood(self.outputs(params, x), y)
+        out["w"][...] = -likelihood.score(x) / len(y)
+        return Sums(likelihood.loss)
+
+    @override
+    def score(self, params: Params, x: Array, y: Array) -> Sums:
+        return Sums(PartialLikelihood(self.outputs(params, x), y).loss)
+
+    @override
+    def outputs(self, params: Params, x: Array) -> Array:
+        return np.asarray(x @ params["w"])

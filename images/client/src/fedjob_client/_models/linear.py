@@ -1,0 +1,105 @@
+"""Linear regression: ``y ≈ x · w + b``, mean squared error.
+
+Loss of an example ``(x · w + b - y)²``; gradient of the mean over n: ``2/n · Xᵀe`` for w and ``2/n · Σe`` for b with
+``e = X w + b - y``. Parameters ``w`` (features,) and ``b`` (1,), float64.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_client._models.family import Family
+from fedjob_client._models.model import Sums
+from fedjob_client.trainer import Array, Params
+from fedjob_protocol._tables.summary import Outcome
+from fedjob_protocol.declaration import ModelTraits, built_in
+
+GRAM_MAX_FEATURES: Final = 1024
+"""Largest number of features for which a Gram matrix is built; it takes 8 MiB."""
+GRAM_FEATURES_PER_EPOCH: Final = 8
+"""Building the Gram matrix costs about as much as one plain epoch for each 8 features (measured at 10 and 100)."""
+
+
+@built_in("linear")
+class LinearRegression(Family):
+    """The model ``linear``."""
+
+    traits = ModelTraits(
+        title="Linear regression",
+        outcome=Outcome.VALUES,
+        has_identity_link=True,
+        has_dispersion=True,
+        learning_rate=0.01,
+    )
+
+    def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
+        """Return each row's loss, score and information, as `Glm.likelihood` does."""
+        residuals = y - predictors
+        return residuals**2 / 2, residuals, np.ones(len(y))
+
+    @override
+    def derivatives(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Params:
+        x = np.column_stack([x, np.ones(len(y))])
+        residuals = y - x @ at
+        return {"loss": np.array(residuals @ residuals / 2), "score": residuals @ x, "information": x.T @ x}
+
+    @override
+    def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
+        error = x @ params["w"]
+        error += params["b"]
+        error -= y
+        np.matmul(error, x, out=out["w"])
+        out["w"] *= 2 / len(y)
+        out["b"][0] = 2 / len(y) * error.sum()
+        return Sums(float(error @ error))
+
+    @override
+    def score(self, params: Params, x: Array, y: Array) -> Sums:
+        error = self.outputs(params, x) - y
+        return Sums(float(error @ error))
+
+    @override
+    def outputs(self, params: Params, x: Array) -> Array:
+        return np.asarray(x @ params["w"] + params["b"])
+
+
+class Gram:
+    """Everything that full-batch gradient descent on a linear regression needs of its data.
+
+    With ``Z = [X 1]``: ``matrix = ZᵀZ/n``, ``cross = Zᵀy/n``, ``power = yᵀy/n``. The gradient of the mean squared error
+    is ``2 (matrix · [w b] - cross)`` and the loss ``[w b]ᵀ matrix [w b] - 2 crossᵀ [w b] + power``. So the iterates are
+    those of the plain loop, but an epoch costs features² instead of examples · features.
+
+    Both ways use float64 with different orders of summation. Their iterates agree within 1e-9 of the largest weight for
+    features of order 1 to 10, as the tests check. The loss is a difference, so its error is about 1e-15 · power.
+
+    Args:
+        x: Features ``(n, d)`` float64.
+        y: Values ``(n,)`` float64.
+    """
+
+    def __init__(self, x: Array, y: Array) -> None:
+        examples, features = x.shape
+        matrix = np.empty((features + 1, features + 1))
+        matrix[:-1, :-1] = x.T @ x
+        matrix[-1, :-1] = matrix[:-1, -1] = x.sum(axis=0)
+        matrix[-1, -1] = examples
+        self._matrix, self._cross = matrix / examples, np.append(y @ x, y.sum()) / examples
+        self._power, self._examples = float(y @ y) / examples, examples
+
+    def __call__(self, params: Params, out: Params) -> Sums:
+        """Do the same as `LinearRegression.gradient` over all examples."""
+        weights = np.append(params["w"], params["b"])
+        half = self._matrix @ weights
+        loss = float(weights @ half) - 2 * float(self._cross @ weights) + self._power
+        half -= self._cross
+        np.multiply(half[:-1], 2, out=out["w"])
+        out["b"][0] = 2 * half[-1]
+        return Sums(max(loss, 0.0) * self._examples)
+
+
+def gram_pays(features: int, epochs: int) -> bool:
+    """Return whether `Gram` is faster. Depends on sizes only, so that equal jobs compute in the same way."""
+    return features <= min(GRAM_MAX_FEATURES, GRAM_FEATURES_PER_EPOCH * epochs)

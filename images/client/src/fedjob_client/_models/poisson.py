@@ -1,0 +1,40 @@
+"""Poisson regression with the log link."""
+
+from typing import Final
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_client._models.family import Glm
+from fedjob_client.trainer import Array
+from fedjob_protocol._tables.summary import Outcome
+from fedjob_protocol.declaration import ModelTraits, built_in
+
+LARGEST_PREDICTOR: Final = 45.0
+"""Keeps the sums of a step that went too far within their range. Its loss is still so high that the step is halved."""
+
+
+@built_in("poisson")
+class PoissonRegression(Glm):
+    """The model ``poisson``."""
+
+    traits = ModelTraits(
+        title="Poisson regression",
+        outcome=Outcome.VALUES,
+        minimum=0,
+        ratio="rate ratio",
+        predictor="log rate",
+        learning_rate=0.01,
+    )
+
+    @override
+    def mean(self, predictors: Array) -> Array:
+        return np.asarray(np.exp(np.minimum(predictors, LARGEST_PREDICTOR)))
+
+    @override
+    def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
+        mean, log_ratio = (
+            self.mean(predictors),
+            np.log(np.where(y > 0, y, 1)) - np.minimum(predictors, LARGEST_PREDICTOR),
+        )
+        return y * log_ratio - (y - mean), y - mean, mean

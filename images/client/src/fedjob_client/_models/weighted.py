@@ -1,0 +1,27 @@
+"""Class weights for any built-in classifier."""
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from fedjob_client._models.model import Gradient, Model, Sums
+from fedjob_client.trainer import Array, Params
+
+
+def weighted_gradient(model: Model, x: Array, y: Array, weights: Sequence[float]) -> Gradient:
+    """Return the gradient of the mean of each example's loss times the weight of its class."""
+
+    def gradient(params: Params, out: Params, rows: Array | None) -> Sums:
+        inputs, labels = (x, y) if rows is None else (x[rows], y[rows])
+        part, loss, correct = {name: np.empty_like(array) for name, array in out.items()}, 0.0, 0
+        for array in out.values():
+            array.fill(0)
+        for label in np.unique(labels):
+            own = labels == label
+            sums = model.gradient(params, inputs[own], labels[own], part)
+            for name, array in part.items():
+                out[name] += array * (weights[label] * float(own.mean()))
+            loss, correct = loss + weights[label] * sums.loss, correct + sums.correct
+        return Sums(loss, correct)
+
+    return gradient

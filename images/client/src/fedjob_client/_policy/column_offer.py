@@ -1,0 +1,81 @@
+"""The field ``offer`` of a policy's data set."""
+
+from collections.abc import Mapping
+from typing import Annotated, Any, Literal, Self, TypeAlias
+
+from pydantic import BeforeValidator, Field, StrictBool, model_validator
+
+from fedjob_client._datasets.reading.keys import name_key, short_answers, spelling, value_key
+from fedjob_client._datasets.reading.options import Cells, ColumnRule
+from fedjob_client._datasets.reading.terms import ColumnTerms
+from fedjob_protocol._tables.keys import is_number
+from fedjob_protocol._tables.summary import MAX_COLUMNS, MAX_LEVELS, Kind
+from fedjob_protocol.wire import Name
+
+
+def _text(cell: Any) -> Any:
+    if isinstance(cell, bool):
+        return "yes" if cell else "no"
+    return spelling(str(cell)) if isinstance(cell, str | int | float) else cell
+
+
+_Text: TypeAlias = Annotated[Name, BeforeValidator(_text)]
+
+
+class ColumnOffer(ColumnRule):
+    """A column's rule, which stays at the site, and its description, which a federation's coordinator sees."""
+
+    missing: Cells = Field(default=(), alias="missingValues")
+    kind: Literal["Number", "Category", "Date", "Identifier"] | None = None
+    """Default: by the categories or the unit; without them, whatever the file has."""
+    unit: _Text | None = None
+    categories: Annotated[tuple[_Text, ...], Field(min_length=1, max_length=MAX_LEVELS)] | None = None
+    """The values after the rule; of numbers, their codes."""
+    allow_rare: StrictBool = False
+    """Accept values beyond the categories, as long as each has fewer than ``minCell`` rows."""
+
+    @model_validator(mode="after")
+    def _is_consistent(self) -> Self:
+        if self.categories and self.kind not in (None, Kind.CATEGORY, self._implied_kind()):
+            raise ValueError(f"the kind {self.kind} cannot have these categories; write Category, or remove them")
+        if self.categories and len({*map(value_key, self.categories)}) < len(self.categories):
+            raise ValueError("two categories mean the same value; remove one")
+        return self
+
+    def _implied_kind(self) -> Kind | None:
+        if not self.categories:
+            return Kind.NUMBER if self.unit else None
+        keys = {*map(value_key, self.categories)}
+        return Kind.NUMBER if all(map(is_number, keys - short_answers(keys).keys())) else Kind.CATEGORY
+
+    def rule(self) -> dict[str, Any]:
+        """Return the entry of ``recode``."""
+        rule = ColumnRule(**{name: getattr(self, name) for name in ColumnRule.model_fields})
+        return rule.model_dump(mode="json", by_alias=True, exclude_defaults=True)
+
+    def terms(self, listed: Kind | None, min_cell: int) -> ColumnTerms:
+        """Return the description, given the kind that the entry's other parameters state."""
+        return ColumnTerms(
+            kind=Kind(self.kind) if self.kind else listed or self._implied_kind(),
+            unit=self.unit,
+            categories=self.categories,
+            rare_below=min_cell if self.allow_rare else 1,
+        )
+
+
+def by_name(given: Any) -> dict[str, Any]:
+    """Return a list of names, or a mapping by name, as a mapping with texts as keys; raise `ValueError`."""
+    if not isinstance(given, list | tuple | dict) or not given:
+        raise ValueError("expected at least one column, as in [age, sex] or {age: {unit: years}, sex: {}}")
+    found: dict[str, tuple[str, Any]] = {}
+    for cell in given:
+        if not isinstance(cell, str | int | float):
+            raise ValueError(f"{cell!r} is no name; put it in quotes, or remove the dashes before columns with rules")  # noqa: TRY004 - for pydantic
+        key, column = name_key(cell), given[cell] if isinstance(given, dict) else None
+        if key in found:
+            raise ValueError(f"the column {key!r} is given twice; remove one")
+        found[key] = key if isinstance(cell, bool) else spelling(str(cell)), {} if column is None else column
+    return dict(found.values())
+
+
+ColumnOffers: TypeAlias = Annotated[Mapping[Name, ColumnOffer], Field(max_length=MAX_COLUMNS), BeforeValidator(by_name)]

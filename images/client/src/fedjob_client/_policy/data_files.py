@@ -1,0 +1,48 @@
+"""Notice that the files of a site's data set are absent or have changed, without reading them."""
+
+import os
+from collections.abc import Iterator
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from fedjob_client._policy.policy import SiteData, SitePolicy
+from fedjob_protocol._privacy.secure_api import digest_of
+from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url
+
+MAX_WATCHED: Final = 1000
+"""Files and subfolders of one folder whose changes are noticed. A folder of images may have millions."""
+
+
+def is_absent_path(path: str | None) -> bool:
+    """Return whether a policy's path names a local file or folder that cannot be reached."""
+    return path is not None and not is_object_url(path) and file_version(Path(path)) is None
+
+
+def file_version(file: Path) -> tuple[int, ...] | None:
+    """Return a value that changes with a file's content or permissions; ``None`` if it cannot be reached."""
+    try:
+        status = file.stat()
+    except OSError:
+        return None
+    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
+def data_version(policy: SitePolicy, name: str) -> str:
+    """Return a digest that changes with the local files of a data set."""
+    entry = policy.data.get(name, SiteData())
+    test_paths = map((entry.model_extra or {}).get, TEST_PATHS)
+    versions: list[object] = []
+    for path in (entry.path, *test_paths):
+        if isinstance(path, str) and not is_object_url(path):
+            versions += map(file_version, islice(_contents(Path(path)), MAX_WATCHED))
+    return digest_of("files", versions)
+
+
+def _contents(path: Path) -> Iterator[Path]:
+    """Yield a path and all below it. Subfolders come before files, since a new file also changes its folder."""
+    yield path
+    for parent, folders, files in os.walk(path):
+        folders.sort()
+        for name in (*folders, *sorted(files)):
+            yield Path(parent, name)

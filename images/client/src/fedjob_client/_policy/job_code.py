@@ -1,0 +1,138 @@
+"""Inspect and unpack the code that a job brings to a site. Nothing here imports or runs it."""
+
+import shutil
+import sys
+import unicodedata
+import warnings
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+from importlib.machinery import ModuleSpec, PathFinder
+from pathlib import Path, PurePosixPath
+from typing import Final
+
+from fedjob_client.errors import RefusedError
+from fedjob_protocol._codes.errors import quote, shortened
+from fedjob_protocol._federation.jobs import JobFile
+from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._user_code.archive import unpack
+from fedjob_protocol._user_code.imports import Need, references
+from fedjob_protocol._user_code.settings import entry_modules
+from fedjob_protocol.config import ClientConfig
+
+_COMPILED: Final = (".pyc", ".pyo", ".pyd", ".so")
+"""Python would import these in place of the source that a person has read."""
+_OURS: Final = frozenset(
+    {"fedjob", "fedjob_client", "fedjob_protocol", "fedjob_aggregator", "fedjob_operator", "__main__"}
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CodeOutline:
+    """The modules of an archive, and the libraries that a site's part of the job imports."""
+
+    modules: frozenset[str]
+    libraries: Mapping[str, Need]
+
+    def has(self, reference: str | None) -> bool:
+        """Return whether ``module:Class`` comes from the archive."""
+        return module_of(reference or "") in self.modules
+
+    def missing(self, least: Need) -> list[str]:
+        """Return the libraries that are not installed."""
+        return sorted(name for name, need in self.libraries.items() if need >= least and _installed(name) is None)
+
+    def check(self) -> None:
+        """Raise `RefusedError` if a module has the name of an installed one, or a library is missing."""
+        for top in sorted({module.partition(".")[0] for module in self.modules}):
+            if top in _OURS or top in sys.stdlib_module_names or _is_taken(top):
+                found = f"the site has a module {top!r} already, and one would hide the other"
+                raise RefusedError(f"code: {found}; rename it in the job's code")
+        if missing := self.missing(Need.CERTAIN):
+            found = f"it imports {shortened(missing, 10)}, which the site lacks"
+            raise RefusedError(f"code: {found}; ask the site to install that, or do without it")
+
+
+def code_files(folder: Path, digest: str) -> dict[str, bytes]:
+    """Return the verified files of the archive in a job's folder; raise `RefusedError`."""
+    try:
+        files = unpack((folder / JobFile.CODE.value).read_bytes(), digest)
+    except (OSError, ValueError) as error:
+        cause = error.strerror if isinstance(error, OSError) else error
+        raise RefusedError(f"code: the archive cannot be used: {cause}; submit the job again") from None
+    taken = {_folded(str(parent)) for name in files for parent in PurePosixPath(name).parents}
+    for name in files:
+        is_odd = not name.isprintable() or {*name} & {*"\\:"} or any(part[-1] in ". " for part in name.split("/"))
+        if is_odd or _folded(name) in taken:
+            raise RefusedError(f"code: {quote(name)} is not a file of its own on every system; rename it")
+        if name.lower().endswith(_COMPILED):
+            raise RefusedError(f"code: {quote(name)} is compiled, so nobody can read it; send the source only")
+        taken.add(_folded(name))
+    return files
+
+
+def write_files(files: Mapping[str, bytes], target: Path) -> None:
+    """Replace a folder by one with only these files; raise `RefusedError`."""
+    try:
+        if target.exists():
+            shutil.rmtree(target)
+        target.mkdir(0o700)
+        for name, content in files.items():
+            (target / name).parent.mkdir(parents=True, exist_ok=True)
+            (target / name).write_bytes(content)
+    except OSError as error:
+        remedy = "check the disk and permissions of the site's state folder"
+        raise RefusedError(f"code: the archive cannot be unpacked: {error.strerror}; {remedy}") from error
+
+
+def outline(folder: Path, digest: str, config: ClientConfig) -> CodeOutline:
+    """Follow the imports of a job's trainer and algorithm through its archive; raise `RefusedError`."""
+    apps = map(config.model.parameters.get, ("clientapp", "serverapp"))
+    entries = (*entry_modules(config.trainer or "", apps), module_of(config.site_algorithm.name))
+    return _outline(folder, digest, tuple(filter(None, entries)))
+
+
+@lru_cache(64)
+def _outline(folder: Path, digest: str, entries: tuple[str, ...]) -> CodeOutline:
+    files = code_files(folder, digest)
+    sources = sorted(name for name in files if name.endswith(".py"))  # a package comes last, and wins as on import
+    paths = {name.removesuffix(".py").removesuffix("/__init__"): name for name in sources}
+    modules = {path.replace("/", "."): name for path, name in paths.items() if path and "." not in path}
+    needs: dict[str, Need] = {}
+    pending = [(entry, Need.CERTAIN) for entry in entries if entry in modules]
+    while pending:
+        name, need = pending.pop()
+        if not name or needs.get(name, -1) >= need:
+            continue
+        needs[name] = need
+        pending.append((name.rpartition(".")[0], need))
+        if path := modules.get(name):
+            pending += [(other, min(need, each)) for other, each in _imports(files[path], path)]
+    own = {name.partition("/")[0].removesuffix(".py") for name in files}
+    libraries = {name: need for name, need in needs.items() if "." not in name and name not in own}
+    return CodeOutline(modules=frozenset(modules), libraries=libraries)
+
+
+def _imports(source: bytes, path: str) -> Iterable[tuple[str, Need]]:
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            return references(source, path).imports
+    except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
+        python = f"Python {sys.version_info.major}.{sys.version_info.minor}"
+        raise RefusedError(f"code: {quote(path)} is not valid in the site's {python}: {error}; correct it") from None
+
+
+def _folded(name: str) -> str:
+    return unicodedata.normalize("NFKC", name).casefold()
+
+
+def _is_taken(top: str) -> bool:
+    """Tell a module from a mere folder of that name, which hides nothing unless it is imported."""
+    return (found := _installed(top)) is not None and (found.origin is not None or top in sys.modules)
+
+
+def _installed(top: str) -> ModuleSpec | None:
+    """Find a top-level module as a member would, which does not search the folder that it was started in."""
+    path = sys.path if sys.flags.safe_path else sys.path[1:]
+    found = (each.find_spec(top, path if each is PathFinder else None) for each in sys.meta_path)
+    return next(filter(None, found), None)

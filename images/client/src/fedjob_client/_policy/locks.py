@@ -1,0 +1,39 @@
+"""Take turns at a file of the state folder, which the members of parallel jobs share."""
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
+from pathlib import Path
+from typing import BinaryIO
+
+from filelock import FileLock
+
+from fedjob_protocol._runtime.system import IS_UNIX
+
+
+@contextmanager
+def appending_alone(file: Path) -> Iterator[BinaryIO]:
+    """Open a file for reading and appending, once no other caller has it. Raises `OSError`."""
+    # Where possible, the lock is on the file itself: its folder may be read-only.
+    with nullcontext() if IS_UNIX else FileLock(f"{file}.lock"), file.open("a+b") as stream:
+        if sys.platform != "win32" and IS_UNIX:
+            import fcntl  # noqa: PLC0415 - not available on Windows
+
+            with suppress(OSError):  # a file system without locks still serves a single client
+                fcntl.flock(stream, fcntl.LOCK_EX)
+        yield stream
+
+
+def first_value(file: Path, value: bytes) -> bytes:
+    """Store a private value unless the file has one of that length; return the stored one. Raises `OSError`."""
+    if file.exists() and len(stored := file.read_bytes()) == len(value):  # it may be read-only
+        return stored
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.touch(0o600)
+    with appending_alone(file) as stream:
+        stream.seek(0)
+        if len(stored := stream.read()) == len(value):
+            return stored
+        stream.truncate(0)
+        stream.write(value)
+    return value

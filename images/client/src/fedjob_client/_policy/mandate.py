@@ -1,0 +1,68 @@
+"""The terms under which an agent starts a member for one job."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from pydantic import Field
+
+from fedjob_client._policy.policy import SecureRule
+from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._federation.names import Label
+from fedjob_protocol._privacy.secure_api import digest_of
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.wire import Message, Sha256Digest, is_absent
+
+MANDATE_VARIABLE: Final = "FEDJOB_MANDATE"
+"""Environment variable of a member with the file of its `Mandate`."""
+STATE_PREFIX: Final = "_job-"
+UPDATE_FILE: Final = "party.update"
+"""A member's last input to a secure sum, without its mask."""
+
+
+class Mandate(Message):
+    """What a site has approved. Its member accepts nothing else, and still applies the site's policy."""
+
+    site: Label
+    analysis: JobScope
+    folder: Path
+    """The job's folder at the site, for all that parallel jobs must not share."""
+    rule: SecureRule | None
+    """The confirmed keys, for a job with secure sums at a site whose policy lists no parties itself."""
+    columns: tuple[str, ...] | None = None
+    """Keys of those that the policy offered at the approval. Others do not exist for this job."""
+    waives_secure_sums: bool = False
+    """True if the site has agreed to plain jobs, since its federation has only two sites."""
+    policy: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
+    """The digest of the policy that allows the job."""
+
+    @property
+    def config(self) -> ClientConfig:
+        """The only configuration that the member accepts."""
+        return self.analysis.config_of(self.site)
+
+
+def state_name(config: ClientConfig) -> str:
+    """Return the name of the folder, in the state directory, for what a job's trainer, algorithm and party keep.
+
+    The hub chooses a job's id. So the name is not the id, and only a job that continues the same training gets it too.
+    """
+    digest = digest_of("state", config.job_uid, config.model, config.data, config.trainer, config.privacy)
+    return STATE_PREFIX + digest[-32:]
+
+
+def differences(approved: Message, other: Message) -> dict[str, tuple[object, object]]:
+    """Return the two values of each setting that differs, by its path."""
+    return dict(_differences("", *(each.model_dump(mode="json", by_alias=True) for each in (approved, other))))
+
+
+def _differences(path: str, old: object, new: object) -> Iterator[tuple[str, tuple[object, object]]]:
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key in old | new:
+            inner = f"{path}.{key}" if path else key
+            if key in old and key in new:
+                yield from _differences(inner, old[key], new[key])
+            else:
+                yield inner, (old.get(key), new.get(key))
+    elif digest_of("value", old) != digest_of("value", new):  # for Python, true equals 1
+        yield path, (old, new)

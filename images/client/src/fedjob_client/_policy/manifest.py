@@ -1,0 +1,145 @@
+"""Decide on the job in a manifest, before a server sends it."""
+
+import logging
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+from pydantic import Field, ValidationError, model_validator
+
+from fedjob_client._datasets.parameters import first_error
+from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client.errors import ClientError, RefusedError, SettingsError
+from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._messages.group_data import effective_data, united_parameters
+from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._storage.yaml_files import YamlError, read_manifest
+from fedjob_protocol._tables.summary import TABLE
+from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
+from fedjob_protocol.config import ClientConfig, DataConfig, DataOverride, DataSpec, Device, ModelConfig
+from fedjob_protocol.wire import Answer, Name
+
+_log = logging.getLogger(__name__)
+
+MAX_GROUPS: Final = 100
+"""More than a job may have; the data are read once for each."""
+
+
+class _Part(Answer):
+    """The fields of a manifest that reach a client. The whole schema is the operator's, which a site may not have."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _without_nulls(cls, given: Any) -> Any:
+        return {name: item for name, item in given.items() if item is not None} if isinstance(given, dict) else given
+
+
+class _Model(_Part, ModelConfig, extra="ignore"):
+    max_bytes: int = DEFAULT_MAX_MODEL_BYTES
+
+
+class _Data(_Part, DataSpec, extra="forbid"):
+    pass
+
+
+class _Strategy(_Part, StrategySettings, extra="ignore"):
+    pass
+
+
+class _Group(_Part):
+    name: Name
+    trainer: str | None = None
+    device: Device = Device.AUTO
+    data: DataOverride | None = None
+
+
+class _Spec(_Part):
+    seed: int = 0
+    model: _Model
+    data: _Data | None = None
+    training: dict[str, Any] = Field(default={})
+    strategy: _Strategy = _Strategy()
+    privacy: Privacy | None = None
+    client_groups: tuple[_Group, ...] = Field(min_length=1, max_length=MAX_GROUPS)
+
+
+class _Manifest(_Part):
+    spec: _Spec
+
+
+def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, ClientConfig | ClientError]]:
+    """Check the job in a manifest: yield each group's name with its client's configuration, or with the refusal.
+
+    Raises:
+        SettingsError: The manifest cannot be read.
+    """
+    try:
+        spec = _Manifest.model_validate(read_manifest(manifest)).spec
+        configs = [_config(spec, group) for group in spec.client_groups]
+    except ValidationError as error:
+        raise SettingsError(f"{manifest} is not a valid manifest: {first_error(error.errors())}") from None
+    except YamlError as error:
+        raise SettingsError(f"{manifest} is not a valid manifest: {error}") from None
+    for wanted in configs:
+        try:
+            naming = ClientConfig.naming(_algorithm(site, _named_algorithm(spec, wanted)))
+            yield wanted.group, permitted(site, wanted.model_copy(update=naming))
+        except ClientError as error:
+            yield wanted.group, error
+
+
+def _named_algorithm(spec: _Spec, config: ClientConfig) -> StrategySettings:
+    if own := config.trainer is None and model_traits(config.model.name).algorithm:
+        return StrategySettings(name=own, parameters=dict(config.model.parameters))
+    return StrategySettings(**dict(spec.strategy))
+
+
+def _algorithm(site: SitePolicy, settings: StrategySettings) -> StrategySettings:
+    """Fill in the traits as `fedjob run` would, but import only what the site allows."""
+    name = settings.name
+    if name in STRATEGIES or settings.traits is not None:
+        return settings
+    if name not in site.algorithms:
+        unknown = "the manifest has no spec.strategy.traits to say whether sites run a part of it"
+        problem = f"algorithms: {name!r} is not allowed here, and {unknown}; allow it, or ask for the traits"
+        if module_of(name):
+            raise RefusedError(problem)
+        _log.warning("%s; assuming that it takes plain updates", problem)  # as all released entry points do
+        return settings
+    from fedjob_protocol._steps.loading import with_traits  # noqa: PLC0415 - imports NumPy
+
+    try:
+        return with_traits(settings)
+    except Refusal as refusal:
+        raise RefusedError(f"algorithms: {refusal.detail}") from None
+
+
+def _config(spec: _Spec, group: _Group) -> ClientConfig:
+    data = dict(effective_data(spec.data, group.data))
+    if (
+        data["name"] in (TABLE, model_traits(spec.model.name).data_set)
+        and group.trainer is None
+        and group.data is not None
+    ):
+        data["parameters"] = united_parameters(spec.data, group.data)
+    if partition := data["partition"]:
+        data["partition"] = {**partition.model_dump(exclude_none=True), "index": 0, "count": 1}
+    return ClientConfig(
+        job_uid="job",
+        job_name="job",
+        name="client",
+        group=group.name,
+        seed=spec.seed,
+        model=ModelConfig(name=spec.model.name, parameters=spec.model.parameters, exclude=spec.model.exclude),
+        data=DataConfig(**data),
+        trainer=group.trainer,
+        device=group.device,
+        max_model_bytes=spec.model.max_bytes,
+        epochs=spec.training.get("epochs"),
+        local_steps=spec.training.get("localSteps"),
+        privacy=spec.privacy if spec.privacy and spec.privacy.hides_clients else None,
+    )

@@ -1,0 +1,231 @@
+"""The policy of a site."""
+
+import re
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Annotated, Any, ClassVar, Final, Literal
+
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    StrictBool,
+    field_validator,
+    model_validator,
+)
+
+from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._policy.base_list import ListedBases
+from fedjob_client._policy.column_offer import ColumnOffers
+from fedjob_protocol._codes.metric_names import is_loss
+from fedjob_protocol._federation.catalogue import ApprovalMode
+from fedjob_protocol._federation.names import Label
+from fedjob_protocol._privacy.secure_api import Identity
+from fedjob_protocol._privacy.settings import MAX_PARTIES, MIN_PARTIES
+from fedjob_protocol._registry.builtin import TRAITS
+from fedjob_protocol._schemas.study_parameters import STUDY
+from fedjob_protocol.aggregator_api import Notice, TrainingReport
+from fedjob_protocol.wire import Identifier, Message, is_absent
+
+DEFAULT_MAX_MODEL_BYTES: Final = 1 << 30
+BUILT_IN: Final = "builtin:"
+"""Start of the names of built-in models among the trainers."""
+PLAIN_UPDATES: Final = "FedAvg"
+"""Stands for all strategies without code for the sites, which a site cannot tell apart."""
+_UNITS: Final = {"": 1, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "k": 10**3, "M": 10**6, "G": 10**9}
+
+
+def _bytes(value: Any) -> Any:
+    """Convert a size such as ``512Mi``."""
+    if not isinstance(value, str):
+        return value
+    if match := re.fullmatch(r"(\d{1,15})(Ki|Mi|Gi|k|M|G|)", value):
+        return int(match[1]) * _UNITS[match[2]]
+    raise ValueError("expected a number of bytes, or a size such as 64Mi")
+
+
+def algorithm_name(given: str) -> str:
+    """Return the name by which jobs ask for an entry of ``algorithms``; raise `ValueError` if none could."""
+    name = given.removeprefix(BUILT_IN)
+    if name not in TRAITS and name != given:
+        raise ValueError(f"{name} is not built in; correct the name")
+    if name in TRAITS and not TRAITS[name].has_site_code and name != PLAIN_UPDATES:
+        raise ValueError(f"a site cannot tell {name} from other strategies with plain updates; write {PLAIN_UPDATES}")
+    if not re.fullmatch(r"[-\w.]+(:[\w.]+)?", name):
+        raise ValueError(f"{given!r} is neither a name nor module:Class; list each algorithm as spec.strategy names it")
+    return name
+
+
+_Algorithms = tuple[Annotated[str, AfterValidator(algorithm_name)], ...]
+
+
+class SiteData(BaseModel):
+    """A data set of the site. Other fields are its parameters, which a job cannot change."""
+
+    model_config = ConfigDict(extra="allow", frozen=True)
+
+    name: str | None = None
+    """The built-in data set that reads it. Default: by the file's extension."""
+    path: str | None = None
+
+
+class _StrictData(SiteData):
+    """A data set of a strict policy. In any other, ``offer`` may be a parameter of the site's own trainer."""
+
+    offer: ColumnOffers = Field(default={})
+    """The only columns that jobs see. Default: all that are not ignored."""
+
+
+class Limits(Message):
+    """Limits of each job."""
+
+    max_model_bytes: Annotated[int, BeforeValidator(_bytes), Field(ge=1)] = DEFAULT_MAX_MODEL_BYTES
+    epochs_per_round: Annotated[int, Field(ge=1)] | None = None
+    steps_per_round: Annotated[int, Field(ge=1)] | None = Field(default=None, exclude_if=is_absent)
+    """Largest ``training.localSteps``. Without it the setting is refused: a few steps may use only a few rows."""
+    jobs: Annotated[int, Field(ge=1)] | None = None
+    """Most jobs that the agent of a federation runs at once."""
+    image_size: Annotated[int, Field(ge=1)] = 512
+    """Largest ``imageSize`` of a pretrained model, in pixels."""
+    max_length: Annotated[int, Field(ge=1)] = 2048
+    """Largest ``maxLength`` of a pretrained model, in tokens."""
+    lora_rank: Annotated[int, Field(ge=1)] = 128
+    """Largest rank of its adapters."""
+
+
+class Reported(Message):
+    """Limits on the metrics and errors that the client reports."""
+
+    metrics: tuple[str, ...] | None = None
+    """Names of the metrics; ``None``: all."""
+    errors: Literal["type", "message"] = "type"
+    local_baseline: StrictBool = Field(default=False, exclude_if=is_absent)
+    """Report how a model trained alone compares. A client without a policy file does; in a masked job, none does."""
+
+
+class Allowance(StrEnum):
+    """A leak that a site accepts although it demands privacy; see docs/consortium/require-privacy.md."""
+
+    CHANGING_ROSTER = "ChangingRoster"
+    UNEQUAL_WEIGHTS = "UnequalWeights"
+    EXACT_EVALUATION = "ExactEvaluation"
+
+
+class SecureRule(Message):
+    """A site's demand for secure aggregation. All sites that it lists must have the same."""
+
+    parties: Mapping[Identifier, Identity] = Field(min_length=MIN_PARTIES, max_length=MAX_PARTIES)
+    """Public keys from ``fedjob-client key`` by a name, including this site's."""
+    allow: tuple[Literal[Allowance.CHANGING_ROSTER, Allowance.UNEQUAL_WEIGHTS], ...] = ()
+
+    @field_validator("parties")
+    @classmethod
+    def _distinct(cls, parties: Mapping[str, str]) -> Mapping[str, str]:
+        if len(set(parties.values())) < len(parties):
+            raise ValueError("two parties have the same key")
+        return parties
+
+
+class _FederationRule(Message):
+    """A demand for secure aggregation with the sites of a federation, whose keys the site confirms."""
+
+    federation: Label
+    allow: tuple[Literal[Allowance.CHANGING_ROSTER, Allowance.UNEQUAL_WEIGHTS], ...] = ()
+
+
+class RecordRule(Message):
+    """The budget of one data set, across all jobs and servers."""
+
+    epsilon: Annotated[float, Field(gt=0, le=1e6)]
+    delta: Annotated[float, Field(ge=1e-30, le=0.1)] = 1e-5
+    allow: tuple[Literal[Allowance.EXACT_EVALUATION], ...] = ()
+
+
+class Required(Message):
+    """Privacy without which the site refuses a job."""
+
+    secure_aggregation: SecureRule | None = None
+    record_privacy: Mapping[str, RecordRule] = Field(default={})
+    """By the name of a data set."""
+    federation_rule: _FederationRule | None = None
+    """Set in place of `secure_aggregation` if that names a federation. Such a policy alone accepts no job."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _by_federation(cls, given: Any) -> Any:
+        rule = given.get("secureAggregation") if isinstance(given, dict) else None
+        if not isinstance(rule, dict) or "federation" not in rule:
+            return given
+        if "parties" in rule:
+            raise ValueError("secureAggregation has both federation and parties; remove one")
+        return {key: value for key, value in given.items() if key != "secureAggregation"} | {"federationRule": rule}
+
+    @field_validator("secure_aggregation", mode="before")
+    @classmethod
+    def _has_value(cls, rule: Any) -> Any:
+        if rule is None:
+            raise ValueError("has no value, which would demand nothing; give federation or parties, or remove the line")
+        return rule
+
+
+class SitePolicy(Message):
+    """A site's policy, from its file and the client's command line."""
+
+    data: Mapping[str, SiteData] = Field(default={})
+    """Data sets that jobs may use, by name."""
+    trainers: tuple[str, ...] = ()
+    """``package.module:Class``, or ``builtin:`` and the name of a model."""
+    bases: ListedBases = ()
+    """The pretrained models that built-in trainers may load."""
+    algorithms: _Algorithms = (PLAIN_UPDATES, "Newton", "FedNova", "Scaffold")
+    """Names as in ``spec.strategy``. The defaults are spelled out, so that an upgrade allows no further analysis."""
+    limits: Limits = Limits()
+    report: Reported = Reported()
+    statistics: Disclosure | None = None
+    """Limits on the statistics of tables; ``None``: none leave the site."""
+    require: Required = Required()
+    strict: StrictBool = False
+    """Accept formulas, and hold every job to the rules on small groups and similar rows."""
+    approval: ApprovalMode | None = None
+    """In a federation: who approves a job. Default: a person."""
+    code: Literal["Never", "Ask"] = "Never"
+    """In a federation: whether jobs may bring code, which a person has to approve."""
+
+    is_complete: ClassVar[bool] = False
+    """True if everything that is not listed is refused, also built-in models and data."""
+
+    def shown(self, metrics: Mapping[str, float]) -> dict[str, float]:
+        """Return the metrics that the server may learn."""
+        allowed = self.report.metrics
+        return {name: value for name, value in metrics.items() if allowed is None or name in allowed or name == "epoch"}
+
+    def shown_report(self, report: TrainingReport) -> TrainingReport:
+        """Return a report of a training with the metrics that the server may learn."""
+        if self.report.metrics is None and report.notices != ():
+            return report
+        epochs = tuple(self.shown(epoch) for epoch in report.epochs)
+        tells_loss = self.report.metrics is None or any(map(is_loss, self.report.metrics))
+        notices = tuple(item for item in report.notices or () if tells_loss or item != Notice.NON_FINITE_LOSS) or None
+        return report.model_copy(update={"metrics": self.shown(report.metrics), "epochs": epochs, "notices": notices})
+
+
+class SiteFile(SitePolicy):
+    """A policy from a file."""
+
+    algorithms: _Algorithms = (PLAIN_UPDATES, "Newton")
+    """By default, those that a policy allowed before it could list any."""
+
+    is_complete: ClassVar[bool] = True
+
+
+class _StrictFile(SiteFile):
+    """A policy with ``strict: true``."""
+
+    data: Mapping[str, _StrictData] = Field(default={})
+    algorithms: _Algorithms = (PLAIN_UPDATES, "Newton", STUDY)
+
+
+NO_SITE: Final = SitePolicy()
+"""The policy without a file and options."""

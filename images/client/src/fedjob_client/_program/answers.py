@@ -1,0 +1,144 @@
+"""Describe a member's answers for the audit log, and replace one that cannot be delivered. Pure."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import replace
+from http import HTTPStatus
+from typing import Any, Final
+
+from pydantic import ValidationError
+from starlette.routing import compile_path
+
+from fedjob_client._policy.audit import Proof, TaskKind
+from fedjob_client._policy.outgoing import OTHER, Outgoing, round_task
+from fedjob_client._program.auditor import NO_JOB, asked_subject
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import EvaluationState, TaskState
+from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
+from fedjob_protocol._statistics.known import STATISTICS
+from fedjob_protocol._steps.api import ClientAnswer
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.wire import MAX_MESSAGE
+
+_TASKS: Final[Mapping[str, TaskKind]] = {
+    routes.JOB_PATH: "join",
+    routes.INFO_PATH: "status",
+    routes.DISMISSAL_PATH: "status",
+    routes.ROUND_PATH: "status",
+    routes.STEP_PATH: "train",
+    routes.HOST_TRAIN_PATH: "train",
+    routes.HOST_SURVEY_PATH: "survey",
+    routes.HOST_EVALUATE_PATH: "evaluate",
+    routes.INIT_PATH: "init",
+    routes.TRAIN_PATH: "train",
+    routes.SECURE_TRAIN_PATH: "train",
+    routes.ROSTER_PATH: "train",
+    routes.SURVEY_PATH: "survey",
+    routes.SECURE_SURVEY_PATH: "survey",
+    routes.EVALUATE_PATH: "evaluate",
+    routes.SECURE_EVALUATE_PATH: "evaluate",
+    routes.REVEAL_PATH: "reveal",
+}
+_PATTERNS: Final = {compile_path(path)[0]: task for path, task in _TASKS.items()}
+_NOT_COPIED: Final = frozenset({"summary", "blank", "sums", "masked", "seed"})
+"""Fields that are large or secret."""
+
+
+def described(
+    request: MemberRequest, answer: MemberAnswer, job: ClientConfig | None, proofs: Mapping[str, Proof]
+) -> Outgoing:
+    """Return the description of any answer; ``proofs`` has the protection of a secure sum by the party's key."""
+    view = _own_answer(_fields(answer.body))
+    told = {name: "..." if name in _NOT_COPIED else value for name, value in view.items() if value is not None}
+    about = replace(_task_of(request, view, job), told=told)
+    if answer.status >= HTTPStatus.BAD_REQUEST:
+        return _problem(about, request, view)
+    if view.get("reason") and view.keys() <= ClientAnswer.model_fields.keys():  # a failure without any figure
+        return about.failing(view["reason"], view.get("message") or "")
+    if "sum" in view:
+        return _of_party(about, view, proofs)
+    if "trainings" in view or view.get("state") == EvaluationState.RUNNING:
+        return replace(about, task="status")  # result and failure are messages of their own
+    if about.task == "survey" and job is not None and job.privacy is not None:
+        about = replace(about, privacy={"only": "the number of rows, and settings"})
+    if about.task in ("survey", "evaluate"):
+        about = replace(about, sent_bytes=len(answer.body.encode()))
+    return about.failing(view["reason"], view.get("message") or "") if view.get("reason") else about
+
+
+def undelivered(answer: MemberAnswer, cause: str) -> MemberAnswer:
+    """Return a short answer that says why another one cannot be delivered, in the form that the operator expects."""
+    view, failure = _fields(answer.body), {"reason": Reason.TRANSFER_FAILED, "message": cause[:MAX_MESSAGE]}
+    kept: dict[str, Any]
+    if clients := view.get("answers") or (view.get("party") or {}).get("ready", {}).get("examples"):
+        kept = {"purpose": view["purpose"], "round": view["round"], "state": TaskState.FAILED}
+        return answer.model_copy(update={"body": json.dumps(kept | {"answers": dict.fromkeys(clients, failure)})})
+    if "sum" in view:
+        kept = {"sum": view["sum"]}
+    elif "question" in view:
+        kept = {"question": {}}
+    elif "base" in view:
+        kept = {"base": view["base"], "state": EvaluationState.FAILED}
+    else:
+        problem = Refusal(ErrorCode.UNAVAILABLE, f"{Reason.TRANSFER_FAILED}: {cause}").problem()
+        return answer.model_copy(update={"status": problem.status, "body": problem.model_dump_json()})
+    return answer.model_copy(update={"body": json.dumps(kept | failure)})
+
+
+def _fields(body: str) -> dict[str, Any]:
+    try:
+        return {**json.loads(body)}
+    except (ValueError, TypeError):
+        return {"detail": body}
+
+
+def _own_answer(view: dict[str, Any]) -> dict[str, Any]:
+    """Return the answer of a member's one client, if a view has one."""
+    if view.get("party"):
+        return dict(view["party"])
+    for own in view.get("clients", {}).values():
+        return dict(own)
+    for own in view.get("answers", {}).values():
+        channel, value = STATISTICS[view["purpose"]].answer_channel, own.get("value")
+        return dict(own if value is None else {channel: value} if channel in _NOT_COPIED else value)
+    return view
+
+
+def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig | None) -> Outgoing:
+    path = request.path.partition("?")[0]
+    for pattern, routed in _PATTERNS.items():
+        if matched := pattern.match(path):
+            is_step = path.startswith(routes.STEP_PATH)
+            named = _fields(request.body) if is_step else view.get("sum") or view.get("base") or view
+            text = str(named.get("round", matched.groupdict().get("round_number", "")))
+            number, task = int(text) if text.isdecimal() else None, routed
+            if routed == "train" and (statistic := STATISTICS.get(str(named.get("purpose")))):
+                task = statistic.audit_task
+            elif routed == "train" and job is not None:
+                task = "init" if number == 0 else round_task(job)
+            return Outgoing(task=task, round=number)
+    return OTHER
+
+
+def _problem(about: Outgoing, request: MemberRequest, view: Mapping[str, Any]) -> Outgoing:
+    code, detail = view.get("code", ErrorCode.INTERNAL), view.get("detail", "")
+    about = replace(about, told=None)
+    if about.task == "join":  # the current job is another one
+        try:
+            about = replace(about, subject=asked_subject(ClientConfig.model_validate_json(request.body)))
+        except ValidationError:
+            about = replace(about, subject={"job": NO_JOB})
+        if code == ErrorCode.BAD_REQUEST:
+            return replace(about, refused=detail.removeprefix(f"{Reason.REFUSED_BY_SITE}: "))
+    return replace(about, refused=detail) if code == ErrorCode.FORBIDDEN else about.failing(code, detail)
+
+
+def _of_party(about: Outgoing, view: Mapping[str, Any], proofs: Mapping[str, Proof]) -> Outgoing:
+    if view.get("reason"):
+        return about.failing(view["reason"], view.get("message") or "")
+    masked, seed = view.get("masked") or "", view.get("seed") or ""  # in base64, and in hex
+    if not (size := len(masked.rstrip("=")) * 3 // 4 + len(seed) // 2):
+        return replace(about, task="status")
+    return replace(about, sent_bytes=size, privacy=proofs.get(view["ready"]["key"]))

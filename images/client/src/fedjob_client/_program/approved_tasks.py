@@ -1,0 +1,122 @@
+"""Compare what a server asks of a member with the analysis that its site has approved. Pure.
+
+Each function yields the differences. They name only what the server has sent, so it may read them.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from fedjob_client._policy.job_columns import column_filter
+from fedjob_client._policy.mandate import Mandate, differences
+from fedjob_protocol._codes.errors import quote
+from fedjob_protocol._messages.party_api import RosterTask
+from fedjob_protocol._numerics.seeds import init_seed, training_seed
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential, secure_aggregation
+from fedjob_protocol._statistics.evaluation import EvaluationSettings
+from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import Design
+from fedjob_protocol.wire import Message
+from fedjob_workloads._studies.policy import study_in
+
+_ROUNDING: Final = 1 + 1e-11
+"""A schedule rounds its learning rates to 12 digits."""
+_COMMON: Final = frozenset({"job_uid", "purpose", "round", "clients", "origin", "columns", "masked_attempt"})
+
+
+def setting_problems(approved: Message, asked: Message, prefix: str = "") -> Iterator[str]:
+    """Compare all fields of two messages."""
+    for path, (old, new) in differences(approved, asked).items():
+        yield f"{prefix}{path} is {quote(new)} instead of {quote(old)}"
+
+
+def task_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
+    """Compare a step. Its job, clients and masks follow from the configuration, as at every client."""
+    if task.round > mandate.analysis.rounds:
+        yield f"round {task.round} is beyond the last one, {mandate.analysis.rounds}"
+    if task.purpose is not Purpose.UPDATE:
+        fields = {"question"}
+        yield from _statistic_problems(mandate, task)
+    elif task.round:
+        fields = {"destination", "config", "seeds", "sum_rule", "sum_url", "queries"}
+        yield from _round_problems(mandate, task)
+    else:
+        fields = {"destination", "seed", "preparation"}
+        yield from _initial_problems(mandate, task)
+    for name, field in StepTask.model_fields.items():  # so a new field is refused until it is compared
+        if name not in _COMMON | fields and getattr(task, name) != field.default:
+            yield f"{field.alias} has no place in this task"
+
+
+def _round_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
+    assert task.config is not None
+    analysis, config = mandate.analysis, mandate.config
+    seed = training_seed(seed=config.seed, round_number=task.round, index=config.index)
+    if task.seeds != {config.index: seed}:
+        yield "the seeds do not follow from the job's"
+    rate = analysis.training.learning_rate
+    if analysis.lowers_learning_rate and task.config.learning_rate <= rate * _ROUNDING:
+        rate = task.config.learning_rate
+    approved = analysis.training.model_copy(update={"seed": seed, "learning_rate": rate})
+    yield from setting_problems(approved, task.config, "training.")
+    if (rule := task.sum_rule) is None:
+        return
+    if rule.weighting is not analysis.weighting:
+        yield f"weighting is {rule.weighting} instead of {analysis.weighting}"
+    if (noise := differential(config.privacy, PrivacyUnit.CLIENT)) and rule.clip_norm != noise.clip_norm:
+        yield f"clipNorm is {rule.clip_norm} instead of {noise.clip_norm}"
+
+
+def _initial_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
+    if task.seed != init_seed(seed=mandate.config.seed):
+        yield "the seed of the initial model does not follow from the job's"
+    if (task.origin is None) != (mandate.analysis.init_from is None):
+        yield f"initFrom: the task begins {'with' if task.origin else 'without'} an existing model"
+
+
+def _statistic_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
+    analysis = mandate.analysis
+    if task.purpose is Purpose.SURVEY:
+        # The question may name columns that only other sites offer. Those do not exist here, and change no answer.
+        yield from _column_problems(mandate, "the survey", [*task.question.left_out, *task.question.known])
+    elif task.purpose is Purpose.EVALUATION and analysis.evaluates:
+        approved = EvaluationSettings(batch_size=analysis.training.batch_size)
+        yield from setting_problems(approved, task.question, "evaluation.")
+    elif task.purpose in (Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON):
+        if study_in(analysis.config) is None:  # a site describes only the inputs of the approved study
+            yield "the analysis has no formula whose inputs could be compared"
+    elif task.purpose is not Purpose.COMPARISON or not secure_aggregation(analysis.config.privacy):
+        yield f"the analysis has no {task.purpose.lower()} at the sites"
+
+
+def preparation_problems(mandate: Mandate, preparation: Preparation, design: Design) -> Iterator[str]:
+    """Compare the inputs of a model; ``design`` follows from the approved parameters and the site's own."""
+    keys = [feature.key for feature in preparation.features]
+    yield from _column_problems(mandate, "the model", keys, mandate.columns)
+    if preparation.class_weights and not (design.is_balanced or design.class_weights):
+        yield "the model has classWeights"
+
+
+def _column_problems(
+    mandate: Mandate, user: str, keys: Iterable[str], offered: tuple[str, ...] | None = None
+) -> Iterator[str]:
+    may_use = column_filter(mandate.config)
+    for key in keys:
+        if not may_use(key) or (offered is not None and key not in offered):
+            yield f"{user} uses the column {quote(key)}"
+
+
+def roster_problems(mandate: Mandate, task: RosterTask) -> Iterator[str]:
+    """Compare the parties of a secure sum. The site's rule verifies their signatures afterwards."""
+    analysis, keys = mandate.analysis, mandate.rule.parties if mandate.rule else {}
+    places = dict(enumerate(analysis.sites, analysis.config.index))
+    names = {key: name for name, key in keys.items()}
+    for each in task.roster if keys else ():  # written parties need not have the names of the federation
+        if names.get(each.identity) != places.get(each.party):
+            yield f"party {each.party} has the key of {names.get(each.identity, 'no confirmed site')}"
+    clients = {client for each in task.roster for client in each.examples}
+    if (others := len(clients - places.keys())) > analysis.other_clients:
+        yield f"the sum has {others} clients besides the sites, instead of {analysis.other_clients}"
+    if task.sum.purpose is Purpose.UPDATE and not analysis.is_sampled and analysis.min_sites >= len(places):
+        yield from (f"the sum lacks {name}" for index, name in places.items() if index not in clients)

@@ -1,0 +1,79 @@
+"""Tell on which device a client trains, why it is not a GPU, and whether it leaves GPUs idle."""
+
+from typing import Any, Final, Literal, TypeAlias
+
+from fedjob_client._cuda.choice import expected_problem, simple_problem
+from fedjob_client._gpu import requested_gpus
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.training import trainer_backend
+from fedjob_client.builtin import WEIGHTS_NEED_CPU, make_model
+from fedjob_client.trainer import Trainer
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._runtime.gpu_driver import may_have_gpus
+from fedjob_protocol.config import ClientConfig, Device, Role
+from fedjob_protocol.wire import MAX_MESSAGE
+
+Placement: TypeAlias = tuple[Literal["cpu", "gpu"], str | None]
+"""The backend, and the reason if it is the CPU although ``device`` allows a GPU."""
+
+UNTOLD: Final = 'the trainer does not say that it uses a GPU; if it does, give it the attribute backend = "gpu"'
+NO_DEVICE: Final = "the container has no device of a GPU; check its runtimeClassName, and the node's device plugin"
+
+
+def lab_placement(device: Device) -> Placement:
+    """Return the placement of simple trainings."""
+    return ("cpu", None) if device is Device.CPU else _placed(simple_problem(device))
+
+
+def job_placement(config: ClientConfig, trainer: Trainer) -> Placement:
+    """Return the placement of a trainer; before the survey of a table, the expected one."""
+    if config.device is Device.CPU:
+        return trainer_backend(trainer), None
+    if not config.traits.trains:
+        return "cpu", f"the strategy {config.site_algorithm.name} runs on the CPU only"
+    if _uses_numpy(config) and config.role is not Role.TRAINER:
+        return "cpu", "built-in models evaluate and predict on the CPU only"
+    if isinstance(trainer, TableTrainer) and trainer.preparation is None:
+        return _placed(_before_survey(config, trainer))
+    if trainer_backend(trainer) == "gpu":
+        return "gpu", None
+    return "cpu", str(getattr(trainer, "device_problem", None) or (UNTOLD if may_have_gpus() else NO_DEVICE))
+
+
+def gpu_use(config: ClientConfig, trainer: Trainer) -> dict[str, Any]:
+    """Return the fields of `ClientInfo` that say more about a trainer's GPUs than its placement."""
+    inner = trainer.prepared if isinstance(trainer, TableTrainer) and trainer.preparation is not None else trainer
+    is_silent = config.device is not Device.CPU and config.traits.trains and not hasattr(inner, "backend")
+    idle = idle_gpus(config, trainer)
+    return {"idle_gpus": idle and idle[:MAX_MESSAGE], "is_backend_unknown": is_silent and may_have_gpus()}
+
+
+def idle_gpus(config: ClientConfig, trainer: Trainer) -> str | None:
+    """Say how many of several requested GPUs a trainer uses, and the remedy; ``None`` if it may use them all."""
+    if (count := requested_gpus()) < 2:
+        return None
+    if config.trainer is None and config.role is not Role.TRAINER:
+        return f"uses 1 of {count} GPUs; set evaluation.gpus: 1"
+    if _uses_numpy(config):
+        return f"uses 1 of {count} GPUs, as the model {config.model.name} always does; set gpus: 1"
+    if differential(config.privacy, PrivacyUnit.RECORD):
+        return f"uses 1 of {count} GPUs, as differential privacy for records always does; set gpus: 1"
+    found: str | None = getattr(trainer, "_fedjob_idle_gpus", lambda: None)()
+    return found
+
+
+def _uses_numpy(config: ClientConfig) -> bool:
+    return config.trainer is None and not model_traits(config.model.name).data_set
+
+
+def _before_survey(config: ClientConfig, trainer: TableTrainer) -> str | None:
+    if not _uses_numpy(config):
+        return expected_problem(None)
+    if trainer.site.design.class_weights or trainer.site.design.is_balanced:
+        return WEIGHTS_NEED_CPU
+    return expected_problem(make_model(config.model.name, config.model.parameters))
+
+
+def _placed(problem: str | None) -> Placement:
+    return "gpu" if problem is None else "cpu", problem

@@ -1,0 +1,58 @@
+"""Unpack the code that was submitted with a job."""
+
+import logging
+from collections.abc import Mapping
+from importlib.machinery import PathFinder
+
+from fedjob_client.errors import ClientError, TrainerError
+from fedjob_protocol._user_code.folder import enter_code_folder
+from fedjob_protocol._user_code.settings import ConfigWithCode, dockerfile, entry_modules
+from fedjob_protocol.config import ClientConfig
+
+_log = logging.getLogger(__name__)
+
+
+def with_code(config: ClientConfig, environment: Mapping[str, str]) -> ClientConfig:
+    """Unpack a pod's code, make its folder the working one as in a local run, and import the trainer from there.
+
+    Raises:
+        TrainerError: If the archive is missing, unsafe, or not the job's.
+    """
+    if not isinstance(config, ConfigWithCode) or not (config.trainer or config.algorithm):
+        return config
+    modules = entry_modules(config.trainer, [config.model.parameters.get("clientapp")]) if config.trainer else []
+    if not config.needs_code and all(map(_is_installed, modules)):
+        _log.warning("using the image's trainer, not the submitted code; to change that, submit with --code")
+        return config
+    try:
+        return config.model_copy(update={"trainer_path": enter_code_folder(environment)})
+    except ValueError as error:
+        raise TrainerError(str(error)) from None
+
+
+def _is_installed(module: str) -> bool:
+    """Find a module without importing its packages, which would hide the submitted ones."""
+    places = None
+    for part in module.split("."):
+        if (found := PathFinder.find_spec(part, places)) is None:
+            return False
+        places = list(found.submodule_search_locations or ())
+    return True
+
+
+def with_dockerfile(error: ClientError, config: ClientConfig | None) -> ClientError:
+    """Add the remedy to an error about a module that a pod lacks."""
+    is_pod = isinstance(config, ConfigWithCode) or (config is not None and config.trainer_path is None)
+    cause = error.__cause__
+    while cause is not None and not isinstance(cause, ModuleNotFoundError):
+        cause = cause.__cause__ or cause.__context__
+    if not is_pod or cause is None:
+        return error
+    own = "with --include" if isinstance(config, ConfigWithCode) else "with `fedjob submit --code`"
+    lines = " | ".join(dockerfile(["PACKAGE"], has_torch=_is_installed("torch")))
+    explained = TrainerError(
+        f"{error}. If {cause.name} is yours, send it {own}. If it is a library, submit with --image and an image "
+        f"from this Dockerfile: {lines}"
+    )
+    explained.__cause__ = error.__cause__
+    return explained

@@ -1,0 +1,149 @@
+"""Predict for pictures and texts."""
+
+import json
+import tempfile
+from collections.abc import Mapping, Sequence
+from itertools import groupby
+from pathlib import Path, PurePosixPath
+from typing import Any, Final
+from urllib.parse import unquote
+
+import numpy as np
+
+from fedjob_client._datasets.media.examples import LazyExamples, PromptAnswer
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._tables.example_trainer import ExampleTrainer
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client.errors import DataError
+from fedjob_client.trainer import Array, Params
+from fedjob_protocol._codes.errors import quote
+from fedjob_protocol._tables.keys import name_key, value_key
+from fedjob_protocol.config import Role
+
+_TEXT_FORMS: Final = 'a text, {"text": …}, {"prompt": …} or {"messages": [{"role": "user", "content": …}]}'
+_FOR_INPUTS: Final = ("text", "prompt", "answer", "messages", "label", "maxCharacters")
+"""The parameters that hold for new texts. The others describe how a site saved its file."""
+
+
+def prepare_server(loaded: Loaded) -> None:
+    """Load the base of a model server before it is ready: a download would outlast the first request."""
+    preparation = loaded.model.preparation if loaded.model and loaded.config.role is Role.SERVER else None
+    if preparation is not None and isinstance(loaded.trainer, ExampleTrainer):
+        loaded.trainer.prepare(preparation)
+
+
+def pictures_of(
+    files: Sequence[tuple[str, bytes]], parameters: Mapping[str, Any], window: Sequence[float] | None
+) -> LazyExamples:
+    """Return uploaded pictures, which are decoded one by one as in training, with the model's window."""
+    from fedjob_client.data.picture_files import read_picture  # noqa: PLC0415 - Pillow is optional
+
+    if not files:
+        raise DataError("this model takes pictures as the files of a form, as in curl -F file=@cat.jpg")
+    limit = {"max_pixels": parameters["maxPixels"]} if parameters.get("maxPixels") else {}
+
+    def read(row: int) -> Any:
+        name, content = files[row]
+        try:
+            return read_picture(content, window=window, **limit)
+        except DataError as error:
+            raise DataError(f"{unquote(name)} {error}") from error
+
+    return LazyExamples(read, np.arange(len(files)))
+
+
+def texts_in(name: str, content: bytes, parameters: Mapping[str, Any]) -> list[Any]:
+    """Return the texts of a file, whose columns have the job's names or the usual ones."""
+    from fedjob_client._datasets.media.text_files import read_texts  # noqa: PLC0415 - pyarrow, only after a fork
+    from fedjob_client._datasets.media.text_forms import COMPANIONS  # noqa: PLC0415
+
+    settings = {key: parameters[key] for key in _FOR_INPUTS if key in parameters}
+    settings["ignore"] = [name for name in parameters.get("ignore") or () if name_key(name) in COMPANIONS]
+    with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
+        endings = [each for each in PurePosixPath(name).suffixes[-2:] if each[1:].isalnum() and len(each) < 12]
+        file = Path(scratch, f"inputs{''.join(endings)}")
+        file.write_bytes(content)
+        try:
+            return list(read_texts(file, settings))
+        except DataError as error:
+            raise DataError(str(error).replace(str(file), name).replace(file.name, name)) from error
+
+
+def texts_of(given: Any, parameters: Mapping[str, Any]) -> list[Any]:
+    """Return the texts of a request. Each is read as a line of a site's file would be."""
+    if not isinstance(given, list) or not given:
+        raise DataError(f"inputs: expected a list, each of whose entries is {_TEXT_FORMS}")
+    for at, entry in enumerate(given):
+        if not isinstance(entry, str | list | dict) or entry in ([], {}):
+            raise DataError(f"inputs[{at}]: expected {_TEXT_FORMS}, found {quote(json.dumps(entry))}")
+    rows = [
+        entry if isinstance(entry, dict) else {"text" if isinstance(entry, str) else "messages": entry}
+        for entry in given
+    ]
+    texts = []
+    for _, alike in groupby(rows, key=sorted):  # a file has one form
+        texts += texts_in("inputs", "".join(f"{json.dumps(row)}\n" for row in alike).encode(), parameters)
+    return texts
+
+
+def as_entry(text: Any) -> Any:
+    """Return a text in the form that `texts_of` reads."""
+    return {"prompt": text.prompt} if isinstance(text, PromptAnswer) else text
+
+
+def predict_examples(trainer: TableTrainer, params: Params, inputs: Any) -> dict[str, Any]:
+    """Return the fields of the answer: classes by name with their probabilities, or continuations."""
+    outputs = np.asarray(trainer.predict(params, inputs))
+    if outputs.dtype.kind in "OU":
+        return {"outputs": [*map(str, outputs)]}
+    if not np.isfinite(outputs).all():
+        raise DataError("the model's outputs for these inputs are not finite numbers")
+    return _with_classes(outputs, class_names(trainer))
+
+
+def _with_classes(outputs: Array, classes: Sequence[str]) -> dict[str, Any]:
+    if classes and outputs.shape[1:] == (len(classes),):
+        best = [classes[at] for at in outputs.argmax(axis=1)]
+        return {"outputs": best, "classes": classes, "probabilities": outputs.tolist()}
+    if classes and outputs.ndim == 1 and outputs.dtype.kind in "iu":
+        return {"outputs": [classes[at] for at in outputs], "classes": classes}
+    return {"outputs": outputs.tolist()}
+
+
+def predict_samples(trainer: TableTrainer, params: Params, start: int, count: int) -> dict[str, Any]:
+    """Return the fields of the answer for some held-out examples, with their labels or their texts."""
+    assert trainer.dataset is not None
+    try:
+        test = trainer.dataset.test
+    except DataError as error:
+        raise DataError(f"there are no held-out examples here ({error}); send pictures or texts") from error
+    # Folders are read class by class, so the first examples would all be of one.
+    rows = np.random.default_rng(0).permutation(len(test))[start : start + count]
+    if not len(rows):
+        if not start:
+            raise DataError("there are no held-out examples here; send pictures or texts")
+        return {"outputs": []}
+    if classes := class_names(trainer):
+        return predict_examples(trainer, params, test.x[rows]) | {"labels": [classes[at] for at in test.y[rows]]}
+    prompts, answers = zip(*map(_divided, test.x[rows]), strict=True)
+    return predict_examples(trainer, params, prompts) | {"inputs": [*map(as_entry, prompts)], "labels": answers}
+
+
+def _divided(text: Any) -> tuple[Any, str]:
+    """Return what a language model gets of an example, and how the example goes on."""
+    if isinstance(text, PromptAnswer):
+        return PromptAnswer(text.prompt, ""), text.answer
+    if isinstance(text, str):
+        half = text.rfind(" ", 1, len(text) // 2 + 1)
+        half = half if half > 0 else (len(text) + 1) // 2
+        return text[:half], text[half:]
+    last = max((at for at, message in enumerate(text) if at and message["role"] == "assistant"), default=None)
+    return (text, "") if last is None else (text[:last], text[last]["content"])
+
+
+def class_names(trainer: TableTrainer) -> list[str]:
+    """Return the classes in the order of the model's outputs, as the sites spell them."""
+    assert trainer.preparation is not None
+    listed = trainer.config.data.parameters.get("classes") or ()
+    names = {value_key(name): name for name in listed if isinstance(name, str)} | (trainer.config.class_names or {})
+    return [names.get(key, key) for key in trainer.preparation.classes]

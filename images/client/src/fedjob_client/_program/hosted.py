@@ -1,0 +1,95 @@
+"""Load the clients of a host, and describe them."""
+
+import logging
+import time
+from collections.abc import Sequence
+from functools import partial
+from itertools import filterfalse
+from typing import Any, Final
+
+from fedjob_client._host.answers import Answers
+from fedjob_client._host.clients import HostedClients
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._program.backend import gpu_use, job_placement
+from fedjob_client._program.data_info import data_info
+from fedjob_client._program.steps import Steps
+from fedjob_client._secure.job import party_of
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client._tasks.turns import Turns
+from fedjob_client._training import training
+from fedjob_client.settings import Settings
+from fedjob_protocol._messages.client_api import ClientInfo
+from fedjob_protocol._messages.host_api import ClientCount, CountRequest
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.wire import MAX_MESSAGE
+
+COUNTING_SECONDS: Final = 0.02
+
+
+class LoadedHost:
+    """A host's clients, and the description of the first one, whose trainer shows errors at the start.
+
+    Raises:
+        ClientError: The trainer, the data or the model file cannot be used.
+    """
+
+    def __init__(self, config: ClientConfig, settings: Settings) -> None:
+        if not logging.getLogger().isEnabledFor(logging.DEBUG):  # several lines for each of thousands of trainings
+            logging.getLogger(training.__name__).setLevel(logging.WARNING)
+        self.config = config
+        self.clients = HostedClients(config, settings)
+        self.party = party_of(config, settings)
+        identity = self.party.identity.public if self.party else None
+        self.info = self.clients.call(config.index, _info).model_copy(update={"identity": identity})
+        self._counted: dict[int, ClientCount] = {}
+        self._counts = Answers[ClientCount]()
+        self._follows = False
+
+    def observe(self, job: Loaded) -> None:
+        """Note the device of a client that has trained. Before, it was only expected."""
+        if self.info.has_table or self.info.backend == "gpu":
+            self.info = self.info.model_copy(update=_device(job))
+
+    async def count(self, steps: Steps, request: CountRequest, seconds: float) -> dict[int, ClientCount]:
+        """Count examples. A client whose trainer fails announces none; its training will report the failure."""
+
+        async def ask(client: int) -> ClientCount:
+            if client not in self._counted:
+                following = request.clients[request.clients.index(client) :]
+                await steps.turns.worker.run(partial(self._count_some, steps.turns, following))
+            return self._counted[client]
+
+        began = time.monotonic()
+        if request.is_ahead and steps.round is not None and not await steps.round.wait(seconds):
+            return {}
+        return await self._counts.collect(None, request.clients, ask, max(began + seconds - time.monotonic(), 1))
+
+    def _count_some(self, turns: Turns, clients: Sequence[int]) -> None:
+        """Count for the first client, and for further ones for a moment: a change of threads takes as long as one."""
+        end, self._follows = time.monotonic() + COUNTING_SECONDS, False
+        for client in filterfalse(self._counted.__contains__, clients):
+            outcome = turns.take(client, "counting the examples", partial(self._data_info, client))
+            fields = {} if isinstance(outcome, TrainerFailed) else outcome
+            self._counted[client] = ClientCount(examples=fields.get("examples"), labels=fields.get("labels"))
+            if time.monotonic() > end:
+                return
+
+    def _data_info(self, client: int) -> dict[str, Any]:
+        follows, self._follows = self._follows, False
+        examples = self.clients.known_examples(client, follows=follows)
+        self._follows = examples is not None
+        return self.clients.call(client, data_info) if examples is None else {"examples": examples}
+
+
+def _info(job: Loaded) -> ClientInfo:
+    config = job.config
+    identity = {"job_uid": config.job_uid, "role": config.role, "index": config.index, "name": config.name}
+    return ClientInfo.model_validate(identity | {"steps": tuple(Purpose)} | _device(job) | data_info(job))
+
+
+def _device(job: Loaded) -> dict[str, object]:
+    backend, problem = job_placement(job.config, job.trainer)
+    return {"backend": backend, "device_problem": problem[:MAX_MESSAGE] if problem else None} | gpu_use(
+        job.config, job.trainer
+    )

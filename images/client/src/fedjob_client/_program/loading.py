@@ -1,0 +1,87 @@
+"""Load a job's trainer, data and model."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from typing_extensions import override
+
+from fedjob_client._datasets.offer import offer_of
+from fedjob_client._datasets.shared import SharedData
+from fedjob_client._datasets.table import NotSurveyedError
+from fedjob_client._lifecycle.loader import TrainerLoader
+from fedjob_client._lifecycle.model_signature import MeaningTracker
+from fedjob_client._policy.examples import ExampleOffer
+from fedjob_client._program.backend import job_placement
+from fedjob_client._program.strict import guard_rows
+from fedjob_client._tables.strict.history import RowHistory
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError, open_session
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.personal import Store, given_layers
+from fedjob_client.errors import ModelError, RefusedError, SettingsError
+from fedjob_client.settings import Settings
+from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_protocol._messages.client_api import ModelOrigin
+from fedjob_protocol.config import ClientConfig, Role
+
+MODEL_SECONDS: Final = 300.0
+"""Time limit for fetching the model to serve. Then the process ends, and is restarted."""
+
+
+class JobLoader(TrainerLoader):
+    """The loader of a program that serves one client, or a model that it has to fetch."""
+
+    def __init__(
+        self,
+        config: ClientConfig,
+        settings: Settings,
+        shared_data: SharedData | None = None,
+        *,
+        _make_history: Callable[..., RowHistory] = RowHistory,
+    ) -> None:
+        self._make_history = _make_history
+        super().__init__(config, settings, shared_data)
+        if config.model_file is None and config.role is Role.SERVER:
+            self._model = asyncio.run(_model_to_serve(config, settings))
+
+    @override
+    def _make(
+        self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
+    ) -> Trainer:
+        if isinstance(offer := offer_of(config.data), ExampleOffer) and offer.objection:
+            make_for = partial(_without_data_set, make_for, offer.objection)
+        trainer = super()._make(config, context, make_for)
+        site = self._settings.site
+        folder = self._settings.state_dir
+        guard_rows(site, config, context, trainer, folder, is_trial=False, make_history=self._make_history)
+        if isinstance(trainer, TableTrainer):
+            job_placement(config, trainer)  # tries the GPU, which takes too long for the first request
+        return trainer
+
+    @override
+    def _make_for(self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker) -> Trainer:
+        if config.role is Role.SERVER and self._model is not None:
+            store = given_layers(self._model.params, config.model.exclude)
+        return super()._make_for(config, store, context, meaning)
+
+
+def _without_data_set(make: Callable[[ClientContext], Trainer], objection: str, context: ClientContext) -> Trainer:
+    """Create a site's own trainer, but refuse before anything is read if it asks for the built-in data set."""
+    try:
+        return make(context)
+    except NotSurveyedError:
+        raise RefusedError(objection) from None
+
+
+async def _model_to_serve(config: ClientConfig, settings: Settings) -> LoadedModel:
+    if config.model_url is None or config.model_digest is None:
+        raise SettingsError("a model server needs modelUrl and modelDigest, or modelFile")
+    source = ModelOrigin(model_url=config.model_url, digest=config.model_digest, max_model_bytes=config.max_model_bytes)
+    async with open_session(settings.aggregator_token, tls=settings.tls) as session:
+        transfer = Transfer(session, job_uid=config.job_uid)
+        try:
+            return await transfer.load_with_retries(source, seconds=MODEL_SECONDS)
+        except TransferError as error:
+            raise ModelError(f"the model to serve cannot be fetched: {error.message}") from error

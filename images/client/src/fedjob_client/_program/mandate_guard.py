@@ -1,0 +1,141 @@
+"""Hold the member that an agent has started to its mandate."""
+
+import logging
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any, Final
+
+from filelock import FileLock, Timeout
+from typing_extensions import override
+
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.job_code import code_files, write_files
+from fedjob_client._policy.mandate import Mandate
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._program.approved_tasks import preparation_problems, roster_problems, setting_problems, task_problems
+from fedjob_client._program.pending_rows import PendingRows
+from fedjob_client._program.refusal_reporter import JobInUseError
+from fedjob_client._program.task_history import TaskHistory
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._tasks.work import Respondent, Work
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client.errors import RefusedError
+from fedjob_client.trainer import Trainer
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._messages.party_api import RosterTask
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.wire import printable
+
+MAX_PROBLEM: Final = 600
+
+_log = logging.getLogger(__name__)
+
+
+class MandateGuard:
+    """Sees the job, and every task, model and roster, before the member works on it."""
+
+    def __init__(self, mandate: Mandate, state_dir: Path) -> None:
+        self._mandate = mandate
+        self._history = TaskHistory(mandate.folder / f"tasks-{mandate.analysis.digest[-32:]}")
+        # Two members with one id would each keep their own copy of its seals, and could reveal two sums of a round.
+        self._lock = FileLock(state_dir / "_running" / f"job-{mandate.config.job_uid}.lock", thread_local=False)
+        self.pending_rows = PendingRows()
+        self._code: str | None = None
+        self._refusal: str | None = None
+
+    def permitted(self, site: SitePolicy, asked: ClientConfig) -> ClientConfig:
+        """Check a job against mandate and policy, and then unpack its code; raise `ClientError`."""
+        _refuse(setting_problems(self._mandate.config, asked))
+        if secure_aggregation(asked.privacy) and site.require.secure_aggregation is None:
+            raise RefusedError("secureAggregation: the site has not confirmed the keys; run fedjob-client confirm")
+        config = permitted(site, asked)
+        try:
+            self._lock.acquire(blocking=False)
+        except Timeout:
+            raise JobInUseError(
+                f"approval: another job runs here with the id {asked.job_uid}; end that first"
+            ) from None
+        except OSError as error:
+            raise RefusedError(_unusable(error)) from error
+        if (digest := self._mandate.analysis.code) and self._code is None:
+            folder = self._mandate.folder / "running"
+            write_files(code_files(self._mandate.folder, digest), folder)
+            os.chdir(folder)  # as in a pod, the code finds its other files there
+            self._code = str(folder)
+        return config.model_copy(update={"trainer_path": self._code})
+
+    def close(self) -> None:
+        """Let another member take the job's id."""
+        self._lock.release(force=True)
+
+    def check_task(self, task: StepTask) -> None:
+        """Count a step; raise `Refusal` unless it is a part of the analysis."""
+        self._forbid(task_problems(self._mandate, task))
+        try:
+            if not self._history.admit(task):
+                self._forbid([f"round {task.round} has come with too many different models or questions"])
+        except OSError as error:
+            raise Refusal(ErrorCode.STORAGE_FULL, _unusable(error)) from error
+
+    def check_roster(self, task: RosterTask) -> None:
+        """Raise `Refusal` unless a sum has the parties of the analysis."""
+        self._forbid(roster_problems(self._mandate, task))
+
+    def check_preparation(self, trainer: Trainer, preparation: Preparation | None) -> None:
+        """Raise `RefusedError` unless a model has the inputs of the analysis."""
+        if preparation is not None and isinstance(trainer, TableTrainer) and preparation != trainer.preparation:
+            _refuse(preparation_problems(self._mandate, preparation, trainer.site.design))
+
+    def check_model(self, trainer: Trainer, task: StepTask, model: LoadedModel | None) -> None:
+        """Raise `RefusedError` unless the fetched model of a step fits the analysis."""
+        is_initial, approved = task.purpose is Purpose.UPDATE and task.round == 0, self._mandate.analysis.init_from
+        if model and is_initial and model.digest != approved:
+            _refuse([f"initFrom is {model.digest} instead of {approved}"])
+        for preparation in (task.preparation, model.preparation if model else None):
+            self.check_preparation(trainer, preparation)
+
+    def _forbid(self, problems: Iterable[str]) -> None:
+        try:
+            _refuse(problems)
+        except RefusedError as error:
+            if self._refusal != str(error):  # the operator asks every few seconds
+                self._refusal = str(error)
+                _log.error("a task is refused: %s", error)
+            raise Refusal(ErrorCode.FORBIDDEN, str(error)) from None
+
+
+class GuardedWork(Work):
+    """Shows the guard the model of a step, which is fetched after the task was accepted, and stores the rows."""
+
+    def __init__(self, work: Work, guard: MandateGuard) -> None:
+        self._work, self._guard = work, guard
+        self.title, self.step, self.needs_state, self.progress = work.title, work.step, work.needs_state, work.progress
+
+    @override
+    def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Any:
+        self._guard.check_model(job.trainer, task, model)
+        self._guard.pending_rows.commit()
+        self._work.progress = self.progress
+        return self._work.compute(job, task, model)
+
+    @override
+    def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:
+        self._guard.check_model(job.trainer, task, model)
+        self._guard.pending_rows.commit()
+        return self._work.respondent(job, task, model)
+
+
+def _refuse(problems: Iterable[str]) -> None:
+    if problem := next(iter(problems), None):
+        found = printable(problem[:MAX_PROBLEM])
+        raise RefusedError(f"approval: this is not what the site has approved: {found}; ask for a new approval")
+
+
+def _unusable(error: OSError) -> str:
+    return f"approval: the site's state folder cannot be used: {error.strerror}; check its disk and permissions"

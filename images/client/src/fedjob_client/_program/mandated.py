@@ -1,0 +1,39 @@
+"""Apply the mandate in a member's environment to its settings. Must not import NumPy."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from fedjob_client._datasets.parameters import first_error
+from fedjob_client._policy.job_policy import under_mandate
+from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate
+from fedjob_client._policy.policy import SiteData
+from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_client.settings import Settings
+from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
+
+
+def with_mandate(settings: Settings, environment: Mapping[str, str]) -> Settings:
+    """Return the settings under the mandate, if there is one; raise `SettingsError`.
+
+    Their paths are absolute, since a job's code runs in its own folder.
+    """
+    if (file := environment.get(MANDATE_VARIABLE)) is None:
+        return settings
+    if not (settings.server_urls and settings.state_dir and settings.site.is_complete) or settings.config:
+        raise SettingsError(f"{MANDATE_VARIABLE} needs --server-url, --site and --state-dir, and no FEDJOB_CONFIG")
+    try:
+        mandate = Mandate.model_validate_json(Path(file).read_bytes())
+        site = under_mandate(settings.site, mandate.model_copy(update={"folder": mandate.folder.absolute()}))
+    except (OSError, ValidationError, RefusedError) as error:
+        cause = first_error(error.errors()) if isinstance(error, ValidationError) else error
+        raise SettingsError(f"the mandate {file} cannot be used: {cause}") from None
+    site = site.model_copy(update={"data": {name: _anchored(entry) for name, entry in site.data.items()}})
+    return replace(settings, site=site, state_dir=settings.state_dir.absolute())
+
+
+def _anchored(entry: SiteData) -> SiteData:
+    given = {key: path for key in TEST_PATHS if isinstance(path := (entry.model_extra or {}).get(key), str)}
+    return entry.model_copy(update={key: str(Path(at).absolute()) for key, at in given.items() if not url_parts(at)})

@@ -1,0 +1,44 @@
+"""Keep a job's rows out of the site's history until its first task, since another site may refuse the job."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any
+
+from typing_extensions import override
+
+from fedjob_client._tables.strict.history import RowHistory
+from fedjob_client._tables.strict.row_sets import RowSet
+from fedjob_client._tables.strict.whole_file import WholeFile
+
+
+class PendingRows:
+    """The sets of rows that a member has compared with the history, but not stored."""
+
+    def __init__(self) -> None:
+        self.writes: list[Callable[[], None]] = []
+        self.is_committed = False
+
+    def history(self, **settings: Any) -> RowHistory:
+        """Return a history with these settings that stores nothing before `commit`."""
+        return _DeferredHistory(**settings, pending=self)
+
+    def commit(self) -> None:
+        """Compare the sets again and store them; raise `RefusedError` if a similar job has begun meanwhile."""
+        for write in self.writes:
+            write()
+        self.writes.clear()
+        self.is_committed = True
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _DeferredHistory(RowHistory):
+    pending: PendingRows
+
+    @override
+    def use(self, file: WholeFile, sets: Sequence[RowSet]) -> None:
+        if self.pending.is_committed:
+            RowHistory.use(self, file, sets)
+        else:
+            RowHistory.use(replace(self, is_trial=True), file, sets)
+            self.pending.writes.append(partial(RowHistory.use, self, file, sets))

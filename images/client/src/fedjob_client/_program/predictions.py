@@ -1,0 +1,255 @@
+"""Predictions with the last model of a job, for each kind of input."""
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, TypeAlias
+
+import numpy as np
+from pydantic import BaseModel, ConfigDict, Field
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+
+from fedjob_client._datasets.media.pictures import WRITING, parse_size, read_pictures
+from fedjob_client._keras_names import numbered_anew
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._program import examples as _examples
+from fedjob_client._program.service import Service
+from fedjob_client._tables.example_trainer import ExampleTrainer
+from fedjob_client._tables.prediction import predict_held_out, predict_rows, read_rows
+from fedjob_client._tables.trainer import TableTrainer, prepare
+from fedjob_client._tasks.trainer_thread import Result
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client.errors import ClientError, DataError, one_line
+from fedjob_client.trainer import Array, Params, Trainer
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._tables.summary import IMAGES
+from fedjob_protocol.wire import Message
+
+MAX_PREDICTED_SAMPLES: Final = 10_000
+PREDICT_SECONDS: Final = 60.0
+"""Longest time that a prediction waits for a running training."""
+
+Size: TypeAlias = tuple[int, int, int]
+"""Height, width and channels of a picture."""
+
+
+class PredictRequest(Message):
+    """Body of ``POST /predict``: either ``inputs`` or ``samples``."""
+
+    model_config = ConfigDict(json_schema_extra={"example": {"inputs": [1.0, 2.0]}})
+
+    inputs: Any = None
+    """One entry per prediction: a number, or a list of features; for tables, an object with a row's cells; for
+    texts, a text, or an object with ``text``, ``prompt`` or ``messages``."""
+    samples: int | None = Field(default=None, ge=1, le=MAX_PREDICTED_SAMPLES)
+    """Predict this many held-out examples, and return their ``labels``. Requires the client's token, if it has one."""
+    start: int = Field(default=0, ge=0, le=MAX_PREDICTED_SAMPLES)
+    """For pictures and texts: leave out this many ``samples``, which earlier requests have predicted."""
+
+
+class PredictAnswer(BaseModel):
+    """Answer of ``POST /predict``."""
+
+    outputs: list[Any]
+    """Values, classes, or the continuations of a language model."""
+    round: int | None
+    """The round that committed the model; ``null`` if unknown, and without a job."""
+    probabilities: list[list[float]] | None = None
+    """Probabilities of each class; classification only."""
+    labels: list[Any] | None = None
+    """True outputs of ``samples``."""
+    classes: list[Any] | None = None
+    """For tables, pictures and texts: the labels, in the order of the probabilities."""
+    inputs: list[Any] | None = None
+    """For ``samples`` of a language model: the parts that it has continued."""
+    notes: list[str] | None = None
+    """For tables: guesses about the file, and cells that were replaced."""
+    ids: list[str] | None = None
+    """For tables: the cells of the column that ``?id=`` names."""
+
+
+def pixel_rows(service: Service, request: Request, files: Mapping[str, bytes]) -> tuple[list[Any], Size]:
+    """Convert pictures to the inputs of the job's model, and return them with their size."""
+    data = None if service.loaded is None else service.loaded.config.data.name
+    writing = WRITING.get(data or "")
+    is_inverted = None if writing else False
+    if (given := request.query_params.get("invert")) is not None:
+        is_inverted = given in {"1", "true"}
+    try:
+        size = parse_size(request.query_params.get("size"), data)
+        return read_pictures(files, size, is_inverted=is_inverted, writing=writing), size
+    except ValueError as error:
+        raise Refusal(ErrorCode.BAD_REQUEST, str(error)) from error
+
+
+def _scale(loaded: Loaded) -> float:
+    """Return the number by which the job divides the features of its files."""
+    scale = loaded.config.data.parameters.get("scale")
+    return scale if isinstance(scale, int | float) and scale > 0 else 1.0
+
+
+async def predict_for_job(service: Service, loaded: Loaded, wanted: PredictRequest, size: Size | None) -> Response:
+    model = _last_model(service)
+    if not callable(getattr(loaded.trainer, "predict", None)):
+        raise Refusal(ErrorCode.NOT_FOUND, f"trainer {type(loaded.trainer).__name__} has no method predict")
+    inputs = None if wanted.inputs is None else as_numbers(wanted.inputs) / (1.0 if size else _scale(loaded))
+    notes: list[str] = []
+
+    def work() -> tuple[Array, Any]:
+        if inputs is not None and size is not None:
+            return _predict_pixels(loaded.trainer, model.params, inputs, size, notes), None
+        if inputs is not None:
+            return np.asarray(loaded.trainer.predict(model.params, inputs)), None
+        try:
+            test = loaded.held_out()
+        except ClientError as error:
+            message = (
+                f"there are no held-out examples here ({error}); send inputs, with `fedjob predict` as --inputs FILE"
+            )
+            raise Refusal(ErrorCode.BAD_REQUEST, message) from error
+        rows = slice(0, wanted.samples)
+        return np.asarray(loaded.trainer.predict(model.params, test.x[rows])), test.y[rows].tolist()
+
+    outputs, labels = await _in_worker(service, work)
+    return outputs_answer(outputs, round_number=model.round, labels=labels, notes=notes or None)
+
+
+def _predict_pixels(trainer: Trainer, params: Params, rows: Array, size: Size, notes: list[str]) -> Array:
+    """Give pictures as flat rows, as the built-in data sets do; to a PyTorch module that refuses them, as planes."""
+    try:
+        return np.asarray(trainer.predict(params, rows))
+    except Exception as error:
+        if not hasattr(trainer, "module_in_evaluation"):
+            raise
+        refusal = one_line(error)
+    planes = np.ascontiguousarray(rows.reshape(-1, *size).transpose(0, 3, 1, 2))
+    try:
+        outputs = np.asarray(trainer.predict(params, planes))
+    except Exception as error:
+        raise DataError(
+            f"the model takes the pictures neither as an array of shape {planes.shape} ({one_line(error)}) nor as "
+            f"flat rows ({refusal}); check height, width and channels of the size, as in 224x224x3"
+        ) from error
+    notes.append(
+        "the module got pixels from 0 to 1, as channels, height and width; if its loader normalises them, do the same "
+        "in the trainer's method outputs"
+    )
+    return outputs
+
+
+def examples_kind(service: Service) -> str | None:
+    model = service.transfer.model
+    if service.loaded is None or not isinstance(service.loaded.trainer, ExampleTrainer):
+        return None
+    return model.preparation.design.data_set if model and model.preparation else service.loaded.config.data.name
+
+
+async def predict_for_examples(
+    service: Service, request: Request, wanted: PredictRequest, files: Sequence[tuple[str, bytes]]
+) -> Response:
+    assert service.loaded is not None
+    model, trainer, parameters = _last_model(service), service.loaded.trainer, service.loaded.config.data.parameters
+    has_pictures = examples_kind(service) == IMAGES
+    if request.query_params.keys() & {"size", "invert"}:
+        raise Refusal(ErrorCode.BAD_REQUEST, "this model prepares its inputs as in training; omit size and invert")
+
+    def work() -> dict[str, Any]:
+        prepare(trainer, model.preparation)
+        assert isinstance(trainer, TableTrainer)
+        if wanted.samples is not None:
+            return _examples.predict_samples(trainer, model.params, wanted.start, wanted.samples)
+        if has_pictures:
+            assert model.preparation is not None
+            pictures = _examples.pictures_of(files, parameters, model.preparation.design.window)
+            return _examples.predict_examples(trainer, model.params, pictures)
+        texts = [text for name, content in files for text in _examples.texts_in(name, content, parameters)]
+        return _examples.predict_examples(trainer, model.params, texts or _examples.texts_of(wanted.inputs, parameters))
+
+    late = "this client is training, or the inputs are too many; try again later, or send fewer at a time"
+    return JSONResponse({**await _in_worker(service, work, late), "round": model.round})
+
+
+async def predict_for_table(
+    service: Service, loaded: Loaded, wanted: PredictRequest, files: Mapping[str, bytes], id_column: str | None
+) -> Response:
+    model, trainer = _last_model(service), loaded.trainer
+
+    def work() -> dict[str, Any]:
+        prepare(trainer, model.preparation)
+        assert isinstance(trainer, TableTrainer)
+        assert model.preparation is not None
+        if wanted.samples is not None:
+            return predict_held_out(trainer, model.params, wanted.samples)
+        rows = read_rows(wanted.inputs, files, loaded.config.data.parameters, model.preparation, id_column)
+        return predict_rows(trainer, model.params, rows)
+
+    return JSONResponse({**await _in_worker(service, work), "round": model.round})
+
+
+async def predict_for_csv(service: Service, loaded: Loaded, files: Mapping[str, bytes]) -> Response:
+    from fedjob_client._datasets.csv_inputs import read_form  # noqa: PLC0415 - pyarrow, only after a fork
+
+    model, config, order = _last_model(service), loaded.config, loaded.context.column_order
+    assert order is not None
+
+    def work() -> tuple[Array, list[str]]:
+        x, notes = read_form(files, config.columns or order.model, is_built_in=config.trainer is None)
+        return np.asarray(loaded.trainer.predict(model.params, x / _scale(loaded))), notes
+
+    outputs, notes = await _in_worker(service, work)
+    return outputs_answer(outputs, round_number=model.round, labels=None, notes=notes)
+
+
+def _last_model(service: Service) -> LoadedModel:
+    model = service.transfer.model
+    if model is None:
+        raise Refusal(ErrorCode.UNAVAILABLE, "this client has no model yet; try again after the first round")
+    return model
+
+
+async def _in_worker(
+    service: Service, work: Callable[[], Result], late: str = "this client is training; try again later"
+) -> Result:
+    try:
+        async with asyncio.timeout(PREDICT_SECONDS):
+            return await service.worker.run(numbered_anew()(work))
+    except TimeoutError:
+        raise Refusal(ErrorCode.UNAVAILABLE, late) from None
+    except Refusal:
+        raise
+    except ClientError as error:
+        raise Refusal(ErrorCode.BAD_REQUEST, str(error)) from error
+    except Exception as error:
+        raise Refusal(ErrorCode.BAD_REQUEST, f"the model cannot predict these inputs: {one_line(error)}") from error
+
+
+def outputs_answer(
+    outputs: Array, *, round_number: int | None, labels: list[Any] | None, notes: list[str] | None = None
+) -> Response:
+    """Return outputs. A matrix whose rows are distributions becomes classes with probabilities."""
+    if outputs.dtype.kind not in "biuf" or not np.isfinite(outputs).all():
+        raise Refusal(ErrorCode.BAD_REQUEST, "the model's outputs for these inputs are not finite numbers")
+    found: dict[str, Any] = {"outputs": outputs.tolist(), "round": round_number}
+    is_matrix = outputs.ndim == 2 and outputs.shape[1] > 1 and outputs.dtype.kind == "f"
+    if is_matrix and (outputs >= 0).all() and np.allclose(outputs.sum(axis=1), 1, atol=1e-3):
+        found |= {"outputs": outputs.argmax(axis=1).tolist(), "probabilities": outputs.tolist()}
+    if labels is not None:
+        found["labels"] = labels
+    if notes is not None:
+        found["notes"] = notes
+    return JSONResponse(found)
+
+
+def as_numbers(inputs: Any) -> Array:
+    """Convert a list of numbers, or of lists of numbers, to an array."""
+    if not isinstance(inputs, list) or not inputs:
+        raise Refusal(ErrorCode.BAD_REQUEST, "inputs: expected a list with at least one entry")
+    try:
+        array = np.asarray(inputs, dtype=np.float64)
+    except (TypeError, ValueError, OverflowError):
+        raise Refusal(
+            ErrorCode.BAD_REQUEST, "inputs: expected numbers, or lists of numbers of the same length"
+        ) from None
+    if not np.isfinite(array).all():
+        raise Refusal(ErrorCode.BAD_REQUEST, "inputs: all numbers have to be finite")
+    return array

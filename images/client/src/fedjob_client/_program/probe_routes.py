@@ -1,0 +1,40 @@
+"""The routes for probes, which clients and hosts share."""
+
+from fastapi import APIRouter
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+
+from fedjob_client._gpu import cuda_available
+from fedjob_client._program.routes import backend_of, service_of
+from fedjob_protocol._codes import routes
+from fedjob_protocol._http.application import (
+    Status,
+    described,
+)
+
+probe_router = APIRouter(tags=["simple"])
+
+
+@probe_router.get(routes.HEALTH_PATH, **described(Status))
+def health(request: Request) -> Response:
+    """Return status, version and job."""
+    # Not a coroutine, so that it runs in a thread: the first call of the GPU's driver takes a moment.
+    service = service_of(request)
+    job = service.host or service.loaded
+    config = job.config if job else None
+    return JSONResponse(
+        {
+            "status": "ok",
+            **({"clients": service.host.config.hosts} if service.host else {"cuda_available": cuda_available()}),
+            "backend": backend_of(service),
+            "index": config.index if config else service.settings.index or 0,
+            "job": config.job_name if config else None,
+            "version": routes.__version__,
+        }
+    )
+
+
+@probe_router.get(routes.READY_PATH, **described(Status))
+async def ready(_request: Request) -> Response:
+    """Return success: the client serves only after trainer and data are loaded."""
+    return JSONResponse({"status": "ready"})

@@ -1,0 +1,155 @@
+"""The routes by which a client takes part in a job."""
+
+import logging
+from typing import Literal
+
+from fastapi import APIRouter
+from starlette.background import BackgroundTask
+from starlette.requests import Request
+from starlette.responses import Response
+
+from fedjob_client._compat.step_routes import released_router
+from fedjob_client._program.backend import Placement, gpu_use, job_placement, lab_placement
+from fedjob_client._program.data_info import data_info
+from fedjob_client._program.service import Service
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._http.application import (
+    ROUND,
+    answer,
+    described,
+    parameter,
+    read_message,
+    round_of,
+    wait_seconds,
+)
+from fedjob_protocol._messages.client_api import (
+    ClientInfo,
+    Dismissal,
+)
+from fedjob_protocol._messages.host_api import CountRequest, Counts
+from fedjob_protocol._messages.party_api import PartyView, RevealTask, RosterTask
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now
+from fedjob_protocol._steps.api import StepTask, StepView
+from fedjob_protocol.config import ClientConfig, Role
+from fedjob_protocol.wire import MAX_MESSAGE
+
+job_router = APIRouter(tags=["job"], routes=[*released_router.routes])
+
+_log = logging.getLogger(__name__)
+
+
+wait = parameter("wait", "query", "Seconds to wait for the end of the work, at most 60.")
+
+
+@job_router.post(routes.STEP_PATH, **described(StepView, takes=StepTask, parameters=[wait]))
+async def step(request: Request) -> Response:
+    """Take a step of an algorithm. Posting it again returns its state, or delivers to a new destination."""
+    task = await read_message(request, StepTask)
+    return answer(await service_of(request).steps.answer(task, wait_seconds(request)))
+
+
+@job_router.get(routes.ROUND_PATH, **described(StepView, parameters=[ROUND]))
+async def read_task(request: Request) -> Response:
+    """Return the state of a round's step."""
+    return answer(service_of(request).steps.view(round_of(request)))
+
+
+@job_router.post(routes.ROSTER_PATH, **described(PartyView, takes=RosterTask))
+async def mask(request: Request) -> Response:
+    """Check the other parties of a secure sum, and send the masked input."""
+    task = await read_message(request, RosterTask)
+    return answer(await service_of(request).steps.mask(task))
+
+
+@job_router.post(routes.REVEAL_PATH, **described(PartyView, takes=RevealTask))
+async def reveal(request: Request) -> Response:
+    """Store the seal of a secure sum, and return the seed of the self mask."""
+    task = await read_message(request, RevealTask)
+    return answer(await service_of(request).steps.reveal(task))
+
+
+@job_router.post(routes.HOST_COUNTS_PATH, **described(Counts, takes=CountRequest, parameters=[wait]))
+async def count(request: Request) -> Response:
+    """Count the training examples of some clients of a host."""
+    service, asked = service_of(request), await read_message(request, CountRequest)
+    if service.host is None:
+        raise Refusal(ErrorCode.NOT_FOUND, f"this client is no host; {routes.INFO_PATH} has its examples")
+    service.steps.check(asked.job_uid, asked.clients)
+    return answer(Counts(clients=await service.host.count(service.steps, asked, wait_seconds(request))))
+
+
+@job_router.get(routes.INFO_PATH, **described(ClientInfo))
+async def info(request: Request) -> Response:
+    """Describe this client, or the first one of a host: its job, identity and data."""
+    service = service_of(request)
+    if service.host is not None:
+        return answer(service.host.info)
+    loaded, index = service.loaded, service.settings.index or 0
+    if service.last_info is not None and loaded is not None and loaded.current_trainer is None:
+        return answer(service.last_info)
+    config = None if loaded is None else loaded.config
+    backend, problem = _placement(service)
+    data = {} if loaded is None else data_info(loaded)
+    if service.guard and service.guard.pending_rows.writes:
+        data["examples"] = None  # two jobs that never enter the history could differ by one patient
+    service.last_info = ClientInfo(
+        job_uid=config.job_uid if config else None,
+        role=config.role if config else Role.TRAINER,
+        index=config.index if config else index,
+        name=config.name if config else f"client-{index}",
+        backend=backend,
+        identity=service.handshake.job.party.identity.public if service.handshake else None,
+        steps=tuple(Purpose),
+        # A member keeps it to itself: it describes the site's machine, and may quote an exception.
+        device_problem=problem[:MAX_MESSAGE] if problem and not service.is_outside else None,
+        **({} if loaded is None or service.is_outside else gpu_use(loaded.config, loaded.trainer)),
+        **data,
+    )
+    return answer(service.last_info)
+
+
+@job_router.put(routes.JOB_PATH, **described(ClientInfo, takes=ClientConfig))
+async def take_job(request: Request) -> Response:
+    """Give an external client its job and its index. Repeated requests are idempotent."""
+    await service_of(request).take_job(await read_message(request, ClientConfig))
+    return await info(request)
+
+
+@job_router.post(routes.DISMISSAL_PATH, **described(ClientInfo, takes=Dismissal))
+async def dismiss(request: Request) -> Response:
+    """Notify a client that its job ended or continues without it. A pod or local process exits with code 1."""
+    service, notice = service_of(request), await read_message(request, Dismissal)
+    if notice.model is not None:
+        await service.keep_model(notice.model)
+    if notice.reason == Reason.LATE_JOINER:
+        _log.warning("dismissed: %s: %s", notice.reason, quote(notice.message))
+    else:
+        _log.info("the job is finished: %s: %s", quote(notice.reason), quote(notice.message))
+        if service.is_outside and service.guard is None:
+            _log.info("this client waits for the server's next job; stop it if you do not want it to take part")
+    response = await info(request)
+    if service.settings.config is not None:
+        response.background = BackgroundTask(exit_now, EXIT_FATAL)
+    return response
+
+
+def service_of(request: Request) -> Service:
+    """Return the service that handles a request."""
+    service: Service = request.app.state.service
+    return service
+
+
+def backend_of(service: Service) -> Literal["cpu", "gpu"]:
+    """Return the device that the trainer computes on, or that of simple trainings if there is no job."""
+    return _placement(service)[0]
+
+
+def _placement(service: Service) -> Placement:
+    if service.host is not None:
+        return service.host.info.backend, service.host.info.device_problem
+    if service.loaded is None:
+        return lab_placement(service.settings.device)
+    return job_placement(service.loaded.config, service.loaded.trainer)

@@ -1,0 +1,272 @@
+"""The running parts of a client: the job, its trainer, and what the routes call."""
+
+import asyncio
+import logging
+import os
+import uuid
+from collections.abc import Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+import aiohttp
+
+from fedjob_client._datasets.reading.reader import load_libraries
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.audit import Proof, TaskKind
+from fedjob_client._policy.job_policy import mandate_of
+from fedjob_client._policy.outgoing import Outgoing
+from fedjob_client._program.answers import described
+from fedjob_client._program.auditor import Auditor
+from fedjob_client._program.hosted import LoadedHost
+from fedjob_client._program.loading import JobLoader
+from fedjob_client._program.mandate_guard import MandateGuard
+from fedjob_client._program.refusal_reporter import RefusalReporter
+from fedjob_client._program.steps import Steps
+from fedjob_client._secure.handshake import Handshake
+from fedjob_client._secure.job import SecureJob, party_of
+from fedjob_client._secure.party import Party
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.trainer_thread import Worker
+from fedjob_client._tasks.training import admit
+from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
+from fedjob_client._tasks.turns import Turns
+from fedjob_client._training.final_model import keep_final_model
+from fedjob_client._training.personal import forget_old_jobs
+from fedjob_client._training.training import announced_examples
+from fedjob_client.errors import ClientError, public_message
+from fedjob_client.settings import Settings
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._compat.old_names import moved
+from fedjob_protocol._messages.client_api import ClientInfo, ModelOrigin
+from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
+from fedjob_protocol._tables.summary import SURVEYED
+from fedjob_protocol.config import TERMINATION_LOG_VARIABLE, ClientConfig
+from fedjob_protocol.wire import printable
+from fedjob_workloads._studies.policy import in_words, study_in
+
+_log = logging.getLogger(__name__)
+
+FINAL_SECONDS: Final = 50.0
+"""Time limit for fetching the final model; the operator waits a little longer."""
+AUDIT_FILE: Final = "audit.jsonl"
+"""File in the state folder that records the servers' requests to a member, and the data sent."""
+MAX_REFUSAL: Final = 900
+"""Longest reason for a refusal, in characters; it may quote the job."""
+
+
+def load_job(config: ClientConfig, settings: Settings) -> Loaded:
+    """Load a job's trainer, data and model.
+
+    Raises:
+        ClientError: One of them cannot be used.
+    """
+    return JobLoader(config, settings).load(config)
+
+
+class Service:
+    """The running parts of a client or a host. ``loaded`` is ``None`` without a job; the caller closes the session."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        loaded: Loaded | LoadedHost | None,
+        session: aiohttp.ClientSession,
+        recorder: MetricsRecorder,
+    ) -> None:
+        self.settings = settings
+        self.boot_id = uuid.uuid4().hex
+        self.recorder = recorder
+        self._taking = asyncio.Lock()
+        self.worker = Worker(hides_details=self._hides_errors)
+        folder = settings.state_dir if self.is_outside else None
+        self.guard: MandateGuard | None = None
+        self._reporter: RefusalReporter | None = None
+        if mandate := mandate_of(settings.site):
+            assert folder is not None
+            self.guard = MandateGuard(mandate, folder)
+            self._reporter = RefusalReporter(mandate, settings.site)
+        self._auditor = Auditor(folder / AUDIT_FILE if folder else None, mandate.analysis if mandate else None)
+        self._refusal: tuple[str, str] | None = None
+        self.transfer = Transfer(session, job_uid="none", roots=settings.server_urls, recorder=recorder)
+        if self.is_outside:
+            self.transfer.max_model_bytes = self.settings.site.limits.max_model_bytes
+            self.transfer.proxies = settings.proxies or {}
+            self.transfer.audit_with(self._audit, requires_tls=settings.tls is not None)
+        self.loaded: Loaded | None = None
+        self.last_info: ClientInfo | None = None
+        """The last answer of ``/v1/info``, which stays valid while a new trainer is created."""
+        self.host: LoadedHost | None = None
+        self._steps: Steps | None = None
+        if isinstance(loaded, LoadedHost):
+            self.host = host = loaded
+            turns = Turns(host.clients, os.environ.get(TERMINATION_LOG_VARIABLE), worker=self.worker)
+            self._take_steps(turns, host.config, host.config, host.party)
+            self.steps.observe = lambda job, _: host.observe(job)
+        elif loaded is not None:
+            self._begin(loaded, loaded.config, party_of(loaded.config, settings))
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> object:
+            """Return an attribute that a release had."""
+            return moved(__name__, "service_attribute")(self, name)
+
+    @property
+    def steps(self) -> Steps:
+        """The steps of the job. Raises `Refusal` if there is none."""
+        if self._steps is None:
+            raise Refusal(ErrorCode.WRONG_JOB, "this client has no job: it was started without FEDJOB_CONFIG")
+        return self._steps
+
+    @property
+    def handshake(self) -> Handshake | None:
+        """The party, if the job has secure sums."""
+        return self._steps.handshake if self._steps else None
+
+    @property
+    def is_outside(self) -> bool:
+        """True for an external client, whose server another organisation may run."""
+        return bool(self.settings.server_urls)
+
+    @property
+    def _hides_errors(self) -> bool:
+        return self.is_outside and self.settings.site.report.errors == "type"
+
+    def _begin(self, loaded: Loaded, asked: ClientConfig, party: Party | None) -> None:
+        """Start to work for a job; ``asked`` is its configuration before the site's policy was applied."""
+        self.loaded = loaded
+        self.transfer.model = loaded.model
+        if self.guard is not None:
+            loaded.check_preparation = self.guard.check_preparation
+        if self.is_outside:
+            self._auditor.begin(asked, loaded)
+        self._take_steps(Turns(loaded, None, worker=self.worker), loaded.config, asked, party)
+
+    def _take_steps(self, turns: Turns, config: ClientConfig, asked: ClientConfig, party: Party | None) -> None:
+        self.worker.hides_details = self._hides_errors or config.privacy is not None
+        self.transfer.job_uid = config.job_uid
+        site, handshake = self.settings.site, None
+        if party is not None:
+            order = self.loaded.context.column_order if self.loaded else None
+            handshake = Handshake(
+                SecureJob(config=asked, party=party, clients=turns, site=site, note=self._note, order=order)
+            )
+        self._steps = Steps(config, turns, self.transfer, self.recorder, site, handshake, guard=self.guard)
+
+    def _audit(self, about: Outgoing, server: str, size: int | None = None, digest: str | None = None) -> None:
+        self._auditor.write(about, server, size, digest)
+        if self._reporter is not None:
+            self._reporter.observe(about)
+
+    def _note(
+        self, task: TaskKind, number: int | None, refused: str | None, sent: int, privacy: Proof | None = None
+    ) -> None:
+        """Write a line that belongs to no message, such as the spending of a budget; raise `TransferError`."""
+        if self.is_outside:
+            about = Outgoing(task=task, round=number, refused=refused, sent_bytes=sent, privacy=privacy)
+            self._auditor.write(about, self.transfer.server_url)
+
+    def describer(self, request: MemberRequest) -> Callable[[MemberAnswer], Outgoing]:
+        """Return a function that describes answers to a request. It names this job, even after the next began."""
+        job, secure, subject = self.loaded.config if self.loaded else None, self.handshake, self._auditor.subject
+
+        def describe(answer: MemberAnswer) -> Outgoing:
+            about = described(request, answer, job, secure.proofs if secure else {})
+            own = self._auditor.subject() if about.task == "join" else subject()
+            return replace(about, subject=about.subject or own)
+
+        return describe
+
+    async def take_job(self, config: ClientConfig) -> None:
+        """Assign a job to an external client. Repeated requests are idempotent.
+
+        Raises:
+            Refusal: ``forbidden``: this client did not register. ``bad-request``: trainer or data cannot be used.
+        """
+        if not self.is_outside:
+            raise Refusal(ErrorCode.FORBIDDEN, "this client got its job when it was started")
+        asked = config
+        if self._reporter is not None:
+            self._reporter.begin_loading()
+        try:
+            config = (self.guard.permitted if self.guard else permitted)(self.settings.site, config)
+            party = party_of(config, self.settings)
+        except ClientError as error:
+            why = printable(str(error)[:MAX_REFUSAL])
+            if self._refusal != (config.job_uid, why):  # the operator asks every few seconds
+                self._refusal = config.job_uid, why
+                _log.error("job %s is refused: %s: %s", config.job_name, error.reason, why)
+            raise self._refused(error, why) from error
+        async with self._taking:
+            if self.loaded is not None and self.loaded.config == config:
+                return
+            if config.data.name in {"csv", *SURVEYED}:
+                load_libraries()
+            try:
+                loaded = await asyncio.to_thread(self._load, config)
+                await asyncio.to_thread(admit, loaded, may_create_ledger=True)
+            except ClientError as error:
+                _log.error("job %s cannot be loaded: %s: %s", config.job_name, error.reason, error)
+                # The message may quote the client's files.
+                why = (public_message(error) or "the client's log has the details")[:MAX_REFUSAL]
+                raise self._refused(error, why) from error
+            await self._end_job()
+            self._begin(loaded, asked, party)
+            if self._reporter is not None:
+                self._reporter.job_accepted()
+        if study := study_in(config):
+            _log.info("job %s: the study %s", config.job_name, in_words(study))
+        examples = announced_examples(loaded.trainer)
+        _log.info(
+            "job %s: this is %s, client %d, with model %s, data %s, %s training examples",
+            config.job_name,
+            config.name,
+            config.index,
+            config.model.name,
+            config.data.name,
+            "an unknown number of" if examples is None else examples,
+        )
+
+    def _load(self, config: ClientConfig) -> Loaded:
+        # A training tells its number of rows at once, for the weights, and so enters the history at once.
+        if self.guard is None or config.traits.trains:
+            return load_job(config, self.settings)
+        self.guard.pending_rows.writes.clear()  # of an earlier try, which has failed
+        return JobLoader(config, self.settings, _make_history=self.guard.pending_rows.history).load(config)
+
+    def _refused(self, error: ClientError, why: str) -> Refusal:
+        """Tell the agent, if there is one, that the job is refused; return the answer for the server."""
+        if self._reporter is not None:
+            self._reporter.job_refused(error, why)
+        return Refusal(ErrorCode.BAD_REQUEST, f"{error.reason}: {why}")
+
+    async def _end_job(self) -> None:
+        """End the current job. It takes no task meanwhile, whose result the audit log would give to the next job."""
+        steps, self._steps, self.loaded = self._steps, None, None
+        if steps is not None:
+            await steps.close()
+        await self.close()
+        if self.settings.state_dir is not None and self.guard is None:  # only the agent knows which jobs have ended
+            await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
+
+    async def keep_model(self, model: ModelOrigin) -> None:
+        """Fetch the final model of a member's job, for predictions and for the export of its own model."""
+        if self.loaded is None or not self.is_outside or self.guard:  # an agent fetches it itself
+            return
+        config, folder = self.loaded.config, self.loaded.context.state_folder
+        source = model.model_copy(update={"max_model_bytes": config.max_model_bytes})
+        try:
+            final = await self.transfer.load_with_retries(source, seconds=FINAL_SECONDS)
+            if folder is not None:
+                await asyncio.to_thread(keep_final_model, folder, config, final)
+        except TransferError as error:
+            _log.warning("the final model cannot be fetched; /predict uses an earlier one: %s", error.message)
+        except OSError as error:
+            _log.warning("the final model cannot be stored, so `fedjob-client export` will not find it: %s", error)
+
+    async def close(self) -> None:
+        """Stop all steps, and refuse all waiting calls. May be called twice."""
+        if self._steps is not None:
+            await self._steps.close()
+        self.worker.stop_waiting()

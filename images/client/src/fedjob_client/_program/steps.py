@@ -1,0 +1,228 @@
+"""Admit the steps of one job, and give each its work, its delivery and a runner."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._policy.outgoing import training_in
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._program.mandate_guard import GuardedWork, MandateGuard
+from fedjob_client._secure.handshake import Handshake
+from fedjob_client._secure.masked_reply import MaskedReply
+from fedjob_client._secure.masked_upload import MaskedUpload
+from fedjob_client._secure.party import Session
+from fedjob_client._secure.query_masks import QueryMasks
+from fedjob_client._tasks import machine
+from fedjob_client._tasks.delivery.interface import Delivery, now
+from fedjob_client._tasks.delivery.replies import Replies
+from fedjob_client._tasks.delivery.uploads import PartialSums, SingleUploads, SumPace
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.runner import Runner
+from fedjob_client._tasks.transfer.aggregator import Transfer
+from fedjob_client._tasks.turns import Turns
+from fedjob_client._tasks.vectorized_round import GroupWork, trains_together
+from fedjob_client._tasks.work import RoundWork, StatisticWork, Work
+from fedjob_client._training.encoding import EncodedUpdate
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._messages.client_api import Destination
+from fedjob_protocol._messages.party_api import PartyView, RevealTask, RosterTask
+from fedjob_protocol._numerics.seeds import training_seed
+from fedjob_protocol._runtime.concurrency import cancel_all
+from fedjob_protocol._runtime.process import program_fields
+from fedjob_protocol._statistics.known import STATISTICS
+from fedjob_protocol._steps.api import EACH_CLIENT, StepTask, StepView
+from fedjob_protocol.config import ClientConfig, Role
+
+FETCH_SECONDS: Final = 60.0
+"""Time limit for fetching the model of a statistic, with retries. Posting the task again tries again."""
+
+
+@dataclass(eq=False)
+class Steps:
+    """Runs one round and one statistic at a time: the update of a round must outlast the questions in between."""
+
+    config: ClientConfig
+    turns: Turns
+    transfer: Transfer
+    recorder: MetricsRecorder
+    site: SitePolicy = field(default_factory=SitePolicy)
+    handshake: Handshake | None = None
+    """Set if the job has secure sums."""
+    observe: Callable[[Loaded, EncodedUpdate | None], None] = lambda *_: None
+    """Called with a client's job and its update, in the trainers' thread; with ``None`` if a group computes that."""
+    guard: MandateGuard | None = None
+    """Set if the site has approved an analysis."""
+    round: Runner | None = field(default=None, init=False)
+    statistic: Runner | None = field(default=None, init=False)
+    _pace: SumPace = field(default_factory=SumPace, init=False)
+
+    def post(self, posted: StepTask) -> Runner:
+        """Start a step, or accept a new request for the current one.
+
+        Raises:
+            Refusal: It is not for these clients, not allowed, or outdated.
+        """
+        self.check(posted.job_uid, posted.clients)
+        self._check_masks(posted)
+        if self.guard is not None:
+            self.guard.check_task(posted)
+        if posted.destination is None:
+            if self.round is not None and posted.base and posted.base.round >= self.round.task.round:
+                self.round.delivery.drop_delivered()  # the round is committed, and its model needs the memory
+            self.statistic = self._run(self.statistic, posted)
+            return self.statistic
+        self._check_round(posted)
+        self.round = self._run(self.round, self._with_own_seeds(posted) if posted.masked_attempt else posted)
+        program_fields["round"] = posted.round
+        return self.round
+
+    async def answer(self, posted: StepTask, seconds: float) -> StepView:
+        """`post` a step, and return its state once it has ended, or after some seconds."""
+        runner = self.post(posted)
+        await runner.wait(seconds)
+        return self._view(runner)
+
+    def view(self, round_number: int) -> StepView:
+        """Return the state of a round; raise `Refusal` if it is not the current one."""
+        if self.round is None or self.round.task.round != round_number:
+            raise Refusal(ErrorCode.NOT_FOUND, f"client {self.config.index} has no task for round {round_number}")
+        return self._view(self.round)
+
+    def check(self, job_uid: str, clients: Iterable[int] = ()) -> None:
+        """Refuse a request for another job, or for clients of another process."""
+        own, indices = self.config.job_uid, self.turns.clients.indices
+        if job_uid != own:
+            raise Refusal(ErrorCode.WRONG_JOB, f"this client belongs to job {own}, not to {job_uid}")
+        if foreign := [index for index in clients if index not in indices]:
+            raise Refusal(
+                ErrorCode.BAD_REQUEST, f"this process has clients {indices[0]} to {indices[-1]}, not {foreign[0]}"
+            )
+
+    def check_init(self) -> None:
+        """Refuse to create an initial model after a masked training: a trainer might return its trained weights."""
+        if self.round is not None and self.round.posted.masked_attempt:
+            raise Refusal(
+                ErrorCode.FORBIDDEN, "this party has trained for secure aggregation, and sends no plain model"
+            )
+
+    async def mask(self, task: RosterTask) -> PartyView:
+        """Mask the input to a secure sum for its roster. Raises `Refusal`."""
+        self.check(task.job_uid)
+        self._check_roster(task)
+        return await self._party().accept(task, self._upload_masked)
+
+    async def reveal(self, task: RevealTask) -> PartyView:
+        """Return the seed of the self mask. Raises `Refusal`."""
+        self.check(task.job_uid)
+        return await self._party().reveal(task)
+
+    async def close(self) -> None:
+        """Cancel everything. A training stops at its next check."""
+        await cancel_all([each for runner in (self.round, self.statistic) if runner for each in runner.cancel()])
+
+    def _check_roster(self, task: RosterTask) -> None:
+        if self.guard is not None:
+            self.guard.check_roster(task)
+
+    def _party(self) -> Handshake:
+        if self.handshake is None:
+            raise Refusal(ErrorCode.WRONG_JOB, "this client has no job with secure aggregation")
+        return self.handshake
+
+    def _check_masks(self, posted: StepTask) -> None:
+        if self.handshake is None and posted.masked_attempt is None:
+            return
+        privacy, statistic = self._party().job.config.privacy, STATISTICS.get(posted.purpose)
+        needs_masks = statistic.is_masked(privacy) if statistic else posted.round > 0
+        if needs_masks and not posted.masked_attempt:
+            raise Refusal(ErrorCode.FORBIDDEN, "this job has secure aggregation, so its clients take no plain tasks")
+        if posted.masked_attempt and not needs_masks:
+            raise Refusal(ErrorCode.FORBIDDEN, f"the privacy of this job allows no exact totals for {posted.purpose}")
+
+    def _check_round(self, posted: StepTask) -> None:
+        if self.config.role is not Role.TRAINER:
+            raise Refusal(ErrorCode.FORBIDDEN, f"{self.config.name} does not train: its role is {self.config.role}")
+        if (posted.queries is not None) != bool(posted.round and self.config.traits.has_queries):
+            found = "the task and the job's algorithm disagree on whether this round has queries"
+            raise Refusal(ErrorCode.BAD_REQUEST, f"{found}; use the same version for operator and clients")
+        if posted.round == 0:
+            self.check_init()
+        elif (base := posted.base) and posted.round <= base.round:
+            raise Refusal(
+                ErrorCode.WRONG_BASE, f"round {posted.round} cannot start from the model of round {base.round}"
+            )
+
+    def _with_own_seeds(self, posted: StepTask) -> StepTask:
+        """Take the seeds from the job. With one of its choice, a server would learn the difference of two updates."""
+        assert posted.config is not None
+        job, number = self._party().job, posted.round
+        if posted.sum_rule is None or any(
+            seed != training_seed(seed=job.config.seed, round_number=number, index=at)
+            for at, seed in posted.seeds.items()
+        ):
+            raise Refusal(
+                ErrorCode.BAD_REQUEST, "a masked sum needs a sumRule, and the seeds that follow from the job's"
+            )
+        seeds = {client: job.seed(number, client) for client in posted.clients}
+        return posted.model_copy(update={"seeds": seeds, "config": posted.config.model_copy(update={"seed": 0})})
+
+    def _run(self, runner: Runner | None, posted: StepTask) -> Runner:
+        task = _task_of(posted)
+        following = machine.accept(runner.task if runner else None, task)
+        if runner is None or runner.task.work != task.work:
+            if runner is not None:
+                runner.cancel()
+            work = GuardedWork(self._work(posted), self.guard) if self.guard else self._work(posted)
+            masking = partial(QueryMasks, self.handshake, self._check_roster) if self.handshake else None
+            runner = Runner(task, work, self._delivery(posted), self.turns, self.transfer, make_masking=masking)
+        runner.redirect(following)
+        return runner
+
+    def _work(self, posted: StepTask) -> Work:
+        if posted.destination is None:
+            return StatisticWork(posted, self.site, self.recorder)
+        if trains_together(posted):
+            return GroupWork(posted, self.site, self.recorder, lambda job: self.observe(job, None))
+        return RoundWork(posted, self.site, self.recorder, self.observe)
+
+    def _delivery(self, posted: StepTask) -> Delivery:
+        if posted.destination is None:
+            return (
+                MaskedReply(posted, self.recorder, self._party())
+                if posted.masked_attempt
+                else Replies(posted, self.recorder)
+            )
+        parts = posted, self.transfer, self.recorder, training_in(self.config, posted.round)
+        if posted.masked_attempt:
+            return MaskedUpload(*parts, self._party())
+        return (
+            PartialSums(*parts, self._pace)
+            if posted.round and self.turns.clients.indices[1:]
+            else SingleUploads(*parts)
+        )
+
+    def _upload_masked(self, session: Session, target: Destination) -> None:
+        runner, name = self.round, session.name
+        if runner is None or runner.posted.sum_name != name or not isinstance(runner.delivery, MaskedUpload):
+            raise Refusal(
+                ErrorCode.NOT_FOUND, f"this party has no update for attempt {name.attempt} of round {name.round}"
+            )
+        if not runner.delivery.has_roster(session, target.term):
+            target = target.model_copy(update={"failure_url": target.failure_url + EACH_CLIENT})
+            posted = runner.posted.model_copy(update={"destination": target})
+            runner.resume(machine.resume(runner.task, _task_of(posted)))
+            runner.delivery.take_roster(session, posted)
+
+    def _view(self, runner: Runner) -> StepView:
+        view = runner.view({} if self.config.privacy else self.site.shown(runner.work.progress.metrics))
+        # The epoch in which a training ends may depend on the data.
+        return (
+            view.model_copy(update={"epoch": 0}) if self.config.privacy and self.config.privacy.differential else view
+        )
+
+
+def _task_of(posted: StepTask) -> machine.Task:
+    seconds = posted.destination.deadline_seconds if posted.destination else FETCH_SECONDS
+    return machine.Task(round=posted.round, posted=posted, deadline=now() + seconds, clients=frozenset(posted.clients))

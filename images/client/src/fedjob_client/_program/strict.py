@@ -1,0 +1,88 @@
+"""Hold a loaded job to the rules of a strict site that reach across jobs and data sets."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, cast
+
+import numpy as np
+
+from fedjob_client._datasets.csv_table import _rows
+from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._datasets.offer import Offer, offer_of
+from fedjob_client._datasets.reading.options import FileFormat
+from fedjob_client._policy.job_policy import demands_secure_sums
+from fedjob_client._policy.offers import CSV
+from fedjob_client._policy.policy import Allowance, SitePolicy
+from fedjob_client._policy.records import record_demand
+from fedjob_client._tables.example_trainer import ExampleTrainer
+from fedjob_client._tables.strict.examples import check_examples
+from fedjob_client._tables.strict.history import RowHistory
+from fedjob_client._tables.strict.row_sets import ANALYSED, RowSet
+from fedjob_client._tables.strict.used_rows import used_rows
+from fedjob_client._tables.strict.whole_file import WholeFile, _codes, of_examples, read_whole
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.data.dataset import Split
+from fedjob_client.errors import RefusedError
+from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._storage.object_urls import TEST_PATHS
+from fedjob_protocol._tables.summary import SURVEYED, Outcome
+from fedjob_protocol.config import ClientConfig, DataConfig
+
+if TYPE_CHECKING:
+    from fedjob_client._datasets.reading.options import Cell
+
+
+def guard_rows(
+    site: SitePolicy,
+    config: ClientConfig,
+    context: ClientContext,
+    trainer: Trainer,
+    folder: Path | None,
+    *,
+    is_trial: bool,
+    make_history: Callable[..., RowHistory] = RowHistory,
+) -> None:
+    """Check a job's rows, and add them to the history in a state folder; raise `ClientError`."""
+    offer, limits = offer_of(config.data), site.statistics or Disclosure()
+    if offer is None or offer.strict is None or record_demand(config):  # a refusal would tell what the noise hides
+        return
+    history = folder and make_history(
+        folder=folder, job=config.job_name, terms=offer.strict, limits=limits, is_trial=is_trial
+    )
+    if isinstance(trainer, ExampleTrainer):
+        if history:
+            history.use(_listed(trainer), used_rows(trainer.site, (), limits.min_cell))
+    elif isinstance(trainer, TableTrainer):
+        rule = site.require.secure_aggregation or (site.require.federation_rule if demands_secure_sums(site) else None)
+        if rule and trainer.num_examples == 0 and Allowance.CHANGING_ROSTER not in rule.allow:
+            remedy = "widen the subset, or add `allow: [ChangingRoster]` to this rule at all sites"
+            raise RefusedError(f"require.secureAggregation: a listed site has no row for the study; {remedy}")
+        if history:
+            trainer._keep_history(history)  # noqa: SLF001 - no part of the released class
+    elif config.data.name not in SURVEYED:  # a trainer that does not ask for those reads the files itself
+        split = (trainer.dataset if isinstance(trainer, BuiltinTrainer) else context.load_data()).train
+        has_classes = config.trainer is not None or model_traits(config.model.name).outcome is not Outcome.VALUES
+        check_examples(split, offer.min_cell, has_classes=has_classes)
+        if history:
+            history.use(*_used_examples(context.data, offer, split))
+
+
+def _listed(trainer: ExampleTrainer) -> WholeFile:
+    """Recognise a picture by its path, and a text by its content."""
+    listing = trainer.site.train.listing
+    labels = {} if listing.label is None else {"y": _codes(listing.label)}
+    return WholeFile(
+        rows=listing.table.rows, cells={"x": listing.keys, **labels}, patients=trainer.site.train.table.patients
+    )
+
+
+def _used_examples(data: DataConfig, offer: Offer, split: Split) -> tuple[WholeFile, list[RowSet]]:
+    if data.name != CSV:
+        return of_examples(split), [RowSet(ANALYSED, np.arange(len(split)))]
+    # Another job may read the same file as a table.
+    form = FileFormat(**{name: value for name, value in data.parameters.items() if name in FileFormat.model_fields})
+    file = read_whole(data, form, offer, cast("Cell | None", data.parameters.get("group")))
+    training = [] if any(map(data.parameters.get, TEST_PATHS)) else [_rows(file.rows, file.patients)]
+    return file, [RowSet(ANALYSED, rows) for rows in (*training, np.arange(file.rows))]

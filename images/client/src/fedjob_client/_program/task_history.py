@@ -1,0 +1,51 @@
+"""Count the different tasks that a member has taken under each round's number, across its restarts.
+
+Without a limit, a server could ask any number of questions within the approved rounds.
+"""
+
+import os
+from collections import defaultdict
+from functools import cached_property
+from pathlib import Path
+from typing import Final
+
+from fedjob_protocol._privacy.secure_api import digest_of
+from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol._storage.durable import write_durably
+
+MAX_MODELS: Final = 3
+"""A round that has diverged is repeated from another model."""
+MAX_QUESTIONS: Final = 20
+"""The survey asks again whenever the answers change its question, or a site comes or goes."""
+
+
+class TaskHistory:
+    """The tasks of one analysis, in a file that only this process writes."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+
+    def admit(self, task: StepTask) -> bool:
+        """Store a task durably; return false if its round has had too many others. Raises `OSError`."""
+        step, model = f"{task.purpose} {task.round}", task.origin.digest if task.origin else None
+        digest = digest_of("task", model, task.columns, task.question, task.config, task.preparation)
+        if digest in (known := self._digests[step]):
+            return True
+        if len(known) >= (MAX_MODELS if task.base else MAX_QUESTIONS):
+            return False
+        with self._file.open("ab") as stream:
+            stream.write(f"\n{step} {digest}".encode())  # the break also ends a line that a crash has torn
+            stream.flush()
+            os.fsync(stream.fileno())
+        known.add(digest)
+        return True
+
+    @cached_property
+    def _digests(self) -> defaultdict[str, set[str]]:
+        if not self._file.exists():
+            write_durably(self._file, [])
+        digests = defaultdict[str, set[str]](set)
+        for line in self._file.read_bytes().decode(errors="replace").splitlines():
+            step, _, digest = line.rpartition(" ")
+            digests[step].add(digest)
+        return digests

@@ -1,1 +1,0 @@
-"""Released names of the client, on top of today's code. Only `fedjob_protocol.old_names` imports this."""

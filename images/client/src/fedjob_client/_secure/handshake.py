@@ -1,0 +1,90 @@
+"""Take a party through ready, roster and reveal, one call at a time and off the event loop."""
+
+import asyncio
+import base64
+import logging
+from collections.abc import Callable
+from functools import partial
+
+from fedjob_client._policy.audit import Proof
+from fedjob_client._secure.inputs import Input
+from fedjob_client._secure.job import SecureJob
+from fedjob_client._secure.party import Session
+from fedjob_client._tasks.trainer_thread import Worker
+from fedjob_client.errors import ClientError
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._messages.client_api import Destination
+from fedjob_protocol._messages.party_api import PartyView, RevealTask, RosterTask
+from fedjob_protocol._privacy.secure_api import Ready, SumName, seal_of
+from fedjob_protocol.wire import MAX_MESSAGE
+
+_log = logging.getLogger(__name__)
+
+
+class Handshake:
+    """The party of one job. `accept` and `reveal` raise `Refusal` if this process has not begun the attempt."""
+
+    def __init__(self, job: SecureJob) -> None:
+        self.job = job
+        self.proofs: dict[str, Proof] = {}
+        """For the audit log: the protection of the last masked answer or seed, by the public key of its attempt."""
+        self.old_aggregator: str | None = None
+        """Boot id of an aggregator that has refused the reports of trainings."""
+        self._compared_code: dict[str, list[str]] = {}
+        self.worker = Worker()  # unlike a lock, it stays in order when a caller is cancelled
+
+    async def ready(self, name: SumName, given: Input) -> Ready:
+        """Begin an attempt, and return the signed statement."""
+        return await self.worker.run(partial(self.job.party.ready, name, given))
+
+    async def accept(self, task: RosterTask, upload: Callable[[Session, Destination], None]) -> PartyView:
+        """Check a roster. With a destination, call ``upload``; otherwise the masked input is in the answer."""
+        session = await self._step(task.sum, partial(self.job.party.accept, task.sum, task.roster))
+        if isinstance(session, PartyView):
+            return session
+        self._warn_of_code(session.code)
+        view = PartyView(sum=task.sum, ready=session.ready, blank=session.input.blank, is_masked=True)
+        if task.destination is not None:
+            upload(session, task.destination)
+            return view
+        masked = await asyncio.to_thread(session.masked)
+        self.proofs = {session.ready.key: proof_of_sum(session)}
+        return view.model_copy(update={"masked": base64.b64encode(masked).decode()})
+
+    async def reveal(self, task: RevealTask) -> PartyView:
+        """Return the seed of the self mask, once the seal is durable."""
+        session = await self._step(task.sum, partial(self.job.party.reveal, task.sum, task.seal))
+        if isinstance(session, PartyView):
+            return session
+        self.proofs = {session.ready.key: proof_of_sum(session)}
+        return PartyView(sum=task.sum, ready=session.ready, is_masked=True, seed=session.seed.hex())
+
+    def _warn_of_code(self, sites: dict[str, list[str]]) -> None:
+        if not sites or sites == self._compared_code:
+            return
+        self._compared_code = sites
+        if others := ", ".join(sites.get("other", ())):
+            _log.warning("the trainer's or algorithm's code at %s differs from this site's; agree on one", others)
+        if unknown := ", ".join(sites.get("unknown", ())):
+            _log.warning("the code at %s is not signed, so it is not compared; ask them to upgrade", unknown)
+
+    async def _step(self, name: SumName, step: Callable[[], Session]) -> Session | PartyView:
+        """Return the session after a step of the party, or the view with its refusal."""
+        try:
+            return await self.worker.run(step)
+        except ClientError as error:
+            _log.error("round %d: %s: %s", name.round, error.reason, error)
+            return PartyView(sum=name, reason=error.reason, message=str(error)[:MAX_MESSAGE])
+        except OSError as error:
+            _log.error("round %d: the state folder cannot be used: %s", name.round, error)
+            detail = f"the party's state folder cannot be used: {error.strerror}; free some space there"
+            raise Refusal(ErrorCode.STORAGE_FULL, detail) from error
+
+
+def proof_of_sum(session: Session) -> Proof:
+    """Return the protection of an input, for the audit log."""
+    proof: Proof = {"masked": session.name.purpose.value, "parties": len(session.roster)}
+    proof |= {"listed": [*session.peers]} if session.peers else {}
+    proof |= {"code": {verdict: [*names] for verdict, names in session.code.items()}} if session.code else {}
+    proof |= {"epsilon": session.input.spending.epsilon} if session.input.spending else {}
+    return proof | {"seal": seal_of(session.roster)}

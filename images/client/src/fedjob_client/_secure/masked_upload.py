@@ -1,0 +1,141 @@
+"""Deliver the updates of a round as a party's input to a secure sum."""
+
+import asyncio
+import logging
+import math
+from collections.abc import Iterable
+from dataclasses import replace
+from functools import partial
+
+from typing_extensions import override
+
+from fedjob_client._differential.records import proof_of
+from fedjob_client._policy.outgoing import Outgoing
+from fedjob_client._secure.handshake import Handshake, proof_of_sum
+from fedjob_client._secure.inputs import Input
+from fedjob_client._secure.party import Session
+from fedjob_client._secure.updates import TooLargeError, UpdateSum, fits
+from fedjob_client._tasks.delivery.uploads import ToAggregator
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
+from fedjob_client._training.encoding import EncodedUpdate
+from fedjob_protocol._codes.errors import ErrorCode
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.party_api import ReadyWithReports
+from fedjob_protocol._privacy.secure_api import ReadyReport
+from fedjob_protocol._runtime.concurrency import computed
+from fedjob_protocol._steps.api import StepTask
+
+_log = logging.getLogger(__name__)
+
+
+class MaskedUpload(ToAggregator):
+    """Announces the sum of its clients, and uploads it masked. A new attempt reuses it, also after a restart."""
+
+    def __init__(
+        self, task: StepTask, transfer: Transfer, recorder: MetricsRecorder, about: Outgoing, handshake: Handshake
+    ) -> None:
+        super().__init__(task, transfer, recorder, about)
+        self._handshake, self._job = handshake, handshake.job
+        self._context = self._job.context(task.purpose, task.round, task.base, task.config, task.agreed_rule)
+        self._input: Input | None = None
+        self._sum: UpdateSum | None = None
+        """The input with further updates."""
+        self._session: Session | None = None
+        """Set once the attempt has a roster."""
+        self._is_sent = False
+
+    @property
+    @override
+    def due_at(self) -> float:
+        return math.inf if self.missing or self._is_sent or not (self._sum or self._input) else 0.0
+
+    @override
+    def terms(self) -> str | None:
+        return self._job.terms()
+
+    def has_roster(self, session: Session, term: int) -> bool:
+        """Return whether it has taken this roster from this operator."""
+        return self._session is session and self._target().term == term
+
+    def take_roster(self, session: Session, task: StepTask) -> None:
+        """Make the masked input the next message, to the destination of a task."""
+        self.task, self._session, self._is_sent = task, session, False
+        self.unsettled = dict.fromkeys(session.input.examples)
+
+    @override
+    async def _reuse(self, task: StepTask, clients: list[int]) -> None:
+        assert task.sum_rule is not None
+        kept = await self._current_input()
+        if kept is None and self._job.party.folder.may_have(self._context):
+            kept = await asyncio.to_thread(self._job.party.folder.update, self._context, self._job.terms(task.columns))
+            kept = kept and replace(kept, weights=task.sum_rule if kept.form == "array" else None)
+        # A client cannot be taken out of a sum.
+        if kept and not (kept.examples.keys() <= set(clients) and await asyncio.to_thread(fits, kept, task.sum_rule)):
+            kept = None
+        self._input, self._session, self._is_sent = kept, None, False
+        self._miss(clients)
+
+    def _miss(self, clients: Iterable[int]) -> None:
+        included = self._input.examples if self._input else {}
+        self._missing = dict.fromkeys(client for client in clients if client not in included)
+
+    async def _current_input(self) -> Input | None:
+        if self._sum is not None:
+            self._input, self._sum = await computed(self._sum.input, self._sum.size), None
+        return self._input
+
+    @override
+    async def add(self, client: int, result: EncodedUpdate, terms: str | None) -> None:
+        assert self.task.sum_rule is not None
+        if proof := proof_of(result):
+            self._job.note(self._about.task, self.task.round, None, 0, proof)
+        total = self._sum or UpdateSum(self._context, self.task.sum_rule, self._input)
+        try:
+            await computed(partial(total.add, client, result, terms), result.size)
+        except TooLargeError as error:
+            _log.error("round %d: the update of client %d is left out: %s", self.task.round, client, error)
+            message = f"{ErrorCode.VALUE_OUT_OF_RANGE}: {error}"
+            self.fail(client, TrainerFailed(reason=Reason.UPDATE_REFUSED, message=message))
+        except Exception:  # a part of the update may be in the sum
+            self._sum = None
+            self._miss(each for each in self.task.clients if each not in self.failures)
+            raise
+        else:
+            self._sum = total
+            del self._missing[client]
+
+    @override
+    async def send(self, seconds: float) -> None:
+        if (session := self._session) is None:
+            await self._announce(seconds)
+        else:
+            masked = await computed(session.masked, len(session.input.data) * len(session.roster))
+            about = replace(self._about, privacy=proof_of_sum(session))
+            await self._transfer.upload_masked(self._target(), masked, seconds=seconds, about=about)
+            self._accepted(session.input.examples)
+        self._is_sent = True
+
+    async def _announce(self, seconds: float) -> None:
+        task, target, given = self.task, self._target(), await self._current_input()
+        assert given is not None
+        assert task.sum_name is not None
+        assert task.sum_url is not None
+        ready = await self._handshake.ready(task.sum_name, given)
+        report = ReadyReport(job_uid=task.job_uid, term=target.term, boot_id=target.boot_id, ready=ready)
+        about = Outgoing(task="status", round=task.round)
+        send = partial(self._transfer.report_ready, task.sum_url, seconds=seconds, about=about)
+        if self._handshake.old_aggregator == target.boot_id:
+            await send(report)
+            return
+        try:
+            await send(ReadyWithReports(**dict(report), reports=dict(given.reports)))
+        except TransferError as error:
+            if error.code not in (ErrorCode.BAD_REQUEST, ErrorCode.TOO_LARGE):
+                raise
+            await send(report)
+            _log.warning(
+                "the aggregator takes no reports of masked trainings, so the job lacks their warnings; upgrade it"
+            )
+            self._handshake.old_aggregator = target.boot_id

@@ -1,0 +1,139 @@
+"""The steps of one party in a secure sum: ready, mask, reveal. No network; use it from one thread at a time.
+
+Two rules keep its input hidden. A key serves one roster, so no mask is used twice. And a party reveals under one seal
+per purpose and round, so two sums that can be read share no honest party.
+"""
+
+import secrets
+from dataclasses import dataclass, field
+
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+
+from fedjob_client._policy.policy import SecureRule
+from fedjob_client._secure.folder import PartyFolder, SealError
+from fedjob_client._secure.inputs import Input
+from fedjob_client._secure.rosters import check_roster, check_rule, compare_code, signed_code
+from fedjob_client.errors import RefusedError
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._privacy.identities import IdentityKey
+from fedjob_protocol._privacy.masks import Masks, party_masks
+from fedjob_protocol._privacy.secure_api import Purpose, Ready, Roster, SumName, digest_of, seal_of
+from fedjob_protocol.aggregator_api import SumRule
+
+
+@dataclass(slots=True, kw_only=True)
+class Session:
+    """A party's part in one attempt."""
+
+    name: SumName
+    input: Input
+    ready: Ready
+    key: X25519PrivateKey
+    seed: bytes = field(repr=False)
+    roster: Roster = ()
+    masks: Masks | None = None
+    peers: list[str] = field(default_factory=list)
+    """Names of the parties that the site's rule lists, and that are in the roster."""
+    code: dict[str, list[str]] = field(default_factory=dict)
+    """The result of `compare_code`."""
+
+    def masked(self) -> memoryview:
+        """Return the masked input, once there is a roster."""
+        assert self.masks is not None
+        return self.input.masked(self.masks, self.roster)
+
+
+class Party:
+    """Takes part in one sum at a time.
+
+    Args:
+        index: Of its client, or of a host's first one.
+        identity: Its keys.
+        folder: Its files for this job.
+        least: ``minParties``.
+        rule: The demand of its site.
+    """
+
+    def __init__(
+        self, index: int, identity: IdentityKey, folder: PartyFolder, least: int, rule: SecureRule | None = None
+    ) -> None:
+        self.identity, self.folder = identity, folder
+        self._index, self._least, self._rule = index, least, rule
+        self._session: Session | None = None
+
+    def ready(self, name: SumName, given: Input) -> Ready:
+        """Begin an attempt with fresh keys, unless it has begun with this input; return the signed statement."""
+        session = self._session
+        if session is None or session.name != name or session.input is not given:
+            key = X25519PrivateKey.generate()
+            ready = Ready(
+                context=given.context,
+                terms=given.terms,
+                attempt=name.attempt,
+                party=self._index,
+                examples=dict(given.examples),
+                names=given.names or signed_code(given.reports.values()),
+                spending=given.spending,
+                identity=self.identity.public,
+                key=key.public_key().public_bytes_raw().hex(),
+                tag=self.identity.tag(digest_of("input", given.context, given.examples), given.data),
+                signature="0" * 128,
+            )
+            signed, seed = self.identity.signed(ready), secrets.token_bytes(32)
+            session = self._session = Session(name=name, input=given, ready=signed, key=key, seed=seed)
+        return session.ready
+
+    def accept(self, name: SumName, roster: Roster) -> Session:
+        """Check a roster, and derive the masks. An update is stored before it can be sealed.
+
+        Raises:
+            Refusal: ``not-found``: this process has not begun the attempt.
+            ClientError: The roster is refused.
+            OSError: The folder cannot be used.
+        """
+        session = self._session_of(name)
+        if session.roster:
+            if session.roster != roster:
+                raise RefusedError("secureAggregation: the roster is refused: this attempt has had another")
+            return session
+        if any(each.identity == self.identity.public and each.key != session.ready.key for each in roster):
+            raise Refusal(ErrorCode.NOT_FOUND, "the roster has a key of this party from before its restart")
+        peers = self.check(roster, session.ready, session.input.weights)
+        self.folder.check_seal(name.purpose, name.round, seal_of(roster))
+        masks = self.masks(session.key, session.seed, roster)
+        if name.purpose is Purpose.UPDATE:
+            self.folder.keep_update(session.input)
+            session.code = compare_code(roster, session.ready, self._rule) if self._rule else {}
+        session.roster, session.masks, session.peers = roster, masks, peers
+        return session
+
+    def check(self, roster: Roster, own: Ready, weights: SumRule | None) -> list[str]:
+        """Return the names of the site's peers in a roster; raise `RefusedError` unless it may be masked for."""
+        check_roster(roster, own, self._least)
+        return check_rule(roster, own, self._rule, weights) if self._rule else []
+
+    def masks(self, key: X25519PrivateKey, seed: bytes, roster: Roster) -> Masks:
+        """Return its masks for a checked roster. Raises `RefusedError`."""
+        try:
+            return party_masks(self._index, key, seed, roster)
+        except ValueError:
+            raise RefusedError("secureAggregation: the roster is refused: it has a key that is not valid") from None
+
+    def reveal(self, name: SumName, seal: str) -> Session:
+        """Store the seal; then the session's seed may be sent.
+
+        Raises:
+            Refusal: ``not-found``: this process has not begun the attempt.
+            ClientError: The seal is not that of its roster, or it has revealed under another.
+            OSError: The seal cannot be stored.
+        """
+        session = self._session_of(name)
+        if not session.roster or seal != seal_of(session.roster):
+            raise SealError("the seal is not that of the roster that this party has masked for")
+        self.folder.keep_seal(name.purpose, name.round, seal)
+        return session
+
+    def _session_of(self, name: SumName) -> Session:
+        if self._session is None or self._session.name != name:
+            raise Refusal(ErrorCode.NOT_FOUND, f"this party is not in attempt {name.attempt} of round {name.round}")
+        return self._session

@@ -1,0 +1,111 @@
+"""A party's masks for the queries of one attempt. No network.
+
+No party may drop out, so masks between pairs are enough. Three rules keep an answer hidden. A key serves one roster. A
+mask follows from the number and the content of its query, and serves one answer. And the parties of a round are sealed
+before its first answer, so no total over other parties can be read.
+"""
+
+import hashlib
+import logging
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final
+
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+
+from fedjob_client._policy.audit import Proof
+from fedjob_client._secure.handshake import Handshake
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client.errors import ClientError, RefusedError
+from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.party_api import RosterTask
+from fedjob_protocol._numerics.accumulator import Sums
+from fedjob_protocol._privacy.identities import derived
+from fedjob_protocol._privacy.masked_arrays import apply_masks
+from fedjob_protocol._privacy.masks import Masks
+from fedjob_protocol._privacy.secure_api import Ready, Roster, digest_of
+from fedjob_protocol._steps.api import StepTask
+
+PURPOSE: Final = "Queries"
+"""In the context and in the list of seals, beside those of `Purpose`."""
+
+_log = logging.getLogger(__name__)
+
+
+class QueryMasks:
+    """Has a fresh key.
+
+    Args:
+        handshake: The party.
+        check: Raises `Refusal` if a roster is not that of an approved analysis.
+        task: The attempt.
+        has_rows: For each client, whether it hides the others.
+    """
+
+    def __init__(
+        self, handshake: Handshake, check: Callable[[RosterTask], None], task: StepTask, has_rows: Mapping[int, bool]
+    ) -> None:
+        assert task.masked_attempt is not None
+        self._worker, self._check, job = handshake.worker, check, handshake.job
+        self._party, self._task, self._key = job.party, task, X25519PrivateKey.generate()
+        ready = Ready(
+            context=job.context(PURPOSE, task.round, task.base, task.config),
+            terms=job.terms(task.columns),
+            attempt=task.masked_attempt,
+            party=job.config.index,
+            examples={client: int(has) for client, has in has_rows.items()},
+            identity=job.party.identity.public,
+            key=self._key.public_key().public_bytes_raw().hex(),
+            tag="0" * 64,  # there is no input yet
+            signature="0" * 128,
+        )
+        self.ready = job.party.identity.signed(ready)
+        self.proof: Proof = {}
+        """For the audit log."""
+        self._roster: Roster = ()
+        self._pairs: Masks | None = None
+        self._last_number = 0
+
+    async def accept(self, roster: Roster) -> TrainerFailed | None:
+        """Check the roster and make its seal durable, or return why not."""
+        try:
+            await self._worker.run(partial(self._accept, roster))
+        except (ClientError, Refusal) as error:
+            _log.error("round %d: %s", self._task.round, error)
+            reason = error.reason if isinstance(error, ClientError) else Reason.REFUSED_BY_SITE
+            return TrainerFailed(reason=reason, message=str(error))
+        except OSError as error:
+            message = f"the party's state folder cannot be used: {error.strerror}; free some space there"
+            return TrainerFailed(reason=Reason.TRANSFER_FAILED, message=message)
+        return None
+
+    def _accept(self, roster: Roster) -> None:
+        assert self._task.sum_name is not None
+        named = self._task.queries.identities if self._task.queries else None
+        if self._roster not in ((), roster):
+            raise _refused("this attempt has had another")
+        if not roster or {each.party: each.identity for each in roster} != named:
+            raise _refused("it has other parties or keys than the operator has named")
+        self._check(RosterTask(job_uid=self._task.job_uid, sum=self._task.sum_name, roster=roster))
+        peers = self._party.check(roster, self.ready, None)
+        pairs = self._party.masks(self._key, b"", roster)
+        seal = digest_of("parties", *((each.identity, each.examples) for each in roster))
+        self._party.folder.keep_seal(PURPOSE, self._task.round, seal)
+        self._roster, self._pairs = roster, Masks(added=pairs.added[1:], subtracted=pairs.subtracted)
+        self.proof = {"masked": PURPOSE, "parties": len(roster), "seal": seal}
+        self.proof |= {"listed": [*peers]} if peers else {}
+
+    def apply(self, answer: Sums, number: int, query: bytes) -> None:
+        """Mask an answer with its final zero in place. ``query`` is as it has arrived."""
+        if self._pairs is None or number <= self._last_number:
+            raise RefusedError(f"secureAggregation: query {number} has no roster, or has been answered")
+        self._last_number, label = number, f"query/{number}/{hashlib.sha256(query).hexdigest()}"
+        added, subtracted = (
+            tuple(derived(key, label) for key in keys) for keys in (self._pairs.added, self._pairs.subtracted)
+        )
+        apply_masks([answer], Masks(added=added, subtracted=subtracted))
+
+
+def _refused(problem: str) -> RefusedError:
+    return RefusedError(f"secureAggregation: the roster is refused: {problem}")

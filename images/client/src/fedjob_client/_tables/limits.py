@@ -1,0 +1,66 @@
+"""Refuse a job whose answers would show single rows of a table."""
+
+import logging
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
+
+from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._datasets.groups import singles_out
+from fedjob_client._datasets.offer import small_groups_rule
+from fedjob_client._tables.rows import JoiningSite, PreparedRows, smallest_group
+from fedjob_client.data.dataset import Array
+from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_protocol._tables.fit import MAX_PARAMETERS
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol.algorithms import Algorithm, DisclosureError, State
+
+REMEDY: Final = "use fewer columns, or state the exception in the site's policy"
+
+_log = logging.getLogger(__name__)
+
+
+def check_parameters(algorithm: str, parameters: int) -> None:
+    """Raise `SettingsError` if a regression is too large for any site."""
+    if parameters > MAX_PARAMETERS:
+        excess = f"the columns give {parameters} parameters, more than {MAX_PARAMETERS}"
+        raise SettingsError(f"strategy {algorithm}: {excess}; list some in data.parameters.ignore, or use FedAvg")
+
+
+def objections(algorithm: Algorithm, rows: PreparedRows, preparation: Preparation, limits: Disclosure) -> list[str]:
+    """Return the algorithm's reason, if it has one, to refuse its first step."""
+    site = JoiningSite(rows, smallest_group(limits), limits.max_parameter_ratio)
+    try:
+        algorithm.check_disclosure(State(preparation=preparation), site)
+    except DisclosureError as error:
+        return [str(error)]
+    except Exception:  # noqa: BLE001 - it may need the model, or other levels; each round checks again
+        _log.debug("cannot check the algorithm's disclosure before round 1", exc_info=True)
+    return []
+
+
+def check_limits(
+    rules: Sequence[str],
+    columns: Iterable[tuple[str, Array, Array | None]],
+    limits: Disclosure,
+    small: Collection[str],
+    unit: str,
+) -> None:
+    """Raise `RefusedError` with every rule that is broken, so that one change of the policy is enough.
+
+    Args:
+        rules: The `objections` of the algorithm.
+        columns: Inputs and outcome, each with the key of its column and the patient of each value.
+        limits: The site's.
+        small: Keys of further columns that have small groups.
+        unit: The word for what the limits count.
+    """
+    if not limits.allow_small_groups:
+        small = {*small, *(key for key, values, patients in columns if singles_out(values, limits.min_cell, patients))}
+    if small:
+        rules = [
+            *(rule.removesuffix(f"; {REMEDY}") for rule in rules),
+            small_groups_rule(small, limits.min_cell, unit),
+            REMEDY,
+        ]
+    if rules:
+        raise RefusedError("; ".join(rules))

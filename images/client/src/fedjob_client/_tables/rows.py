@@ -1,0 +1,173 @@
+"""A site's table, as an algorithm sees it. `fedjob_protocol.algorithms.Site` documents each member."""
+
+from collections.abc import Iterator, MutableMapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from typing import Any, Literal, NoReturn
+
+import numpy as np
+
+from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._datasets.reading.keys import key_among
+from fedjob_client._datasets.reading.table import Column
+from fedjob_client._models.family import Family
+from fedjob_client._tables.cells import as_category, as_yes_or_no, column_of, gaps
+from fedjob_client._tables.preprocessing import inputs
+from fedjob_client._tables.site_table import Rows
+from fedjob_client.data.dataset import Array, Dataset
+from fedjob_protocol._tables.preparation import NOT_CATEGORICAL, OTHER, Preparation
+from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Outcome
+from fedjob_protocol.algorithms import AlgorithmError, Training
+from fedjob_workloads._studies.design.model_frame import Frame
+
+
+class PreparedRows:
+    """Some rows, with the columns of a preparation. The coordinator reads the errors, so they quote no cell."""
+
+    def __init__(
+        self,
+        rows: Rows,
+        preparation: Preparation,
+        dataset: Dataset | None,
+        family: Family | None,
+        frame: Frame | None = None,
+    ) -> None:
+        self._rows, self._preparation, self._dataset, self._family = rows, preparation, dataset, family
+        self._design, self.frame = preparation.design, frame
+
+    def __len__(self) -> int:
+        return len(self._rows.numbers)
+
+    def __getitem__(self, column: str) -> NoReturn:
+        raise AlgorithmError("site.table has no []; use its methods numbers, codes or indicators with a column's name")
+
+    @property
+    def columns(self) -> tuple[str, ...]:
+        return tuple(feature.key for feature in self._preparation.features)
+
+    @property
+    def patients(self) -> Array | None:
+        return self._rows.patients
+
+    def numbers(self, column: str) -> Array:
+        cells = self._column(column)
+        if cells.kind is not Kind.CATEGORY and not self._preparation.feature(column).levels:
+            return np.asarray(cells.values[self._rows.numbers])
+        with suppress(ValueError):  # a category may be coded by numbers
+            return np.asarray(np.array([*map(float, self._preparation.levels(column)), np.nan])[self.codes(column)])
+        raise AlgorithmError(f"site.table: column {column!r} has categories, not numbers; use codes or indicators")
+
+    def codes(self, column: str) -> Array:
+        cells = self._column(column)
+        with _naming_errors():
+            levels = self._preparation.levels(column)
+        if cells.kind is not Kind.CATEGORY and not {*(cells := as_category(cells)).levels} <= {NO, YES}:
+            raise AlgorithmError(f"site.table: column {column!r} {NOT_CATEGORICAL}")
+        return self._positions(cells, levels)
+
+    def indicators(self, column: str) -> Array:
+        codes = self.codes(column)
+        return np.asarray(codes[:, None] == np.arange(len(self._preparation.levels(column))), dtype=np.float64)
+
+    @property
+    def outcome(self) -> Array:
+        cells = self._role("label")
+        if self._design.positive:
+            return self._yes_or_no(cells)
+        levels = self._preparation.feature(cells.key).levels if self._design.roles else self._preparation.classes
+        if not levels:
+            return np.asarray(cells.values[self._rows.numbers])
+        return _with_gaps(self.codes(cells.key) if self._design.roles else self._positions(cells, levels))
+
+    @property
+    def time(self) -> Array:
+        return np.asarray(self._role("time").values[self._rows.numbers])
+
+    @property
+    def event(self) -> Array:
+        return self._yes_or_no(self._role("event"))
+
+    def design_matrix(self, *, fill: bool = False) -> Array:
+        table, rows = self._rows.table, self._rows.numbers
+        x = inputs(table, rows, self._preparation)
+        for position, term in enumerate(() if fill else self._preparation.terms):
+            x[gaps(table.columns[term.feature.key])[rows], position] = np.nan
+        return x
+
+    @property
+    def examples(self) -> tuple[Array, Array]:
+        if self._dataset is None or self._design.outcome is Outcome.NONE:
+            raise AlgorithmError("site.table.examples needs a model; use design_matrix() and outcome")
+        x, y = np.asarray(self._dataset.train.x).view(), self._dataset.train.y.view()
+        x.flags.writeable = y.flags.writeable = False
+        return x, y
+
+    @property
+    def family(self) -> Family:
+        if self._family is None:
+            raise AlgorithmError("site.table.family: the job's model is no regression; name one in spec.model")
+        return self._family
+
+    def _column(self, name: str) -> Column:
+        with _naming_errors():
+            key = self._preparation.feature(name).key
+        cells = column_of(self._rows.table, key, "that the algorithm needs")
+        if cells.kind in UNUSABLE or key == self._design.label:  # the server writes the preparation
+            raise AlgorithmError(f"site.table: this site does not offer the column {name!r}")
+        return cells
+
+    def _role(self, role: Literal["label", "time", "event"]) -> Column:
+        design = self._design
+        if design.roles and role in design.roles:
+            return self._column(design.roles[role])
+        if design.outcome is Outcome.NONE or (role == "label") != (design.time is None):
+            raise AlgorithmError(
+                f"site.table: the algorithm reads the {role}; name its column in data.parameters.{role}"
+            )
+        return self._rows.table.columns[design.time] if role == "time" and design.time else self._rows.label
+
+    def _yes_or_no(self, cells: Column) -> Array:
+        return _with_gaps(as_yes_or_no(as_category(cells), self._design.positive or (YES,)).values[self._rows.numbers])
+
+    def _positions(self, cells: Column, levels: tuple[str, ...]) -> Array:
+        position = {level: number for number, level in enumerate(levels)}
+        # A warm start keeps the levels of its trees, to which a new value is a gap.
+        is_input = self._preparation.is_raw and cells.key != self._design.label
+        unknown = position.get(OTHER, -1 if is_input else len(levels))
+        own = [position.get(key_among(level, position), unknown) for level in cells.levels]
+        codes: Array = np.array([*own, -1])[cells.values[self._rows.numbers]]
+        if (codes == len(levels)).any():
+            raise AlgorithmError(f"site.table: column {cells.key!r} has a value that the survey lacks; start a new job")
+        return codes
+
+
+@dataclass(frozen=True, slots=True)
+class JoiningSite:
+    """A site outside a round, for `Algorithm.check_disclosure`."""
+
+    table: PreparedRows
+    min_cell: int
+    max_parameter_ratio: float
+    memory: MutableMapping[str, Any] = field(default_factory=dict)
+    cache: MutableMapping[str, Any] = field(default_factory=dict)
+    threads: int = 1
+
+    def train(self, **_: Any) -> Training:
+        raise AlgorithmError("site.train may only be called in a round")
+
+
+def smallest_group(limits: Disclosure) -> int:
+    """Return the fewest patients that a group in an algorithm's answer may have."""
+    return 1 if limits.allow_small_groups else limits.min_cell
+
+
+def _with_gaps(codes: Array) -> Array:
+    return np.where(codes < 0, np.nan, codes)
+
+
+@contextmanager
+def _naming_errors() -> Iterator[None]:
+    try:
+        yield
+    except ValueError as error:
+        raise AlgorithmError(f"site.table: {error}") from None

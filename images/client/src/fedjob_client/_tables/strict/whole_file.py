@@ -1,0 +1,111 @@
+"""A site's file as the policy alone describes it, whatever a job reads of it."""
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+
+import numpy as np
+from xxhash import xxh3_64_intdigest
+
+from fedjob_client._datasets.offer import Offer, StrictTerms
+from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._datasets.reading.options import Cell, FileFormat, Wanted
+from fedjob_client._datasets.reading.reader import naming
+from fedjob_client._datasets.reading.table import Column
+from fedjob_client.data.dataset import Array, Split, path_of
+from fedjob_client.errors import ColumnError, DataError, RefusedError
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.keys import is_number
+from fedjob_protocol._tables.summary import TABLE, Kind
+from fedjob_protocol.config import DataConfig
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WholeFile:
+    """The content by which rows are recognised."""
+
+    rows: int
+    keys: tuple[str, ...] = ()
+    """Of all columns, as jobs name them."""
+    keys_in_file: tuple[str, ...] = ()
+    cells: Mapping[str, Array]
+    """By the keys in the file: a code for each cell that does not depend on how the file was saved.
+    Identifiers and text are left out, since an export may number or spell them anew."""
+    patients: Array | None = None
+    """A hash of each row's patient, if the policy names that column."""
+    summed: frozenset[str] = frozenset()
+    """Those of `keys` that the present job sums."""
+
+    def telling_columns(self, terms: StrictTerms) -> list[str]:
+        """Return the columns that tell rows apart. A constant one may be the date of the export."""
+        seen = (key for key in self.cells if terms.shows(key) or key not in self.keys)
+        return sorted(key for key in seen if (self.cells[key] != self.cells[key][:1]).any())
+
+    def check_names(self, terms: StrictTerms) -> None:
+        """Raise `RefusedError` if the policy names a column that the file lacks, and so may have under a new name."""
+        rule, lacking = "ignore", terms.withheld - {*self.keys, *self.keys_in_file}
+        if terms.offered:
+            if lacking:  # it may be a misspelling of an offered name, or a name that jobs must not learn
+                found = f"the site's ignore names a column that the file of {terms.data} lacks"
+                raise RefusedError(f"strict: {found}; correct or remove it in the site's policy")
+            rule, lacking = "offer", frozenset(terms.offered) - {*self.keys}
+        if lacking:
+            found = f"the site's {rule} names {shortened(sorted(lacking), 3)}, which the file of {terms.data} lacks"
+            raise RefusedError(f"strict: {found}; if the column has a new name, write that in the site's policy")
+
+    def check_listed(self, keys: Iterable[str], terms: StrictTerms) -> None:
+        """Raise `ColumnError` if a job sets the kind of a column that is absent or withheld, alike for both."""
+        if lacking := sorted({*keys} - {*filter(terms.shows, self.keys)}):
+            found = f"its table has no column {lacking[0]!r} that categorical or numeric lists"
+            raise ColumnError(f"{found}; correct the name, or ask the site to offer it")
+
+
+def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | None) -> WholeFile:
+    """Read a local file of ``table`` or ``csv``; raise `DataError`."""
+    from fedjob_client._datasets.reading.columns import Columns  # noqa: PLC0415 - pyarrow, only after a fork
+    from fedjob_client._datasets.reading.formats import read_grid  # noqa: PLC0415
+    from fedjob_client._datasets.reading.recoding import recoded  # noqa: PLC0415
+    from fedjob_client._datasets.reading.roles import patient_keys, place_of  # noqa: PLC0415
+
+    names = frozenset(key for key in offer.columns if not key.isdecimal())
+    # A column that cannot be read is an error only if it is asked for.
+    wanted = Wanted(expected=names, only=frozenset(), allows_short_rows=data.name != TABLE)
+    wanted = offer.strict.limited(wanted) if offer.strict else wanted
+    wanted = wanted.with_roles(group)
+    patients = None
+    with naming(str(data.path)):
+        grid = read_grid(path_of(data), form, wanted, [])
+        renamed = recoded(grid, form, wanted, [])
+        if wanted.group is not None:
+            patients = patient_keys(renamed, place_of(renamed, wanted.group, "group", is_secret=True), form, [])
+    in_file, keys = (tuple(name_key(each.name(at)) for at in range(len(each.columns))) for each in (grid, renamed))
+    columns, cells = Columns(grid, form, []), {}  # without recode, so that a new rule changes no row
+    for place, key in enumerate(in_file):
+        with suppress(DataError):  # a job that reads this column reports it
+            if (column := columns.read(place)).kind in (Kind.NUMBER, Kind.CATEGORY):
+                cells[key] = _codes(column)
+            elif column.kind is Kind.DATE and (days := columns.days(place)) is not None:
+                cells[key] = _number_codes(days)
+    return WholeFile(rows=grid.rows, keys=keys, keys_in_file=in_file, cells=cells, patients=patients)
+
+
+def of_examples(split: Split) -> WholeFile:
+    """Describe a data set without columns."""
+    inputs = np.array([xxh3_64_intdigest(example.tobytes()) for example in split.x], dtype=np.uint64)
+    return WholeFile(rows=len(split), cells={"x": inputs, "y": _number_codes(split.y)})
+
+
+def _codes(column: Column) -> Array:
+    if column.kind is Kind.NUMBER:
+        return _number_codes(column.values)
+    codes = _number_codes(np.array([*(float(key) if is_number(key) else np.nan for key in column.levels), np.nan]))
+    for position, key in enumerate(column.levels):
+        if not is_number(key):
+            codes[position] = xxh3_64_intdigest(key.encode()) >> 32
+    return np.asarray(codes[column.values])
+
+
+def _number_codes(values: Array) -> Array:
+    """Keep seven digits, as every format does. Adding zero removes the sign of -0."""
+    with np.errstate(over="ignore"):
+        return np.where(np.isnan(values), np.inf, values + 0.0).astype(np.float32).view(np.uint32)

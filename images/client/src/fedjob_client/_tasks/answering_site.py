@@ -1,0 +1,88 @@
+"""A client as a statistic sees it."""
+
+import logging
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from fedjob_client._baseline.comparison import with_baseline
+from fedjob_client._differential.evaluation import check_evaluation
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._tasks.evaluations import evaluation_of
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client.errors import ColumnError
+from fedjob_protocol._messages.client_api import EvaluateTask, EvaluationView
+from fedjob_protocol._schemas.study_inputs import StudyInput
+from fedjob_protocol._schemas.study_outline import SiteOutline
+from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol._tables.summary import Question, SiteSummary
+from fedjob_workloads._studies.site.outline import site_outline
+
+NO_TABLE: Final = "its data set is not table, unlike that of the others; a member names it in its policy"
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class AnsweringSite:
+    """Implements `fedjob_protocol._statistics.interface.StatisticSite`."""
+
+    job: Loaded
+    policy: SitePolicy
+    task: StepTask
+    model: LoadedModel | None
+    recorder: MetricsRecorder
+
+    @property
+    def has_noise(self) -> bool:
+        """True if the job has differential privacy."""
+        privacy = self.job.config.privacy
+        return privacy is not None and privacy.differential is not None
+
+    def summary(self, question: Question) -> SiteSummary:
+        """Summarise the table."""
+        return self._with_provenance(self._table().summary(question))
+
+    def summary_sums(self) -> tuple[SiteSummary, Mapping[str, int]]:
+        """Return the declared columns, and the summary as integers by name."""
+        blank, sums = self._table().figures()
+        return self._with_provenance(blank), sums
+
+    def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
+        """Describe the subset, dates and computed terms of the study."""
+        table = self._table()
+        return site_outline(table.site, inputs, table.limits)
+
+    def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
+        """Log the result of a check."""
+        # `fedjob run` repeats the warnings of the clients that it starts, which would name the site.
+        level = logging.WARNING if warnings and self.job.context.is_member else logging.INFO
+        for line in warnings or ["nothing stands out here"]:
+            _log.log(level, "%s, at %s: %s", title, self.job.config.name, line)
+
+    def check_metrics(self) -> None:
+        """Raise `RefusedError` if metrics would reveal what the job's noise hides."""
+        check_evaluation(self.job.config)
+
+    def evaluate(self, batch_size: int, parameters: Mapping[str, object]) -> EvaluationView:
+        """Evaluate the step's model."""
+        assert self.model is not None
+        task = EvaluateTask(**self.task.about_model(), batch_size=batch_size, parameters=dict(parameters))
+        evaluation = partial(evaluation_of, self.job, site=self.policy, model=self.model, task=task)
+        is_compared = self.job.config.baseline and task.base.round > 0
+        view = with_baseline(self.job, self.policy, self.model, task, evaluation) if is_compared else evaluation()
+        self.recorder.evaluations.labels(outcome=view.state.value).inc()
+        self.recorder.evaluation_seconds.observe(view.seconds or 0.0)
+        return view
+
+    def _with_provenance(self, summary: SiteSummary) -> SiteSummary:
+        return summary.model_copy(update={"provenance": self.job.provenance.told}) if self.job.provenance else summary
+
+    def _table(self) -> TableTrainer:
+        if not isinstance(trainer := self.job.trainer, TableTrainer):
+            raise ColumnError(NO_TABLE)
+        return trainer

@@ -1,0 +1,125 @@
+"""The results of some clients in one round: which are missing, which wait for their upload, which are delivered.
+
+No I/O and no clock. Delivered results are kept for another attempt: all partial sums as one, and single updates within
+a budget. A client whose result is gone, or cannot be taken out of a sum, trains again and gets the same bits.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final
+
+from fedjob_client._tasks.delivery.partial_sum import PartialSum
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client._training.encoding import EncodedUpdate, schema_of
+from fedjob_protocol._numerics.tensors import TensorSchema
+from fedjob_protocol.aggregator_api import SumRule
+
+SINGLES_BYTES: Final = 128 << 20
+"""Memory for single updates that wait, and as much for those that are delivered."""
+
+
+class Outbox:
+    """The results of one training of each client."""
+
+    def __init__(self) -> None:
+        self.missing: dict[int, None] = {}
+        """Clients to train, in order."""
+        self.singles: dict[int, EncodedUpdate | TrainerFailed] = {}
+        """Results that wait for a request of their own."""
+        self.open: PartialSum | None = None
+        """The sum that takes further updates."""
+        self.sealed: PartialSum | None = None
+        """The sum that is being uploaded."""
+        self._delivered_sum: PartialSum | None = None
+        self._delivered: dict[int, EncodedUpdate] = {}
+        self._rule: SumRule | None = None
+
+    @property
+    def is_full(self) -> bool:
+        """True if the next training has to wait for uploads."""
+        return len(self.singles) > 1 and _bytes(self.singles.values()) > SINGLES_BYTES
+
+    @property
+    def is_empty(self) -> bool:
+        """True if every client has reported."""
+        return not (self.missing or self.singles or self.open or self.sealed)
+
+    def direct(self, clients: Collection[int], rule: SumRule | None) -> None:
+        """Begin a delivery for some clients, in this order, with the results that are there, except failures."""
+        sums, wanted = (self._delivered_sum, self.sealed, self.open), set(clients)
+        self._rule, self._delivered_sum, self.sealed, self.open = rule, None, None, None
+        for kept in sums:
+            if kept is not None and kept.rule == rule and kept.entries.keys() <= wanted:
+                self.sealed = kept.merge(self.sealed)
+        results, self._delivered = {**self._delivered, **self.singles}.items(), {}
+        self.singles = {index: item for index, item in results if index in wanted and isinstance(item, EncodedUpdate)}
+        held = {*self.singles, *(self.sealed.entries if self.sealed else ())}
+        self.missing = dict.fromkeys(index for index in clients if index not in held)
+
+    def add(self, client: int, result: EncodedUpdate | TrainerFailed, tensors: TensorSchema | None) -> None:
+        """Take the result of a training of a model with these tensors, unless it is not needed any more."""
+        if client not in self.missing:
+            return
+        if self._rule is not None and tensors is not None and isinstance(result, EncodedUpdate):
+            target = self.open or PartialSum(schema_of(result), self._rule)
+            try:
+                is_added = target.add(client, result)
+            except MemoryError:  # a part of the update may be in the sum
+                self.open, self.missing = None, self.missing | dict.fromkeys(target.entries)
+                raise
+            if is_added:
+                self.open = target
+                del self.missing[client]
+                return
+        self.singles[client] = result
+        del self.missing[client]
+
+    def add_stack(self, updates: Mapping[int, EncodedUpdate]) -> None:
+        """Take those updates of a group that the sum can add at once. The others stay missing."""
+        needed = {client: update for client, update in updates.items() if client in self.missing}
+        if self._rule is None or not needed:
+            return
+        target = self.open or PartialSum(schema_of(next(iter(needed.values()))), self._rule)
+        for client in target.add_stack(needed):
+            self.open = target
+            del self.missing[client]
+
+    def seal(self) -> PartialSum | None:
+        """Return the sum to upload, which no longer changes."""
+        if self.sealed is None:
+            self.sealed, self.open = self.open, None
+        return self.sealed
+
+    def sum_answered(self, settled: Collection[int]) -> None:
+        """Record the receipt of the sealed sum. Another process of this host may have settled some of its clients."""
+        assert self.sealed is not None
+        sent, self.sealed = self.sealed, None
+        unsettled = [index for index in sent.entries if index not in settled]
+        if not unsettled:
+            self._delivered_sum = sent.merge(self._delivered_sum)
+        if self.open is not None and any(index in settled for index in self.open.entries):
+            unsettled, self.open = [*unsettled, *self.open.entries], None
+        self.missing = dict.fromkeys(index for index in (*self.missing, *unsettled) if index not in settled)
+
+    def sum_refused(self, failure: TrainerFailed) -> None:
+        """Let the clients of the sealed sum fail."""
+        assert self.sealed is not None
+        self.singles |= dict.fromkeys(self.sealed.entries, failure)
+        self.sealed = None
+
+    def single_answered(self, client: int) -> None:
+        """Record that the aggregator has settled a client by its own request."""
+        result = self.singles.pop(client)
+        kept = len(self._delivered)  # one is kept whatever its size, so a single client never trains again
+        if isinstance(result, EncodedUpdate) and (not kept or (kept + 1) * result.size <= SINGLES_BYTES):
+            self._delivered[client] = result
+
+    def drop_delivered(self) -> None:
+        """Forget the results that are kept for another attempt, if they exceed the budget."""
+        if _bytes(self._delivered.values()) > SINGLES_BYTES:
+            self._delivered = {}
+        if self._delivered_sum and self._delivered_sum.accumulator.sums.nbytes > SINGLES_BYTES:
+            self._delivered_sum = None
+
+
+def _bytes(results: Iterable[EncodedUpdate | TrainerFailed]) -> int:
+    return sum(result.size for result in results if isinstance(result, EncodedUpdate))

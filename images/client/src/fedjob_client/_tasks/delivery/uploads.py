@@ -1,0 +1,178 @@
+"""Deliver the updates of a round to the aggregator: one by one, or as partial sums."""
+
+import math
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Final
+
+from typing_extensions import override
+
+from fedjob_client._differential.records import proof_of
+from fedjob_client._policy.outgoing import Outgoing
+from fedjob_client._tasks.delivery.interface import Delivery, now
+from fedjob_client._tasks.delivery.outbox import Outbox
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
+from fedjob_client._tasks.transfer_failure import upload_failure
+from fedjob_client._training.encoding import EncodedUpdate, schema_of
+from fedjob_protocol._codes.errors import INVALID_CONTENT, ErrorCode
+from fedjob_protocol._messages.client_api import Destination, TaskState
+from fedjob_protocol._messages.partial_sums import SUM_BYTES
+from fedjob_protocol._numerics.quantization import DTYPES
+from fedjob_protocol._steps.api import EACH_CLIENT, StepTask
+from fedjob_protocol.wire import MAX_MESSAGE
+
+SUM_SECONDS: Final = 2.0
+"""Time after which a partial sum is uploaded although clients are missing. A kill loses this much training."""
+UPLOAD_SHARE: Final = 5
+"""With a large model, a sum waits this many times as long as the last upload took."""
+
+
+class ToAggregator(Delivery):
+    """Base of the deliveries of a round. ``about`` describes their messages for the audit log."""
+
+    def __init__(self, task: StepTask, transfer: Transfer, recorder: MetricsRecorder, about: Outgoing) -> None:
+        super().__init__(task)
+        self._transfer, self._recorder, self._about = transfer, recorder, about
+
+    @override
+    async def report(self, client: int, failure: TrainerFailed, seconds: float) -> None:
+        target, message = self._target(client), failure.message[:MAX_MESSAGE]
+        await self._transfer.report_failure(
+            target, failure.reason, message, traceback=failure.traceback, seconds=seconds, about=self._about
+        )
+
+    @override
+    def count_failures(self, count: int) -> None:
+        self._recorder.tasks.labels(outcome=TaskState.FAILED.value).inc(count)
+
+    def _target(self, client: int | None = None) -> Destination:
+        target = self.task.destination
+        assert target is not None  # a round
+        if client is None:
+            return target
+        urls = {"upload_url": target.upload_url, "failure_url": target.failure_url}
+        return target.model_copy(update={name: url.replace(EACH_CLIENT, str(client)) for name, url in urls.items()})
+
+    def _accepted(self, clients: Collection[int]) -> None:
+        self._recorder.tasks.labels(outcome=TaskState.REPORTED.value).inc(len(clients))
+        for client in clients:
+            self.settle(client)
+
+
+class SingleUploads(ToAggregator):
+    """Uploads each update as soon as it is there."""
+
+    def __init__(self, task: StepTask, transfer: Transfer, recorder: MetricsRecorder, about: Outgoing) -> None:
+        super().__init__(task, transfer, recorder, about)
+        self._outbox = Outbox()
+
+    @property
+    @override
+    def missing(self) -> dict[int, None]:
+        return self._outbox.missing
+
+    @property
+    @override
+    def is_full(self) -> bool:
+        return self._outbox.is_full
+
+    @property
+    @override
+    def due_at(self) -> float:
+        return 0.0 if self._outbox.singles else math.inf
+
+    @override
+    def drop_delivered(self) -> None:
+        self._outbox.drop_delivered()
+
+    @override
+    async def _reuse(self, task: StepTask, clients: list[int]) -> None:
+        self._outbox.direct(clients, None)
+
+    @override
+    async def add(self, client: int, result: EncodedUpdate, terms: str | None) -> None:
+        self._outbox.add(client, result, None)
+
+    @override
+    async def send(self, seconds: float) -> None:
+        client, update = next(iter(self._outbox.singles.items()))
+        assert isinstance(update, EncodedUpdate)
+        about = replace(self._about, privacy=proof_of(update))
+        try:
+            await self._transfer.upload(self._target(client), update, seconds=seconds, about=about)
+        except TransferError as error:
+            if error.code != ErrorCode.ALREADY_REPORTED:
+                self._refuse([client], error)
+        self._outbox.single_answered(client)
+        if client not in self.failures:
+            self._accepted([client])
+
+    def _refuse(self, clients: Iterable[int], error: TransferError) -> None:
+        """Let the clients of an invalid upload fail. Any other error concerns all clients, and is raised."""
+        if error.code not in INVALID_CONTENT:
+            raise error
+        reason, message = upload_failure(error.code, error.message)
+        for client in clients:
+            self.fail(client, TrainerFailed(reason=reason, message=message))
+
+
+@dataclass(slots=True)
+class SumPace:
+    """The interval between a host's partial sums, which it keeps from round to round."""
+
+    seconds: float = SUM_SECONDS
+
+
+class PartialSums(SingleUploads):
+    """Adds updates up, and uploads their sum now and then. Those that the sum cannot hold go alone."""
+
+    def __init__(
+        self, task: StepTask, transfer: Transfer, recorder: MetricsRecorder, about: Outgoing, pace: SumPace
+    ) -> None:
+        super().__init__(task, transfer, recorder, about)
+        self._pace, self._sent_at = pace, now()
+
+    @property
+    @override
+    def due_at(self) -> float:
+        outbox = self._outbox
+        if outbox.singles or outbox.sealed or (outbox.open and not outbox.missing):
+            return 0.0
+        return self._sent_at + self._pace.seconds if outbox.open else math.inf
+
+    @override
+    async def _reuse(self, task: StepTask, clients: list[int]) -> None:
+        kind = task.config.update_type if task.config else None
+        are_singles_smaller = kind is not None and len(clients) * DTYPES[kind].bytes <= SUM_BYTES
+        self._outbox.direct(clients, task.sum_rule if task.sum_url and not are_singles_smaller else None)
+
+    @override
+    async def add(self, client: int, result: EncodedUpdate, terms: str | None) -> None:
+        self._outbox.add(client, result, schema_of(result))
+
+    @override
+    def add_stack(self, results: Mapping[int, EncodedUpdate]) -> None:
+        self._outbox.add_stack(results)
+
+    @override
+    async def send(self, seconds: float) -> None:
+        if self._outbox.singles:
+            await super().send(seconds)
+            return
+        total, url, began = self._outbox.seal(), self.task.sum_url, now()
+        assert total is not None
+        assert url is not None
+        try:
+            receipt = await self._transfer.upload_sum(
+                self._target(), url, total.encoded(), seconds=seconds, about=self._about
+            )
+        except TransferError as error:
+            self._refuse(total.entries, error)
+            self._outbox.sealed = None
+        else:
+            self._outbox.sum_answered(frozenset(receipt.settled))
+            self._accepted([client for client in receipt.settled if client in self.unsettled])
+        self._sent_at = now()
+        self._pace.seconds = max(SUM_SECONDS, UPLOAD_SHARE * (self._sent_at - began))

@@ -1,0 +1,69 @@
+"""Call a trainer's group, for ``training.vectorize``."""
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, cast
+
+from fedjob_client._gpu import named
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.training import announced_examples
+from fedjob_client._vectorize.interface import Group, StackedUpdates, Vectorizable
+from fedjob_client.errors import Cancelled, ClientError, GpuFailedError, SettingsError
+from fedjob_client.randomness import secret_noise
+from fedjob_client.trainer import Params, TrainConfig, Trainer
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Lane:
+    """A client's input to its group."""
+
+    content: object
+    """The result of `Group.lane`."""
+    seconds: float
+
+
+def refusal(cause: str) -> SettingsError:
+    """Return the error for a job that cannot be vectorized."""
+    return SettingsError(f"training.vectorize: {cause}; remove the setting")
+
+
+def check_class(kind: type) -> None:
+    """Refuse a class of trainers without groups. A wrapper that only forwards the attribute has its own `train`."""
+    if not hasattr(kind, "_fedjob_group"):
+        raise refusal(f"only built-in models and a TorchTrainer can train together, and {kind.__name__} is neither")
+
+
+def group_of(trainer: Trainer, params: Params, config: TrainConfig) -> Group:
+    """Return a trainer's group; raise `SettingsError` if it has none."""
+    with named("training on the GPU"):
+        return _vectorizable(trainer)._fedjob_group(params, config)  # noqa: SLF001 - no part of the interface for users
+
+
+def lane_of(group: Group, trainer: Trainer, config: TrainConfig) -> Lane | None:
+    """Return the lane of the client whose turn it is; ``None`` if that fails for a lack of examples."""
+    inner, began = _vectorizable(trainer), time.perf_counter()
+    try:
+        with named("training on the GPU"), secret_noise(lambda seed: vars(config).update(seed=seed)):
+            content = group.lane(inner, config)
+    except (Cancelled, GpuFailedError):
+        raise
+    except Exception:
+        with suppress(ClientError):
+            if announced_examples(trainer) == 0:
+                return None
+        raise
+    return Lane(content=content, seconds=time.perf_counter() - began)
+
+
+def train_lanes(group: Group, lanes: Sequence[Lane]) -> StackedUpdates:
+    """Train some lanes together."""
+    with named("training on the GPU"):
+        return group.train([lane.content for lane in lanes])
+
+
+def _vectorizable(trainer: Trainer) -> Vectorizable:
+    inner: Any = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
+    check_class(type(inner))
+    return cast("Vectorizable", inner)

@@ -1,0 +1,210 @@
+"""Answer the queries of one attempt for all clients of a process, with one message for each query."""
+
+import secrets
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final, Protocol, TypeVar
+
+import numpy as np
+
+from fedjob_client._policy.audit import Proof
+from fedjob_client._policy.outgoing import Outgoing
+from fedjob_client._tasks.delivery.interface import now
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
+from fedjob_client._tasks.turns import Turns
+from fedjob_client._tasks.work import Respondent, Work
+from fedjob_client._training.encoding import EncodedUpdate, encoded_bytes
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client.errors import Cancelled, RefusedError
+from fedjob_protocol._messages.query_api import VALUE_BYTES, Joining
+from fedjob_protocol._numerics.accumulator import Sums
+from fedjob_protocol._privacy.secure_api import Ready, Roster
+from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol._steps.queries import MAX_QUERIES
+from fedjob_protocol._steps.query_format import count_of, decode_query
+from fedjob_protocol.algorithms import Query
+
+CUT_SECONDS: Final = 1.0
+"""A poll that breaks off after this long was cut by a proxy, and is no failure."""
+
+Result = TypeVar("Result")
+
+
+class Masking(Protocol):
+    """The masks of one attempt."""
+
+    @property
+    def ready(self) -> Ready:
+        """The party's statement."""
+
+    @property
+    def proof(self) -> Proof:
+        """The protection of its answers."""
+
+    async def accept(self, roster: Roster) -> TrainerFailed | None:
+        """Check the roster; return why it is refused."""
+
+    def apply(self, answer: Sums, number: int, query: bytes) -> None:
+        """Mask an answer in place."""
+
+
+MakeMasking = Callable[[StepTask, dict[int, bool]], Masking]
+
+
+class QueryFailedError(Exception):
+    """A client has no answer, so the attempt cannot succeed."""
+
+    def __init__(self, client: int, failure: TrainerFailed) -> None:
+        super().__init__(failure.message)
+        self.client, self.failure = client, failure
+
+
+@dataclass(frozen=True, slots=True)
+class _Message:
+    number: int
+    body: EncodedUpdate
+    about: Outgoing
+
+
+class QuerySession:
+    """A party's part in the queries of one attempt.
+
+    After a cancellation or a failed transfer, `run` continues where it was. With ``make_masking``, no answer leaves
+    without masks.
+    """
+
+    def __init__(
+        self, task: StepTask, work: Work, turns: Turns, transfer: Transfer, make_masking: MakeMasking | None
+    ) -> None:
+        self._task, self._work, self._turns, self._transfer = task, work, turns, transfer
+        self._make_masking = make_masking
+        self._masking: Masking | None = None
+        self._nonce = secrets.token_hex(32)
+        self._respondents: dict[int, Respondent] = {}
+        self._message: _Message | None = None
+        """The last one. It is written in the trainers' thread, so a cancelled `run` never computes an answer twice."""
+        self._delivered = -1
+        """The number of the last message that has arrived."""
+        self._query: bytes | None = None
+        """The one that follows the message."""
+        self._client = task.clients[0]
+        self._failed: QueryFailedError | None = None
+        self.is_cancelled = self.has_ended = False
+
+    @property
+    def number(self) -> int:
+        """The number of its last message."""
+        return self._message.number if self._message else -1
+
+    def belongs_to(self, task: StepTask) -> bool:
+        """Return whether a task is of its attempt."""
+        own, other = self._task.destination, task.destination
+        assert own is not None
+        return other is not None and (own.attempt, own.boot_id) == (other.attempt, other.boot_id)
+
+    async def run(self, task: StepTask, model: LoadedModel, deadline: float) -> None:
+        """Answer until the queries have ended; ``task`` has the current term.
+
+        Raises:
+            QueryFailedError: Also in each later call.
+            TransferError: A message could not be delivered.
+        """
+        if self._failed is not None:
+            raise self._failed
+        if self._message is None:
+            await self._join(model)
+        while not self.has_ended:
+            if self._query is None:
+                await self._exchange(task, deadline)
+            else:
+                await self._answer(self._query)
+
+    async def _join(self, model: LoadedModel) -> None:
+        task, work = self._task, self._work
+        for client in (each for each in task.clients if each not in self._respondents):
+            self._client, prepare = client, partial(work.respondent, task=task, model=model)
+            # Without a step: that would undo the trainer's state of a closing answer which is kept for this attempt.
+            outcome = await self._turns.call(
+                client, work.title, prepare, columns=task.columns, preparation=model.preparation
+            )
+            self._respondents[client] = self._succeeded(outcome)
+        if self._make_masking is not None:
+            self._masking = self._make_masking(task, {at: each.has_rows for at, each in self._respondents.items()})
+        joining = Joining(clients=task.clients, ready=self._masking.ready if self._masking else None)
+        about = Outgoing(task="status", round=task.round, told=joining.model_dump(mode="json", by_alias=True))
+        self._message = _Message(0, encoded_bytes(memoryview(joining.model_dump_json(by_alias=True).encode())), about)
+
+    async def _exchange(self, task: StepTask, deadline: float) -> None:
+        message, began = self._message, now()
+        assert message is not None
+        if self._delivered < message.number:
+            self._query = await self._transfer.send_answer(
+                task, self._nonce, message.number, message.body, seconds=deadline - began, about=message.about
+            )
+            self._delivered = message.number
+            return
+        try:
+            self._query = await self._transfer.await_query(task, self._nonce, message.number)
+        except TransferError as error:
+            if not error.retryable or now() - began < CUT_SECONDS:
+                raise
+
+    async def _answer(self, data: bytes) -> None:
+        try:
+            posed, query = decode_query(data)
+        except ValueError as error:
+            raise TransferError(f"the aggregator's query is not valid: {str(error)[:300]}", retryable=False) from None
+        if posed.number != self._delivered + 1 or (query is not None and posed.number > MAX_QUERIES):
+            raise TransferError(f"the aggregator sends query {posed.number} after {self._delivered}", retryable=False)
+        if query is None:
+            self.has_ended, self._respondents, self._masking = True, {}, None
+            self._message = replace(self._message, body=encoded_bytes()) if self._message else None
+            return
+        if self._masking is not None and posed.number == 1:
+            self._succeeded(await self._masking.accept(posed.roster or ()))
+        compute = partial(self._compute, posed.number, query, data)
+        self._succeeded(await self._turns.worker.call_trainer(compute, f"round {self._task.round}: query"))
+        self._query = None
+
+    def _succeeded(self, outcome: Result | TrainerFailed) -> Result:
+        if isinstance(outcome, TrainerFailed):
+            self._failed = QueryFailedError(self._client, outcome)
+            raise self._failed
+        return outcome
+
+    # In the trainers' thread
+
+    def _compute(self, number: int, query: Query, data: bytes) -> None:
+        if self.number == number:  # a cancelled run has computed it
+            return
+        assert self._task.origin is not None
+        count, most = count_of(query), min(self._task.origin.max_model_bytes, self._transfer.max_model_bytes)
+        if VALUE_BYTES * count > most:
+            found = f"the answer to query {number} would have {VALUE_BYTES * count} bytes, the limit is {most}"
+            raise RefusedError(f"limits.maxModelBytes: {found}; raise it and spec.model.maxBytes, or ask for less")
+        total = self._total(query, count)
+        if self._masking is not None:
+            self._masking.apply(total, number, data)
+        told = {"query": number, "about": query.about, "values": count}
+        proof = self._masking.proof if self._masking else None
+        about = Outgoing(task="query", round=self._task.round, told=told, privacy=proof)
+        self._message = _Message(number, encoded_bytes(total.view(np.uint8).data), about)
+
+    def _total(self, query: Query, count: int) -> Sums:
+        """Return the sum of the clients' answers; under masks with a final zero, and in memory of its own."""
+        total: Sums | None = None
+        for self._client, respondent in self._respondents.items():  # noqa: B020 - it is named if it fails
+            if self.is_cancelled:
+                raise Cancelled("the queries were cancelled")
+            answer = respondent.answer(query).reshape(-1)
+            if self._masking is None and len(self._respondents) == 1:
+                return answer
+            if total is None:
+                total = np.empty(count + (self._masking is not None), "<i8")
+                total[:count], total[count:] = answer, 0
+            else:
+                total[:count] += answer
+        assert total is not None
+        return total

@@ -1,0 +1,315 @@
+"""Run a step of an algorithm for the clients of a process, as `fedjob_client._tasks.machine` directs."""
+
+import asyncio
+import logging
+import math
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final
+
+from fedjob_client._tasks import machine
+from fedjob_client._tasks.delivery.interface import Delivery, now
+from fedjob_client._tasks.machine import TrainerFailed, failure_stands
+from fedjob_client._tasks.queries import MakeMasking, QueryFailedError, QuerySession
+from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
+from fedjob_client._tasks.turns import Turns
+from fedjob_client._tasks.vectorized_round import compute_group, trains_together
+from fedjob_client._tasks.work import Work
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.training import TrainingProgress
+from fedjob_client.errors import one_line
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import TaskState
+from fedjob_protocol._runtime.concurrency import wait_while
+from fedjob_protocol._steps.api import StepTask, StepView
+
+WARNING_SECONDS: Final = 1.0
+"""Time before the deadline at which a client that holds the others up is named; at most a tenth of the deadline."""
+
+_log = logging.getLogger(__name__)
+
+
+class Runner:
+    """Runs one piece of work. One coroutine computes answers, across attempts; another takes the machine's steps."""
+
+    def __init__(
+        self,
+        task: machine.Task,
+        work: Work,
+        delivery: Delivery,
+        turns: Turns,
+        transfer: Transfer,
+        *,
+        make_masking: MakeMasking | None = None,
+    ) -> None:
+        self.task, self.work, self.delivery = task, work, delivery
+        self._turns, self._transfer = turns, transfer
+        self._make_masking = make_masking
+        self._queries: QuerySession | None = None
+        self._model: LoadedModel | None = None
+        self._computed: set[int] = set()
+        self._attempt, self._is_directed, self._last_call = task.attempt, False, math.inf
+        self._changed, self._storing = asyncio.Event(), asyncio.Lock()
+        self._stepping: asyncio.Task[None] | None = None
+        self._computing: asyncio.Task[None] | None = asyncio.create_task(self._compute_all())
+
+    @property
+    def posted(self) -> StepTask:
+        """The operator's last request."""
+        assert isinstance(self.task.posted, StepTask)
+        return self.task.posted
+
+    def redirect(self, following: machine.Next) -> None:
+        """Follow a request for this work, which may have another destination and other clients."""
+        self._is_directed &= following[0] is self.task
+        self._follow(following)
+
+    def resume(self, following: machine.Next) -> None:
+        """Follow a request for a further message, of which the caller tells the delivery."""
+        self._is_directed = True
+        self._follow(following)
+
+    def _follow(self, following: machine.Next) -> None:
+        """Store the next state of the task, and start its step if there is a new one."""
+        before, (self.task, pause) = self.task, following
+        if self.task.state is TaskState.FAILED and before.state is not TaskState.FAILED:
+            _log.warning("%s: %s %s", self.work.title, self.task.state, self.task.message)
+            self.delivery.count_failures(len(self.delivery.unsettled))
+        if not self.task.has_model:
+            self._model = None
+        if pause is not None:
+            if self._stepping is not None:
+                self._stepping.cancel()
+            self._stepping = asyncio.create_task(self._step(pause))
+        self._changed.set()
+
+    async def wait(self, seconds: float) -> bool:
+        """Wait until nothing is left to send; return whether that is so."""
+        if seconds > 0:
+            await wait_while(lambda: self._stepping is not None, self._changed, seconds)
+        return self._stepping is None
+
+    def view(self, metrics: Mapping[str, float]) -> StepView:
+        """Return the state of the task, with the metrics of its progress that may be told."""
+        task, posted = self.task, self.posted
+        return StepView(
+            purpose=posted.purpose,
+            round=task.round,
+            state=task.state,
+            term=posted.destination.term if posted.destination else 0,
+            attempt=task.attempt or 0,
+            epoch=self.work.progress.epoch,
+            epochs=posted.config.epochs if posted.config and not posted.config.local_steps else 0,
+            metrics=dict(metrics),
+            reason=task.reason,
+            message=task.message,
+            trainings=len(self._computed),
+            transfers_repeated=task.transfers_repeated,
+            **(self.delivery.response() if self._is_directed else {}),
+        )
+
+    def cancel(self) -> list[asyncio.Task[None]]:
+        """Cancel everything, and return the coroutines that end. A training stops at its next check."""
+        running = [each for each in (self._stepping, self._computing) if each]
+        for each in running:
+            each.cancel()
+        # A cancelled coroutine refers to this runner, so keeping it would leave the answers to the garbage collector.
+        self.work.progress.is_cancelled, self._stepping, self._computing = True, None, None
+        if self._queries is not None:
+            self._queries.is_cancelled = True
+        self._changed.set()
+        return running
+
+    # Computing
+
+    async def _compute_all(self) -> None:
+        while True:
+            await wait_while(lambda: not self._can_compute(), self._changed, None)
+            await self._store(await self._compute_next())
+            self._changed.set()
+
+    def _can_compute(self) -> bool:
+        has_model = self.task.has_model or self.posted.origin is None
+        is_ready = self._is_directed and has_model and not self._has_open_queries()
+        return is_ready and bool(self.delivery.missing) and not self.delivery.is_full
+
+    async def _compute_next(self) -> Mapping[int, tuple[Any, str | None] | TrainerFailed]:
+        """Make one call of the trainers; return the outcome for each client that it has served."""
+        client, task, model, work = next(iter(self.delivery.missing)), self.posted, self._model, self.work
+        work.progress = TrainingProgress()
+        try:
+            if trains_together(task):
+                turns, clients, terms = self._turns, list(self.delivery.missing), self.delivery.terms
+                return await turns.worker.run(lambda: compute_group(turns, work, task, model, clients, terms))
+            outcome = await self._turns.call(
+                client,
+                work.title,
+                lambda job: (work.compute(job, task, model), self.delivery.terms()),
+                step=work.step,
+                columns=task.columns,
+                preparation=model.preparation if model and task.round else None,
+            )
+        except Exception as error:  # noqa: BLE001 - a bug of the client must not stop the round
+            outcome = self._crash(error)
+        return {client: outcome}
+
+    async def _store(self, outcomes: Mapping[int, tuple[Any, str | None] | TrainerFailed]) -> None:
+        self._computed.update(outcomes)
+        async with self._storing:
+            results = {client: each[0] for client, each in outcomes.items() if not isinstance(each, TrainerFailed)}
+            if len(results) > 1:
+                with suppress(MemoryError, ValueError):  # adding them one by one shows whose fault it is
+                    self.delivery.add_stack(results)
+            for client in filter(self.delivery.missing.__contains__, outcomes):
+                if isinstance(outcome := outcomes[client], TrainerFailed):
+                    self.delivery.fail(client, outcome)
+                    continue
+                try:
+                    await self.delivery.add(client, *outcome)
+                except Exception as error:  # noqa: BLE001 - as above
+                    self.delivery.fail(client, self._crash(error))
+
+    def _crash(self, error: Exception) -> TrainerFailed:
+        _log.error("%s failed", self.work.title, exc_info=error)
+        cause = type(error).__name__ if self._turns.worker.hides_details else one_line(error)
+        if isinstance(error, MemoryError):
+            return TrainerFailed(reason=Reason.OOM_KILLED, message=f"no memory for the answers: {cause}; give it more")
+        if isinstance(error, TransferError):  # of the audit log
+            return TrainerFailed(reason=Reason.TRANSFER_FAILED, message=error.message)
+        return TrainerFailed(reason=Reason.CRASHED, message=f"the client failed: {cause}")
+
+    # The machine's steps
+
+    async def _step(self, pause: float) -> None:
+        event: machine.Event
+        try:
+            if pause:
+                await asyncio.sleep(pause)
+            event = await self._perform()
+        except TransferError as error:
+            event = machine.TransferFailed(now=now(), retryable=error.retryable, message=error.message, code=error.code)
+        except Exception as error:  # noqa: BLE001 - a bug of the client must not stop the round
+            failure = self._crash(error)
+            event = machine.Done() if self.task.state is TaskState.FAILED else failure
+        if self._stepping is asyncio.current_task():  # not cancelled
+            self._stepping = None
+            self._follow(machine.advance(self.task, event))
+
+    async def _perform(self) -> machine.Event:
+        await self._direct()
+        delivery, seconds = self.delivery, self.task.gives_up_at - now()
+        match self.task.state:
+            case TaskState.FETCHING:
+                assert self.posted.origin is not None  # otherwise there is nothing to fetch
+                self._model = await self._transfer.load(
+                    self.posted.origin, seconds=seconds, with_state=self.work.needs_state
+                )
+                return machine.Done()
+            case TaskState.TRAINING:
+                if self._has_open_queries() and (failure := await self._answer_queries()):
+                    return failure
+                await self._await_message()
+            case TaskState.UPLOADING:
+                await self._send_next(seconds)
+            case _:
+                await self._give_up()
+                return machine.Done()
+        if len(delivery.failures) == len(self.task.clients):
+            # A failure that another attempt would not repeat stands for all.
+            return min(delivery.failures.values(), key=lambda each: failure_stands(each.reason, is_same_attempt=False))
+        return machine.Done(has_more=bool(delivery.missing or delivery.unreported) or delivery.due_at < math.inf)
+
+    def _has_open_queries(self) -> bool:
+        session, posted = self._queries, self.posted
+        return posted.queries is not None and not (session and session.has_ended and session.belongs_to(posted))
+
+    async def _answer_queries(self) -> TrainerFailed | None:
+        """Answer the queries of the attempt. If a client fails, report it alone: that ends the attempt for all."""
+        session, posted, model = self._queries, self.posted, self._model
+        assert model is not None
+        if session is None or not session.belongs_to(posted):
+            if session is not None:
+                session.is_cancelled = True
+            session = self._queries = QuerySession(posted, self.work, self._turns, self._transfer, self._make_masking)
+        before = session.number
+        try:
+            await session.run(posted, model, self.task.gives_up_at)
+        except QueryFailedError as error:
+            await self._report(error.client, error.failure)
+            self.delivery.unsettled.clear()
+            self.delivery.count_failures(1)
+            return error.failure
+        except TransferError:
+            if session.number > before:  # the failures were not consecutive
+                self.task = replace(self.task, failures=0)
+            raise
+        self._changed.set()
+        return None
+
+    async def _direct(self) -> None:
+        """Tell the delivery of the last request."""
+        while not self._is_directed:
+            async with self._storing:
+                task, target = self.task, self.posted.destination
+                await self.delivery.direct(self.posted, is_same_attempt=task.attempt == self._attempt)
+            self._attempt, self._is_directed = task.attempt, task is self.task
+            self._last_call = task.deadline - min(WARNING_SECONDS, target.deadline_seconds / 10) if target else math.inf
+            self._changed.set()
+
+    def _due_at(self) -> float:
+        delivery = self.delivery
+        return 0.0 if delivery.unreported or not delivery.missing else min(delivery.due_at, self._last_call)
+
+    async def _await_message(self) -> None:
+        while (seconds := self._due_at() - now()) > 0:
+            self._changed.clear()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(seconds if seconds < math.inf else None):
+                    await self._changed.wait()
+            await self._direct()
+
+    async def _send_next(self, seconds: float) -> None:
+        delivery = self.delivery
+        if self._due_at() > now():
+            return
+        if delivery.unreported:
+            await self._report(*next(iter(delivery.unreported.items())))
+            delivery.count_failures(1)
+        elif delivery.due_at < math.inf:
+            await delivery.send(seconds)
+        elif delivery.missing:
+            self._last_call = math.inf
+            await self._name_straggler()
+
+    async def _report(self, client: int, failure: TrainerFailed) -> None:
+        await self.delivery.report(client, failure, self.task.deadline - now())
+        self.delivery.settle(client)
+
+    async def _give_up(self) -> None:
+        """Report every client whose answer is not delivered. The answers are kept for another attempt."""
+        assert self.task.reason is not None
+        common = TrainerFailed(reason=self.task.reason, message=self.task.message or "")
+        for client in list(self.delivery.unsettled):
+            await self._report(client, self.delivery.failures.get(client, common))
+
+    async def _name_straggler(self) -> None:
+        """Log where the current call is. A host also reports its client, since all behind it will miss the deadline."""
+        turn, missing, count = self._turns.current, self.delivery.missing, len(self.task.clients)
+        if turn is None:
+            return
+        busy = f"has been busy with client {turn.client} ({turn.what}) for {time.monotonic() - turn.began:.1f} s"
+        stack = turn.stack()
+        _log.warning(
+            "round %d: the deadline is near, and this process %s. It is here:\n%s", self.task.round, busy, stack
+        )
+        if not self._turns.clients.indices[1:]:  # it may still be in time; otherwise the aggregator names it
+            return
+        message = (
+            f"its host has trained {count - len(missing)} of {count} clients, and {busy}; if that is too long, "
+            "`fedjob logs` shows where it hangs; otherwise raise deadlineSeconds, or lower clientsPerPod"
+        )
+        traceback = "" if self._turns.worker.hides_details else stack
+        failure = TrainerFailed(reason=Reason.DEADLINE_EXCEEDED, message=message, traceback=traceback)
+        await self._report(turn.client if turn.client in missing else next(iter(missing)), failure)

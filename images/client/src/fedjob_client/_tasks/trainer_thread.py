@@ -1,0 +1,105 @@
+"""Call trainers in a separate thread."""
+
+import asyncio
+import logging
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Any, TypeVar
+
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client.errors import (
+    Cancelled,
+    ClientError,
+    GpuFailedError,
+    end_of_traceback,
+    explained,
+    one_line,
+    public_message,
+    raised_by_user,
+)
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now, leave_termination
+
+Result = TypeVar("Result")
+
+_log = logging.getLogger(__name__)
+
+
+class Worker:
+    """Runs functions in one thread, one at a time and in order.
+
+    With ``hides_details``, failures only have the exception's type, since messages may quote the client's data.
+    """
+
+    def __init__(self, *, hides_details: bool = False) -> None:
+        self.hides_details = hides_details
+        self._pool = ThreadPoolExecutor(1, thread_name_prefix="worker")
+        self._waiting: set[asyncio.Future[Any]] = set()
+
+    async def run(self, function: Callable[[], Result]) -> Result:
+        """Return the result of a function.
+
+        If the caller is cancelled, the function is not called, or its result is dropped if it is running already.
+
+        Raises:
+            Refusal: ``unavailable``: the client is stopping.
+        """
+        future = asyncio.wrap_future(self._pool.submit(_contained, function))
+        self._waiting.add(future)
+        try:
+            return await future
+        except asyncio.CancelledError:
+            caller = asyncio.current_task()
+            if caller is not None and caller.cancelling():
+                raise
+            raise Refusal(ErrorCode.UNAVAILABLE, "this client is stopping") from None
+        finally:
+            self._waiting.discard(future)
+
+    async def call_trainer(self, function: Callable[[], Result], what: str) -> Result | TrainerFailed:
+        """Return the result of a function that calls the trainer, or a `TrainerFailed` if it raises."""
+        return await self.run(partial(self.guarded, function, what))
+
+    def guarded(self, function: Callable[[], Result], what: str) -> Result | TrainerFailed:
+        """Call a function. If it raises an exception, log it as a failure of the operation ``what``."""
+        try:
+            return function()
+        except GpuFailedError as error:
+            # This process cannot use the GPU any more. A new one gets the same task again.
+            _log.error("%s failed", what, exc_info=error)
+            leave_termination(os.environ, error.reason, str(error))
+            exit_now(EXIT_FATAL)
+        except Cancelled as error:
+            _log.info("%s: %s", what, error)
+            return TrainerFailed(reason=Reason.TRAINER_ERROR, message=one_line(error))
+        except Exception as error:  # noqa: BLE001 - a trainer may raise anything
+            return self._failure(error, what)
+        except SystemExit as error:
+            return self._failure(RuntimeError(f"the trainer called sys.exit({error.code})"), what)
+
+    def _failure(self, error: Exception, what: str) -> TrainerFailed:
+        reason = error.reason if isinstance(error, ClientError) else Reason.TRAINER_ERROR
+        raised = raised_by_user(error)
+        _log.error("%s: %s", what, one_line(error) if raised else error, exc_info=raised)
+        if self.hides_details:
+            return TrainerFailed(reason=reason, message=public_message(error) or type(raised or error).__name__)
+        traceback = end_of_traceback(raised) if raised else ""
+        return TrainerFailed(reason=reason, message=explained(error), traceback=traceback)
+
+    def stop_waiting(self) -> None:
+        """Refuse all waiting calls. A running function continues, which may take a long time."""
+        for future in self._waiting:
+            future.cancel()
+
+
+def _contained(function: Callable[[], Result]) -> Result:
+    """Call a function; replace exceptions such as `SystemExit`, which would end the event loop."""
+    try:
+        return function()
+    except Exception:
+        raise
+    except BaseException as error:
+        raise RuntimeError(f"{type(error).__name__}: {error}") from error

@@ -1,0 +1,165 @@
+"""Train once for a job, with the privacy that it has."""
+
+import logging
+import time
+from dataclasses import replace
+from typing import Final, cast
+
+from fedjob_client._differential.budget import Budget, Receipt
+from fedjob_client._differential.clients import clipped, zero_update
+from fedjob_client._differential.records import NoisyTrainer, NoisyUpdate
+from fedjob_client._differential.support import check_settings, loop_for
+from fedjob_client._differential.tables import check_preparation
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.model_signature import check_adapter
+from fedjob_client._sgd import needs_sgd
+from fedjob_client._tables.trainer import TableTrainer, prepare
+from fedjob_client._tasks.completion import completion
+from fedjob_client._tasks.training_checks import check_training, check_training_of_table
+from fedjob_client._training.encoding import EncodedUpdate
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.quantization import narrow_tensors
+from fedjob_client._training.training import (
+    TrainingProgress,
+    announced_examples,
+    hardware,
+    initial,
+    train,
+    trainer_backend,
+)
+from fedjob_client.errors import NonFiniteError
+from fedjob_client.trainer import Trainer, load_trainer
+from fedjob_protocol._messages.client_api import InitTask, TrainTask
+from fedjob_protocol._privacy.settings import Differential, PrivacyUnit
+from fedjob_protocol.aggregator_api import TrainingReport
+
+_HIDDEN_STEPS: Final = {
+    "fedjob_client.sklearn": "scikit-learn's estimators",
+    "fedjob_client.flower._client_app": "Flower apps",
+}
+"""Adapters without the hook on gradients, by the module of their ``train``."""
+
+_log = logging.getLogger(__name__)
+
+
+def admit(job: Loaded, *, may_create_ledger: bool) -> None:
+    """Refuse a job at its start if its privacy or its strategy cannot be kept. Each training checks the same again.
+
+    Raises:
+        ClientError: The settings or the trainer are not supported, or a ledger cannot be used.
+    """
+    settings = check_support(job)
+    if settings is not None and settings.unit is PrivacyUnit.RECORD:
+        _budget(job, settings).open(may_create=may_create_ledger)
+
+
+def check_support(job: Loaded) -> Differential | None:
+    """Return the job's differential privacy, if any; raise `ClientError` if settings or trainer do not support it."""
+    settings = _checked_settings(job)
+    check_training(job)
+    if job.config.traits.needs_sgd and job.config.trainer:
+        _check_steps_visible(load_trainer(job.config.trainer, job.config.trainer_path))
+    # The trainer of a table exists only after the survey.
+    if settings is not None and settings.unit is PrivacyUnit.RECORD and not isinstance(job.trainer, TableTrainer):
+        loop_for(job.config, job.context, job.trainer)
+    return settings
+
+
+def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: InitTask) -> EncodedUpdate:
+    """Create the initial model as `fedjob_client._training.training.initial` does, unless it would reveal the data."""
+    settings = _checked_settings(job)
+    for preparation in (task.preparation, given.preparation if given else None):
+        check_preparation(job.config, trainer, preparation)
+    trainer = check_training_of_table(job, trainer, given, task)
+    update = initial(trainer, given, task)
+    if job.config.trainer:  # a built-in model is exported with its whole base
+        check_adapter(trainer)
+    if settings is not None and settings.unit is PrivacyUnit.RECORD:
+        loop_for(job.config, job.context, trainer)
+    return replace(update, report=update.report.model_copy(update={"meaning": job.meaning.announced(trainer)}))
+
+
+def train_for(
+    job: Loaded, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
+) -> EncodedUpdate:
+    """Train as `_training.training.train` does. In a private job, the report tells nothing about the data."""
+    names = narrow_tensors(trainer, base.params, task.config, job.config.traits)
+    update, meaning = job.meaning.observed(trainer, lambda: _train(job, trainer, base, round_number, task, progress))
+    return completion(job, base, round_number, task.config, names, meaning)(update)
+
+
+def _train(
+    job: Loaded, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
+) -> EncodedUpdate:
+    settings = _checked_settings(job)
+    if settings is None:
+        return train(trainer, base, round_number, task, progress, job.config, job.context, site_cache=job.site_cache)
+    if settings.unit is PrivacyUnit.RECORD:
+        return _train_records(job, settings, trainer, base, round_number, task, progress)
+    return _train_bounded(settings, trainer, base, round_number, task, progress)
+
+
+def _check_steps_visible(factory: object) -> None:
+    module = getattr(getattr(factory, "train", None), "__module__", "")
+    if library := _HIDDEN_STEPS.get(module):
+        raise needs_sgd(f"{library} hide theirs", "use a built-in model or TorchTrainer")
+
+
+def _checked_settings(job: Loaded) -> Differential | None:
+    settings = job.config.privacy.differential if job.config.privacy else None
+    if settings is not None:
+        check_settings(job.config, settings.unit)
+    return settings
+
+
+def _budget(job: Loaded, settings: Differential) -> Budget:
+    folder = job.context.state_folder  # <state directory>/<job>/<client>
+    return Budget(job.config, settings, folder.parents[1] if folder else None)
+
+
+def _train_records(
+    job: Loaded,
+    settings: Differential,
+    trainer: Trainer,
+    base: LoadedModel,
+    round_number: int,
+    task: TrainTask,
+    progress: TrainingProgress,
+) -> EncodedUpdate:
+    check_preparation(job.config, trainer, base.preparation)
+    prepare(trainer, base.preparation)
+    budget, receipts = _budget(job, settings), list[Receipt]()
+    noisy = NoisyTrainer(
+        loop_for(job.config, job.context, trainer),
+        settings,
+        lambda plan: receipts.append(budget.charge(round_number, plan.sampling_rate, plan.steps)),
+        trainer_backend(trainer),
+    )
+    update = train(cast("Trainer", noisy), replace(base, preparation=None), round_number, task, progress)
+    (receipt,) = receipts
+    return NoisyUpdate(
+        blocks=update.blocks,
+        size=update.size,
+        digest=update.digest,
+        examples=update.examples,
+        report=update.report.model_copy(update={"spending": receipt.spending}),
+        proof=receipt.proof,
+    )
+
+
+def _train_bounded(
+    settings: Differential,
+    trainer: Trainer,
+    base: LoadedModel,
+    round_number: int,
+    task: TrainTask,
+    progress: TrainingProgress,
+) -> EncodedUpdate:
+    began = time.perf_counter()
+    try:
+        return clipped(train(trainer, base, round_number, task, progress), settings.clip_norm)
+    except NonFiniteError as error:  # a failure would tell the server something about the data
+        _log.warning("round %d: the update counts as zero: %s", round_number, error)
+    seconds = round(time.perf_counter() - began, 6)
+    report = TrainingReport(train_seconds=seconds, machine=hardware(trainer_backend(trainer)))
+    return zero_update(base.params, announced_examples(trainer) or 1, report)

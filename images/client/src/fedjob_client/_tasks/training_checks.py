@@ -1,0 +1,87 @@
+"""Refuse settings of the training that a trainer cannot follow, before round 1."""
+
+import logging
+
+import numpy as np
+
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.loader import trainer_class
+from fedjob_client._tables.preprocessing import continued
+from fedjob_client._tables.trainer import TableTrainer, prepare
+from fedjob_client._tasks.lanes import check_class, group_of, lane_of, refusal, train_lanes
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.training import checked_params
+from fedjob_client.errors import GpuFailedError, SettingsError
+from fedjob_client.trainer import Params, TrainConfig, Trainer
+from fedjob_protocol._messages.client_api import InitTask
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.training import TrainingConfig
+
+_log = logging.getLogger(__name__)
+
+
+def check_training(job: Loaded) -> None:
+    """At a client's start: raise `SettingsError` if its trainer cannot follow `ClientConfig.training`."""
+    config = job.config
+    if config.training is None:
+        return
+    kind = trainer_class(config)
+    # Of the class, since the trainer of a table exists only after the survey.
+    if check := getattr(kind, "_fedjob_check_settings", None):
+        check(config.training)
+    if not config.training.vectorize:
+        return
+    check_job(config)
+    if kind is not None:
+        check_class(kind)
+    if not isinstance(job.trainer, TableTrainer):
+        try_group(job, config.training)
+
+
+def check_training_of_table(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Trainer:
+    """Before the initial model: do the rest of `check_training`, and return the trainer to go on with."""
+    if not (job.config.training and job.config.training.vectorize and isinstance(trainer, TableTrainer)):
+        return trainer
+    prepare(trainer, task.preparation if given is None else continued(given.preparation, task.preparation))
+    try_group(job, job.config.training)
+    return job.trainer
+
+
+def check_job(config: ClientConfig) -> None:
+    """Refuse the jobs that the operator refuses too. A member does not rely on that, least of all for its privacy."""
+    if differential(config.privacy, PrivacyUnit.RECORD):
+        raise refusal("differential privacy for records has its own training loop")
+    if config.model.exclude:
+        raise refusal("a group has no layers that stay at each client, as model.exclude asks")
+    if config.traits.has_queries or not config.traits.trains:
+        raise refusal(f"{config.site_algorithm.name} does not just train a model at the sites")
+
+
+def try_group(job: Loaded, training: TrainingConfig, params: Params | None = None) -> None:
+    """Take one step in a group, unless the process has done so, and then replace the trainer.
+
+    The first group of a process checks the trainer by calling it. No client may find traces of that in its state.
+    """
+    profile = job.keeper.profile
+    if profile.has_tried_group or job.keeper.problem:  # a state that is not stored would be lost
+        return
+    preparation = job.trainer.preparation if isinstance(job.trainer, TableTrainer) else None
+    try:
+        profile.has_tried_group = _takes_step(job, training, params)
+    except (SettingsError, GpuFailedError):
+        raise
+    except Exception:  # noqa: BLE001 - it may concern only this client, whose training will report it
+        _log.debug("the trial of a group failed", exc_info=True)
+    if job.config.trainer:  # ours keep nothing
+        job.discard_trainer()
+        prepare(job.working_trainer(), preparation)
+
+
+def _takes_step(job: Loaded, training: TrainingConfig, params: Params | None) -> bool:
+    params = params or checked_params(job.trainer.init(job.config.seed))
+    correction = {name: np.zeros_like(array) for name, array in params.items()} if job.config.traits.needs_sgd else None
+    brief = TrainConfig(**dict(training) | {"epochs": 1, "local_steps": 1}, round=1, correction=correction)
+    group = group_of(job.trainer, params, brief)
+    lane = lane_of(group, job.trainer, brief)
+    return lane is not None and bool(train_lanes(group, [lane]).examples[0])

@@ -1,0 +1,295 @@
+"""Fetch models, verified by their digest, and send updates and failure reports."""
+
+import asyncio
+import json
+import secrets
+import sys
+from collections.abc import Sequence
+from dataclasses import replace
+from http import HTTPStatus
+from typing import Final
+
+import aiohttp
+import tenacity
+from pydantic import ValidationError
+
+from fedjob_client._policy.outgoing import OTHER, Outgoing
+from fedjob_client._tasks.machine import pause_seconds
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.transfer.connection import SILENCE_SECONDS, Connection
+from fedjob_client._tasks.transfer.download import Download
+from fedjob_client._tasks.transfer.responses import TransferError, read_bounded
+from fedjob_client._tasks.transfer.session import open_session
+from fedjob_client._training.encoding import EncodedUpdate, encoded_bytes, evenly_spaced
+from fedjob_client._training.model_files import LoadedModel, decoded
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import Destination, ModelOrigin
+from fedjob_protocol._messages.partial_sums import SUM_MEDIA_TYPE, SumReceipt
+from fedjob_protocol._messages.query_api import ANSWER_MEDIA_TYPE, HOLD_SECONDS, SESSION_HEADER
+from fedjob_protocol._numerics.tensors import xxh3_of
+from fedjob_protocol._privacy.secure_api import MASKED_MEDIA_TYPE, ReadyReport
+from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol._steps.checkpoint import SHARED_KEY
+from fedjob_protocol._steps.query_format import MAX_QUERY_BYTES
+from fedjob_protocol.aggregator_api import STATE_KEY, FailureReport, TrainingReport
+
+__all__ = ["Transfer", "TransferError", "open_session", "training_header"]
+
+EXPECT_ANSWER_BYTES: Final = 16 << 20
+"""An answer to a query is rarely refused, and all parties would wait for the round trip of ``100 Continue``."""
+
+
+class Transfer(Connection):
+    """Calls the aggregator's API, and keeps the last model. All methods raise `TransferError`.
+
+    Redirects are not followed, since they would send the client's token to another server.
+
+    Args:
+        session: HTTP session; closed by the caller.
+        job_uid: The job that updates belong to.
+        roots: URLs of an external client's servers. The current one replaces scheme and host of all URLs in tasks: the
+            client reaches the aggregator by another address than the pods, and sends its updates to no other server.
+        recorder: The client's metrics.
+    """
+
+    def __init__(
+        self,
+        session: aiohttp.ClientSession,
+        *,
+        job_uid: str,
+        roots: Sequence[str] = (),
+        recorder: MetricsRecorder | None = None,
+    ) -> None:
+        super().__init__(session, roots)
+        self._recorder = recorder or MetricsRecorder()
+        self.job_uid = job_uid
+        self.model: LoadedModel | None = None
+        """The last model."""
+        self.max_model_bytes = sys.maxsize
+        """Largest model that a member downloads, whatever its server says."""
+        self._broken: Download | None = None
+        """A member's last download, if it broke off."""
+
+    async def load(self, source: ModelOrigin, *, seconds: float, with_state: bool = False) -> LoadedModel:
+        """Return a model, fetched unless it is the last one; ``with_state`` adds the arrays of the algorithm.
+
+        Raises:
+            TransferError: It cannot be fetched or decoded.
+        """
+        model, job_uid, clock = self.model, self.job_uid, asyncio.get_running_loop().time
+        deadline = clock() + seconds
+        if model is None or model.digest != source.digest:
+            model = await self._decoded(source, seconds)
+        if with_state and model.arrays is None and SHARED_KEY in model.metadata:
+            place = {"model_url": f"{source.model_url}/state", "digest": model.metadata.get(STATE_KEY, "")}
+            state = await self._decoded(source.model_copy(update=place), deadline - clock())
+            model = replace(model, arrays=state.params)
+        if self.job_uid == job_uid:  # otherwise the client has begun another job
+            self.model = model
+        return model
+
+    async def _decoded(self, source: ModelOrigin, seconds: float) -> LoadedModel:
+        data, digest = await self.fetch(source, seconds=seconds)
+        try:
+            return decoded(data, digest, source.round, is_checkpoint=source.digest is not None)
+        except Refusal as refusal:
+            message = f"{source.model_url}: {refusal.detail}"
+            raise TransferError(message, retryable=False, code=refusal.code) from refusal
+
+    async def load_with_retries(self, source: ModelOrigin, *, seconds: float, with_state: bool = False) -> LoadedModel:
+        """Return a model; retry until the time limit.
+
+        Args:
+            source: The model.
+            seconds: Time limit for all tries.
+            with_state: As for `load`.
+
+        Raises:
+            TransferError: The time limit has passed, or a retry would fail as well.
+        """
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + seconds
+
+        @tenacity.retry(
+            retry=tenacity.retry_if_exception(lambda error: isinstance(error, TransferError) and error.retryable),
+            wait=lambda state: pause_seconds(state.attempt_number, secrets.token_hex()),
+            stop=tenacity.stop_before_delay(seconds),
+            reraise=True,
+        )
+        async def load() -> LoadedModel:
+            return await self.load(source, seconds=deadline - loop.time(), with_state=with_state)
+
+        return await load()
+
+    async def fetch(self, model: ModelOrigin, *, seconds: float) -> tuple[memoryview, str]:
+        """Return a model's file and its digest; verify the size and, if it is known, the digest."""
+        data, digest = await self._download(model, seconds)
+        self._recorder.received_bytes.inc(len(data))
+        if model.digest not in {None, digest}:
+            raise TransferError(
+                f"{model.model_url} has the digest {digest}, expected {model.digest}",
+                retryable=True,
+                code=ErrorCode.DIGEST_MISMATCH,
+            )
+        return data, digest
+
+    async def _download(self, model: ModelOrigin, seconds: float) -> tuple[memoryview, str]:
+        """Fetch a file. A member resumes it: at once after progress, otherwise in the next call."""
+        headers = {"Accept-Encoding": "identity", **self._authority()}
+        if model.token is not None:
+            headers[routes.TOKEN_HEADER] = model.token  # instead of the client's own
+        url, other_job = self._url(model.model_url), model if model.token and model.digest and not self._roots else None
+        clock = asyncio.get_running_loop().time
+        download = Download(model, min(model.max_model_bytes, self.max_model_bytes))
+        if self._broken is not None and self._broken.model == model:
+            download = self._broken
+        self._broken, deadline = None, clock() + seconds
+        while True:
+            before, asked = download.kept_bytes, headers | download.headers()
+            try:
+                async with self._request(
+                    "GET", url, asked, seconds=deadline - clock(), other_job=other_job
+                ) as response:
+                    return await download.read(response)
+            except TransferError as error:
+                if not (self._roots and error.retryable):
+                    raise
+                if download.kept_bytes <= before or clock() >= deadline:
+                    self._broken = download
+                    raise
+
+    async def upload(
+        self, target: Destination, update: EncodedUpdate, *, seconds: float, about: Outgoing = OTHER
+    ) -> None:
+        """Send an update without copying it."""
+        headers = self._upload_headers(target, update, routes.SAFETENSORS_MEDIA_TYPE)
+        told = {"examples": update.examples, **json.loads(headers[routes.TRAINING_HEADER])}
+        await self._put(target.upload_url, headers, update, seconds=seconds, about=replace(about, told=told))
+        self._recorder.sent_bytes.inc(update.size)
+
+    async def upload_sum(
+        self, target: Destination, url: str, body: EncodedUpdate, *, seconds: float, about: Outgoing = OTHER
+    ) -> SumReceipt:
+        """Send the partial sum of a host."""
+        headers = self._upload_headers(target, body, SUM_MEDIA_TYPE)
+        async with self._request("PUT", self._url(url), headers, body, seconds=seconds, about=about) as response:
+            answer = await read_bounded(response, routes.MAX_JSON_BODY_BYTES)
+        self._recorder.sent_bytes.inc(body.size)
+        try:
+            return SumReceipt.model_validate_json(answer)
+        except ValidationError as error:
+            raise TransferError(f"{url} does not answer with a receipt", retryable=True) from error
+
+    async def report_ready(self, url: str, report: ReadyReport, *, seconds: float, about: Outgoing = OTHER) -> None:
+        """Tell the aggregator that a party has its input for a secure sum."""
+        about = replace(about, told=report.model_dump(mode="json", by_alias=True, include={"ready", "reports"}))
+        await self.send_json("PUT", self._url(url), report.model_dump_json(by_alias=True), seconds=seconds, about=about)
+
+    async def upload_masked(
+        self, target: Destination, masked: memoryview, *, seconds: float, about: Outgoing = OTHER
+    ) -> None:
+        """Send the masked input of a party."""
+        body = encoded_bytes(masked)
+        headers = self._upload_headers(target, body, MASKED_MEDIA_TYPE)
+        await self._put(target.upload_url, headers, body, seconds=seconds, about=about)
+        self._recorder.sent_bytes.inc(body.size)
+
+    async def send_answer(
+        self, task: StepTask, session: str, number: int, body: EncodedUpdate, *, seconds: float, about: Outgoing
+    ) -> bytes | None:
+        """Send a party's message about the queries of a round; return the next query, if it is there soon."""
+        url, headers = self._about_query(task, session, number)
+        media_type = ANSWER_MEDIA_TYPE if number else "application/json"
+        headers |= {"Content-Type": media_type, routes.DIGEST_HEADER: body.digest, routes.EXAMPLES_HEADER: "0"}
+        query, seconds = None, max(seconds, 0) + 2 * HOLD_SECONDS  # a party that waits does not miss the deadline
+        if self.piece_bytes is not None and body.size > self.piece_bytes:
+            await self._put(url, headers, body, seconds=seconds, about=about)
+        else:
+            async with self._request(
+                "PUT", self._url(url), headers, body, seconds=seconds, about=about, expect_bytes=EXPECT_ANSWER_BYTES
+            ) as response:
+                query = await _query_in(response)
+        self._recorder.sent_bytes.inc(body.size)
+        return query
+
+    async def await_query(self, task: StepTask, session: str, number: int) -> bytes | None:
+        """Return the query that follows a party's message; ``None`` if there is none yet."""
+        url, headers = self._about_query(task, session, number)
+        async with self._request("GET", self._url(url), headers, seconds=SILENCE_SECONDS) as response:
+            return await _query_in(response)
+
+    def _about_query(self, task: StepTask, session: str, number: int) -> tuple[str, dict[str, str]]:
+        assert task.queries is not None
+        assert task.destination is not None
+        headers = {SESSION_HEADER: session, "Accept-Encoding": "identity", **self._reference(task.destination)}
+        return f"{task.queries.url}/{number}", headers
+
+    def _reference(self, target: Destination) -> dict[str, str]:
+        return {
+            routes.JOB_HEADER: self.job_uid,
+            routes.TERM_HEADER: str(target.term),
+            routes.ATTEMPT_HEADER: str(target.attempt),
+            routes.BOOT_HEADER: target.boot_id,
+            **self._authority(),
+        }
+
+    def _upload_headers(self, target: Destination, update: EncodedUpdate, media_type: str) -> dict[str, str]:
+        return {
+            "Content-Type": media_type,
+            routes.EXAMPLES_HEADER: str(update.examples),
+            routes.DIGEST_HEADER: update.digest,
+            routes.TRAINING_HEADER: training_header(update.report),
+            **self._reference(target),
+        }
+
+    async def report_failure(
+        self,
+        target: Destination,
+        reason: Reason,
+        message: str,
+        *,
+        traceback: str,
+        seconds: float,
+        about: Outgoing = OTHER,
+    ) -> None:
+        """Report to the aggregator that this client sends no update."""
+        report = FailureReport(
+            job_uid=self.job_uid,
+            term=target.term,
+            attempt=target.attempt,
+            boot_id=target.boot_id,
+            reason=reason,
+            message=message,
+            traceback=traceback,
+        )
+        url = self._url(target.failure_url)
+        about = replace(about.failing(reason, message), told={"traceback": traceback} if traceback else None)
+        try:
+            await self.send_json("PUT", url, report.model_dump_json(by_alias=True), seconds=seconds, about=about)
+        except TransferError as error:
+            error.retryable |= error.code is None  # a proxy has refused it, so the aggregator still waits
+            raise
+
+
+async def _query_in(response: aiohttp.ClientResponse) -> bytes | None:
+    if response.status == HTTPStatus.NO_CONTENT:
+        return None
+    data = await read_bounded(response, MAX_QUERY_BYTES)
+    if xxh3_of(data) != response.headers.get(routes.DIGEST_HEADER):
+        message = f"{response.url} answers with a damaged query"
+        raise TransferError(message, retryable=True, code=ErrorCode.DIGEST_MISMATCH)
+    return data
+
+
+def training_header(report: TrainingReport) -> str:
+    """Return a report as JSON in ASCII. If it is too long, leave out epochs, then metrics."""
+    epochs, most = report.epochs, len(report.epochs)
+    while len(text := report.model_dump_json(by_alias=True, ensure_ascii=True)) > routes.MAX_REPORT_BYTES:
+        if most:
+            most //= 2
+            report = report.model_copy(update={"epochs": evenly_spaced(epochs, most)})
+        else:
+            report = report.model_copy(update={"metrics": dict(list(report.metrics.items())[:-1])})
+    return text

@@ -1,0 +1,132 @@
+"""Send an upload in pieces, as `fedjob_protocol._messages.chunked_upload` describes."""
+
+import asyncio
+import math
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass, replace
+from typing import Final
+
+from fedjob_client._tasks.transfer.responses import TransferError
+from fedjob_client._training.encoding import EncodedUpdate
+from fedjob_protocol._messages.chunked_upload import MAX_IN_FLIGHT, PiecesView
+from fedjob_protocol._runtime.concurrency import cancel_all
+
+PAUSE_SECONDS: Final = 0.2
+"""Pause before asking again, in case a server does not wait with its answer."""
+GRACE_SECONDS: Final = 1.0
+"""Least time that the other pieces get to arrive after one has failed."""
+
+
+def split(update: EncodedUpdate, piece_bytes: int) -> Iterator[EncodedUpdate]:
+    """Yield the pieces of an update, without copies."""
+    blocks, size = [], 0
+    for block in update.blocks:
+        rest = memoryview(block)
+        while rest:
+            part, rest = rest[: piece_bytes - size], rest[piece_bytes - size :]
+            blocks.append(part)
+            size += len(part)
+            if size == piece_bytes:
+                yield replace(update, blocks=tuple(blocks), size=size)
+                blocks, size = [], 0
+    if size:
+        yield replace(update, blocks=tuple(blocks), size=size)
+
+
+def window(in_flight: int, piece_seconds: float, round_trip_seconds: float) -> int:
+    """Return how many pieces to keep in flight: one, and twice what the link has carried per round trip.
+
+    More would only queue up, and be lost in a cut. The factor lets the number grow until the link is full.
+    """
+    carried = in_flight * round_trip_seconds / max(piece_seconds, round_trip_seconds, 1e-6)
+    return min(1 + math.ceil(2 * carried - 0.05), MAX_IN_FLIGHT)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PieceRequests:
+    """The steps of one upload. All raise `TransferError`."""
+
+    audit: Callable[[], Awaitable[None]]
+    """Writes the line of the whole message."""
+    ask: Callable[[], Awaitable[PiecesView | None]]
+    """Returns the state of the upload; ``None`` if it is accepted."""
+    send: Callable[[int, EncodedUpdate], Awaitable[None]]
+
+
+class PieceSender:
+    """Sends those pieces of an update that the aggregator lacks."""
+
+    def __init__(self, update: EncodedUpdate, piece_bytes: int, requests: PieceRequests) -> None:
+        self._pieces, self._requests = list(split(update, piece_bytes)), requests
+        self._delivered: set[int] = set()
+        self._window = 2
+        self._round_trip_seconds, self._piece_seconds = math.inf, 0.0
+
+    async def run(self, seconds: float) -> None:
+        """Deliver the update. Resume at once after a try that made progress; otherwise raise `TransferError`."""
+        try:
+            async with asyncio.timeout(seconds):
+                while not await self._try():
+                    pass
+        except TimeoutError:
+            sent = f"{len(self._delivered)} of {len(self._pieces)} pieces"
+            raise TransferError(f"the upload timed out after {seconds:.0f} s and {sent}", retryable=True) from None
+
+    async def _try(self) -> bool:
+        before = len(self._delivered)
+        try:
+            await self._resume()
+        except TransferError as error:
+            if not error.retryable or len(self._delivered) == before:
+                raise
+            return False
+        return True
+
+    async def _resume(self) -> None:
+        await self._requests.audit()
+        if missing := await self._missing():
+            await self._send_all(missing)
+            if await self._missing():
+                raise TransferError("the aggregator has dropped the pieces of this upload", retryable=True)
+
+    async def _missing(self) -> deque[int]:
+        """Wait until the aggregator needs pieces, and return their numbers; none once it has accepted the update."""
+        while True:
+            began = time.perf_counter()
+            if (view := await self._requests.ask()) is None:
+                return deque()
+            self._round_trip_seconds = min(self._round_trip_seconds, time.perf_counter() - began)
+            missing = deque(sorted(set(range(view.received, len(self._pieces))) - set(view.ahead)))
+            if view.is_open and missing:
+                return missing
+            await asyncio.sleep(PAUSE_SECONDS)
+
+    async def _send_all(self, missing: deque[int]) -> None:
+        flying: dict[asyncio.Task[TransferError | None], int] = {}
+        try:
+            while missing or flying:
+                end = min(flying.values(), default=missing[0] if missing else 0) + MAX_IN_FLIGHT
+                while missing and missing[0] < end and len(flying) < self._window:
+                    number = missing.popleft()
+                    flying[asyncio.create_task(self._send(number))] = number
+                done, _ = await asyncio.wait(flying, return_when=asyncio.FIRST_COMPLETED)
+                for task in done:
+                    if error := task.result():
+                        await asyncio.wait(flying, timeout=max(GRACE_SECONDS, 2 * self._piece_seconds))
+                        raise error
+                    del flying[task]
+        finally:
+            await cancel_all(flying)
+
+    async def _send(self, number: int) -> TransferError | None:
+        began, in_flight = time.perf_counter(), self._window
+        try:
+            await self._requests.send(number, self._pieces[number])
+        except TransferError as error:
+            return error
+        self._delivered.add(number)
+        self._piece_seconds = time.perf_counter() - began
+        self._window = window(in_flight, self._piece_seconds, self._round_trip_seconds)
+        return None

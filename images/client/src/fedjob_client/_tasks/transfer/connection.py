@@ -1,0 +1,212 @@
+"""Send requests to the server. All pass `Connection`, where a member writes the lines of its audit log."""
+
+import asyncio
+import re
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from http import HTTPStatus
+from typing import Final
+from urllib.parse import urlsplit
+
+import aiohttp
+from pydantic import ValidationError
+
+from fedjob_client._policy.certificate_dates import remedy_for_dates
+from fedjob_client._policy.outgoing import OTHER, Outgoing
+from fedjob_client._policy.proxies import Proxy
+from fedjob_client._tasks.transfer.chunked_upload import PieceRequests, PieceSender
+from fedjob_client._tasks.transfer.responses import TransferError, read_answer, read_bounded, refusal_of
+from fedjob_client._tasks.transfer.session import only_https, payload_of
+from fedjob_client._training.encoding import EncodedUpdate, encoded_bytes
+from fedjob_protocol._codes import routes
+from fedjob_protocol._federation.routes import SITE_HEADER
+from fedjob_protocol._messages.chunked_upload import LENGTH_HEADER, PIECE_HEADER, PIECE_SECONDS, PiecesView
+from fedjob_protocol._messages.client_api import ModelOrigin
+from fedjob_protocol._privacy.tls import TlsError, verified
+from fedjob_protocol._runtime.process import utc_now
+
+EXPECT_BYTES: Final = 1 << 20
+"""Larger updates are sent with ``Expect: 100-continue``, so that a refused one costs nothing."""
+CONNECT_SECONDS: Final = 5.0
+SILENCE_SECONDS: Final = 60.0
+"""Read timeout of all requests but uploads."""
+SHORTEST_TRY_SECONDS: Final = 1.0
+"""Minimum time for a transfer, even if its deadline is nearer."""
+
+
+class Connection:
+    """The way to the aggregator: its addresses, proxies and the client's token. Requests raise `TransferError`."""
+
+    def __init__(self, session: aiohttp.ClientSession, roots: Sequence[str]) -> None:
+        self._session = session
+        self._roots = deque(root.rstrip("/") for root in roots)
+        self.token: str | None = None
+        """Token that a member received when it registered."""
+        self.site_pass: str | None = None
+        """Pass of a member at the hub of a federation."""
+        self.piece_bytes: int | None = None
+        """Size of the pieces of a member's uploads, if its server takes pieces."""
+        self.proxies: Mapping[str, Proxy] = {}
+        """Proxies of a member, by the URL of its server."""
+        self._write_line: Callable[[Outgoing, str, int, str], None] | None = None
+        self._checks: tuple[aiohttp.ClientMiddlewareType, ...] = ()
+
+    def audit_with(self, write_line: Callable[[Outgoing, str, int, str], None], *, requires_tls: bool) -> None:
+        """Call a function with description, server, size and digest before each try to send. If it raises, do not send.
+
+        ``requires_tls`` repeats the rule of the session, whose middlewares are replaced by those of a request.
+        """
+        self._write_line, self._checks = write_line, (only_https,) if requires_tls else ()
+
+    @property
+    def server_url(self) -> str:
+        """URL of an external client's current server, without a slash at the end."""
+        return self._roots[0]
+
+    def try_next_server(self) -> None:
+        """Use the next server, since the current one does not answer."""
+        self._roots.rotate(-1)
+
+    async def send_json(
+        self,
+        method: str,
+        url: str,
+        body: str,
+        headers: Mapping[str, str] | None = None,
+        *,
+        seconds: float,
+        most: int | None = None,
+        about: Outgoing | None = OTHER,
+    ) -> bytes:
+        """Send JSON, by default with the client's own token, and return the response.
+
+        If its content matters, ``most`` limits its size. ``about`` describes the message for the audit log; ``None``
+        is for registration and polls, which hold nothing of a job or of the data.
+        """
+        headers = {"Content-Type": "application/json", **(self._authority() if headers is None else headers)}
+        async with self._request(method, url, headers, body.encode(), seconds=seconds, about=about) as response:
+            return await (read_answer(response) if most is None else read_bounded(response, most))
+
+    async def _put(
+        self, url: str, headers: Mapping[str, str], body: EncodedUpdate, *, seconds: float, about: Outgoing
+    ) -> None:
+        """Upload a body to the URL in a task, in pieces if it is large and the server takes them."""
+        url = self._url(url)
+        if self.piece_bytes is not None and body.size > self.piece_bytes:
+            sender = PieceSender(body, self.piece_bytes, self._piece_requests(url, headers, body, about))
+            await sender.run(max(seconds, SHORTEST_TRY_SECONDS))
+            return
+        async with self._request("PUT", url, headers, body, seconds=seconds, about=about) as response:
+            await read_answer(response)
+
+    def _piece_requests(
+        self, url: str, headers: Mapping[str, str], body: EncodedUpdate, about: Outgoing
+    ) -> PieceRequests:
+        """Return the steps of an upload in pieces. One line covers a try, as its requests hold only that message."""
+        headers, server = {**headers, LENGTH_HEADER: str(body.size)}, self.server_url
+        short = {name: value for name, value in headers.items() if name != routes.TRAINING_HEADER}
+
+        async def audit() -> None:
+            if self._write_line is not None:
+                line = about.with_body(body.size)
+                await asyncio.to_thread(self._write_line, line, server, body.size, body.digest)
+
+        async def ask() -> PiecesView | None:
+            async with self._request("PUT", url, headers, seconds=SILENCE_SECONDS, about=None) as response:
+                raw = await read_bounded(response)
+            try:
+                return PiecesView.model_validate_json(raw) if response.status == HTTPStatus.ACCEPTED else None
+            except ValidationError as error:
+                raise TransferError(f"{url} does not answer with the state of the upload", retryable=True) from error
+
+        async def send(number: int, piece: EncodedUpdate) -> None:
+            numbered = {**short, PIECE_HEADER: str(number)}
+            async with self._request("PUT", url, numbered, piece, seconds=PIECE_SECONDS, about=None):
+                pass
+
+        return PieceRequests(audit=audit, ask=ask, send=send)
+
+    @asynccontextmanager
+    async def _request(
+        self,
+        method: str,
+        url: str,
+        headers: Mapping[str, str],
+        body: EncodedUpdate | bytes | None = None,
+        *,
+        seconds: float,
+        other_job: ModelOrigin | None = None,
+        about: Outgoing | None = OTHER,
+        expect_bytes: int = EXPECT_BYTES,
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
+        """Send a request and yield its successful response.
+
+        The model of an ``other_job`` is fetched with the TLS of that job, or without if it has none: the request holds
+        nothing of this job, and the digest proves the answer.
+        """
+        proxy = next((proxy for root, proxy in self.proxies.items() if url.startswith(f"{root}/")), None)
+        try:
+            target = verified(url) if other_job is None else {**verified(url, other_job.authority), "middlewares": ()}
+            if body is not None and about is not None:
+                target |= self._audited(about, body)
+            async with asyncio.timeout(max(seconds, SHORTEST_TRY_SECONDS)) as limit:
+                async with self._session.request(
+                    method,
+                    **target,
+                    data=payload_of(body, limit) if isinstance(body, EncodedUpdate) else body,
+                    headers={**headers, SITE_HEADER: self.site_pass} if self.site_pass else headers,
+                    expect100=isinstance(body, EncodedUpdate) and body.size > expect_bytes,
+                    timeout=aiohttp.ClientTimeout(
+                        sock_connect=CONNECT_SECONDS,
+                        sock_read=None if isinstance(body, EncodedUpdate) else SILENCE_SECONDS,
+                    ),
+                    allow_redirects=False,
+                    proxy=proxy.url if proxy else None,
+                    proxy_headers=proxy.headers if proxy else None,
+                ) as response:
+                    if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
+                        raise await refusal_of(response)
+                    yield response
+        except TlsError as error:
+            raise TransferError(str(error), retryable=False) from error
+        except (aiohttp.ClientError, OSError, TimeoutError) as error:
+            way = f" through the proxy {proxy.url}" if proxy else ""
+            message = f"{url}{way}: {type(error).__name__}: {error}".rstrip(": ")
+            raise TransferError(message + self._hint(error, url, proxy), retryable=True) from error
+
+    def _audited(self, about: Outgoing, body: EncodedUpdate | bytes) -> dict[str, object]:
+        """Return the options of a request that write its line. A middleware also sees aiohttp's own second try."""
+        if (write_line := self._write_line) is None:
+            return {}
+        if isinstance(body, EncodedUpdate):
+            about = about.with_body(body.size)
+        server, sent = self.server_url, encoded_bytes(memoryview(body)) if isinstance(body, bytes) else body
+
+        async def write(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+            await asyncio.to_thread(write_line, about, server, sent.size, sent.digest)
+            return await send(request)
+
+        return {"middlewares": (*self._checks, write)}
+
+    def _hint(self, error: Exception, url: str, proxy: Proxy | None) -> str:
+        is_unknown = re.search("issuer|self.signed", str(error)) is not None
+        if isinstance(error, aiohttp.ClientConnectorCertificateError) and self._roots:
+            if remedy := remedy_for_dates(error.certificate_error, utc_now()):
+                return f"; {remedy}"
+            if is_unknown:
+                return "; if another authority signed the certificate, name its file with --server-ca"
+        if isinstance(error, aiohttp.ServerDisconnectedError) and url.startswith("http://"):
+            return "; perhaps the server needs https://"
+        if getattr(error, "status", None) == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+            return "; check user and password in HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT"
+        return "; check HTTPS_PROXY, or add the server to NO_PROXY to connect directly" if proxy else ""
+
+    def _authority(self) -> dict[str, str]:
+        return {routes.TOKEN_HEADER: self.token} if self.token else {}
+
+    def _url(self, url: str) -> str:
+        if not self._roots:
+            return url
+        parts = urlsplit(url)
+        return f"{self.server_url}{parts.path}{f'?{parts.query}' if parts.query else ''}"

@@ -1,0 +1,67 @@
+"""Download a model, in several requests if connections break."""
+
+import re
+from http import HTTPStatus
+
+import aiohttp
+import numpy as np
+
+from fedjob_client._tasks.transfer.responses import TransferError
+from fedjob_protocol._codes.errors import ErrorCode
+from fedjob_protocol._messages.client_api import ModelOrigin
+from fedjob_protocol._numerics.tensors import Digest
+from fedjob_protocol._runtime.heap import make_room
+
+
+class Download:
+    """The file of a model with at most so many bytes, as far as it has arrived."""
+
+    def __init__(self, model: ModelOrigin, most: int) -> None:
+        self.model, self._most = model, most
+        self._data, self._received, self._hasher = memoryview(b""), 0, Digest()
+        self._tag = ""
+
+    @property
+    def kept_bytes(self) -> int:
+        """Bytes that the next request need not fetch. Only a strong ETag proves that the rest is of the same file."""
+        return self._received if re.fullmatch('"[!#-~]+"', self._tag) and self._received < len(self._data) else 0
+
+    def headers(self) -> dict[str, str]:
+        """Return the headers that ask for the rest."""
+        return {"Range": f"bytes={self.kept_bytes}-", "If-Range": self._tag} if self.kept_bytes else {}
+
+    async def read(self, response: aiohttp.ClientResponse) -> tuple[memoryview, str]:
+        """Read the file or its rest; return the file and its digest."""
+        url, declared = self.model.model_url, response.headers.get("Content-Length", "").strip()
+        if not re.fullmatch("[0-9]{1,20}", declared):
+            raise TransferError(f"{url} answers without a valid Content-Length", retryable=False)
+        if response.status != HTTPStatus.PARTIAL_CONTENT:
+            self._begin(int(declared), response.headers.get("ETag", ""))
+        elif not self._is_rest(response, int(declared)):
+            self._tag = ""
+            raise TransferError(f"{url} answers with another part than the requested one", retryable=True)
+        async for chunk in response.content.iter_any():  # never more than the length
+            self._data[self._received : self._received + len(chunk)] = chunk
+            self._received += len(chunk)
+            self._hasher.update(chunk)
+        if self._received != len(self._data):
+            raise TransferError(f"{url} ended after {self._received} of {len(self._data)} bytes", retryable=True)
+        return self._data, self._hasher.digest()
+
+    def _is_rest(self, response: aiohttp.ClientResponse, length: int) -> bool:
+        start, total = self._received, len(self._data)
+        found = (response.headers.get("Content-Range"), response.headers.get("ETag"), length)
+        return found == (f"bytes {start}-{total - 1}/{total}", self._tag, total - start)
+
+    def _begin(self, length: int, tag: str) -> None:
+        has = f"{self.model.model_url} has {length} bytes"
+        if length > self._most:
+            raise TransferError(f"{has}, the limit is {self._most}", retryable=False, code=ErrorCode.TOO_LARGE)
+        make_room(length)
+        try:
+            self._data = np.empty(length, dtype=np.uint8).data  # only written pages use memory
+        except MemoryError:
+            raise TransferError(
+                f"{has}, more than fit into memory", retryable=False, code=ErrorCode.TOO_LARGE
+            ) from None
+        self._received, self._hasher, self._tag = 0, Digest(), tag

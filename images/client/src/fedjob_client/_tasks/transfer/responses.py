@@ -1,0 +1,66 @@
+"""Read the responses of the aggregator, each within a limit of its size."""
+
+import asyncio
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Final
+
+import aiohttp
+from pydantic import ValidationError
+
+from fedjob_protocol._codes.errors import ErrorCode, FedJobError, ProblemDetails
+
+MAX_ANSWER_BYTES: Final = 64 << 10
+"""Largest part of a response that is read, except for models."""
+TAIL_SECONDS: Final = 1.0
+"""Time limit for the body of a successful response. It is read mainly to reuse the connection."""
+
+RETRYABLE_STATUS: Final = frozenset({HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS})
+
+
+class TransferError(FedJobError):
+    """A transfer failed, or was refused with an error code. If ``retryable``, the same transfer may succeed later."""
+
+    def __init__(self, message: str, *, retryable: bool, code: str | None = None) -> None:
+        super().__init__(message)
+        self.message = message
+        self.retryable = retryable
+        self.code = code
+
+
+async def read_answer(response: aiohttp.ClientResponse) -> bytes:
+    """Return the body of a successful response, or nothing if it does not arrive in time."""
+    with suppress(aiohttp.ClientError, OSError, TimeoutError):  # then the connection is not reused
+        async with asyncio.timeout(TAIL_SECONDS):
+            return await read_bounded(response)
+    return b""
+
+
+async def read_bounded(response: aiohttp.ClientResponse, most: int = MAX_ANSWER_BYTES) -> bytes:
+    """Return the start of a body."""
+    body = bytearray()
+    async for chunk in response.content.iter_any():
+        body += chunk
+        if len(body) >= most:
+            break
+    return bytes(body)
+
+
+async def refusal_of(response: aiohttp.ClientResponse) -> TransferError:
+    """Convert an error response to an exception."""
+    raw = await read_bounded(response)
+    status = response.status
+    by_status = status in RETRYABLE_STATUS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    try:
+        problem = ProblemDetails.model_validate_json(raw)
+    except ValidationError:
+        message = f"{response.method} {response.url} answers with status {status}"
+        size = response.request_info.headers.get("Content-Length")
+        if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and size:
+            message += f": a request of {size} bytes is too large for a proxy"
+        return TransferError(message, retryable=by_status)
+    try:
+        retryable = ErrorCode(problem.code).retryable
+    except ValueError:  # an unknown code
+        retryable = by_status
+    return TransferError(problem.detail, retryable=retryable, code=problem.code)

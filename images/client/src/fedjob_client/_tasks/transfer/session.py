@@ -1,0 +1,106 @@
+"""The HTTP session of a process, and the parts of aiohttp that it adapts for large uploads."""
+
+import asyncio
+import ssl
+from typing import Final
+
+import aiohttp
+from aiohttp.abc import AbstractStreamWriter
+from aiohttp.payload import Payload
+from typing_extensions import override
+
+from fedjob_client._policy.authority import server_context
+from fedjob_client._training.encoding import EncodedUpdate
+from fedjob_protocol._codes import routes
+from fedjob_protocol._messages.chunked_upload import MAX_IN_FLIGHT
+from fedjob_protocol._privacy.tls import PodTls, require_https, trusting
+
+ANSWER_SECONDS: Final = 300.0
+"""Time limit for the response to an update, from its last byte on: the aggregator verifies and folds it."""
+EXPECT_SECONDS: Final = 1.0
+"""Time to wait for ``100 Continue``. Then the update is sent anyway: some servers do not support it."""
+ONE_PIECE_BYTES: Final = 64 << 10
+"""Smaller updates are sent in one piece with their headers."""
+
+
+def open_session(
+    token: str | None, authority: str | None = None, *, tls: PodTls | None = None, has_https: bool = False
+) -> aiohttp.ClientSession:
+    """Open the HTTP session of a process, inside its event loop.
+
+    Args:
+        token: Token that is sent with every request, if any.
+        authority: PEM file with the authority that signed the servers' certificates; ``None``: those of the system.
+        tls: Credentials of a pod. Then only its job's authority counts, and requests without TLS are refused.
+        has_https: True if a member's server has TLS. Other processes are spared reading the system's authorities.
+    """
+    context: ssl.SSLContext | bool = True
+    if tls is not None:
+        context = trusting(tls.authority)
+    elif authority is not None or has_https:
+        context = server_context(authority)
+    headers = {routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION)}
+    if token:
+        headers[routes.TOKEN_HEADER] = token
+    return aiohttp.ClientSession(
+        headers=headers,
+        auto_decompress=False,
+        cookie_jar=aiohttp.DummyCookieJar(),
+        connector=aiohttp.TCPConnector(limit=8 + MAX_IN_FLIGHT, ssl=context),
+        request_class=PatientRequest,
+        middlewares=() if tls is None else (only_https,),
+    )
+
+
+async def only_https(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """Refuse a request without TLS."""
+    require_https(str(request.url))
+    return await send(request)
+
+
+class PatientRequest(aiohttp.ClientRequest):
+    """A request that waits for ``100 Continue`` for a limited time (RFC 9110, section 10.1.1)."""
+
+    @override
+    def update_expect_continue(self, expect: bool = False) -> None:
+        super().update_expect_continue(expect)
+        if self._continue is not None:
+            self.loop.call_later(EXPECT_SECONDS, _go_on, self._continue)
+
+
+def _go_on(permission: asyncio.Future[bool]) -> None:
+    if not permission.done():
+        permission.set_result(True)
+
+
+class UpdatePayload(Payload):
+    """A request body that is sent block by block without copies, and can be sent again.
+
+    Once it is sent, the time limit of the request becomes that of the response.
+    """
+
+    _autoclose = True
+
+    def __init__(self, body: EncodedUpdate, limit: asyncio.Timeout) -> None:
+        super().__init__(body.blocks, content_type=routes.SAFETENSORS_MEDIA_TYPE)
+        self._size = body.size
+        self._limit = limit
+
+    @override
+    def decode(self, encoding: str = "utf-8", errors: str = "strict") -> str:
+        raise TypeError("an update is not text")
+
+    @override
+    async def write(self, writer: AbstractStreamWriter) -> None:
+        writer.send_headers()  # or aiohttp copies the first block, to send it with them
+        for block in self._value:
+            await writer.write(block)
+        end = asyncio.get_running_loop().time() + ANSWER_SECONDS
+        when = self._limit.when()
+        if when is not None and when > end:
+            self._limit.reschedule(end)
+
+
+def payload_of(body: EncodedUpdate, limit: asyncio.Timeout) -> UpdatePayload | bytes:
+    """Return the body of an upload."""
+    return UpdatePayload(body, limit) if body.size > ONE_PIECE_BYTES else b"".join(body.blocks)

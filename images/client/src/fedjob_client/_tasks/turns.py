@@ -1,0 +1,120 @@
+"""Give the clients of a process their turns in one thread, and know whose turn it is if it hangs or is killed."""
+
+import os
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Protocol, TypeVar
+
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client._tasks.trainer_thread import Worker
+from fedjob_protocol._messages.host_api import BUSY_WITH
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol.aggregator_api import MAX_TRACEBACK
+
+Result = TypeVar("Result")
+
+
+class Trainers(Protocol):
+    """The trainers of a process: that of its one client, or those of a host."""
+
+    @property
+    def indices(self) -> range:
+        """The clients."""
+
+    def call(
+        self,
+        index: int,
+        function: Callable[[Loaded], Result],
+        *,
+        step: tuple[int, int] | None = None,
+        columns: tuple[str, ...] | None = None,
+        preparation: Preparation | None = None,
+    ) -> Result:
+        """Call a function with one client's job."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Turn:
+    """A running call of a client's trainer."""
+
+    client: int
+    what: str
+    began: float
+    """Monotonic seconds."""
+    thread: int
+
+    def stack(self) -> str:
+        """Return where the call is now."""
+        frame = sys._current_frames().get(self.thread)  # noqa: SLF001 - documented for this purpose
+        return "".join(traceback.format_stack(frame))[-MAX_TRACEBACK:] if frame else ""
+
+
+class Turns:
+    """Calls the trainers of some clients, one at a time. ``termination_log`` names the client meanwhile."""
+
+    def __init__(
+        self,
+        clients: Trainers,
+        termination_log: str | None,
+        *,
+        hides_details: bool = False,
+        worker: Worker | None = None,
+    ) -> None:
+        self.clients = clients
+        self.current: Turn | None = None
+        self.worker = worker or Worker(hides_details=hides_details)
+        self._log: int | None = None
+        if termination_log:
+            with suppress(OSError):  # then only the client's name is missing from a message
+                self._log = os.open(termination_log, os.O_WRONLY | os.O_CREAT, 0o644)
+
+    async def call(
+        self,
+        client: int,
+        what: str,
+        function: Callable[[Loaded], Result],
+        *,
+        step: tuple[int, int] | None = None,
+        columns: tuple[str, ...] | None = None,
+        preparation: Preparation | None = None,
+    ) -> Result | TrainerFailed:
+        """Return the result of `Trainers.call`, or how it failed; ``what`` names it in messages."""
+        call = partial(self.clients.call, client, function, step=step, columns=columns, preparation=preparation)
+        return await self.worker.run(partial(self.take, client, what, call))
+
+    def take(self, client: int, what: str, call: Callable[[], Result]) -> Result | TrainerFailed:
+        """In the worker's thread: return the result of some work for a client, or how it failed."""
+        title = f"client {client}: {what}" if self.clients.indices[1:] else what
+        return self.worker.guarded(partial(self.watched, client, what, call), title)
+
+    def close(self) -> None:
+        """Refuse all waiting calls."""
+        self.worker.stop_waiting()
+
+    def watched(self, client: int, what: str, call: Callable[[], Result]) -> Result:
+        """In the worker's thread: do some work that counts as a client's if it hangs or is killed."""
+        self.current = Turn(client=client, what=what, began=time.monotonic(), thread=threading.get_ident())
+        self._note(f"{BUSY_WITH}{client}")
+        try:
+            return call()
+        finally:
+            self.current = None
+            self._note("")
+
+    def _note(self, text: str) -> None:
+        """Overwrite the termination log; truncating it would take a commit of the file system's journal."""
+        if self._log is not None:
+            with suppress(OSError):
+                data = text.ljust(len(BUSY_WITH) + 8).encode()
+                if hasattr(os, "pwrite"):
+                    os.pwrite(self._log, data, 0)
+                else:
+                    os.lseek(self._log, 0, os.SEEK_SET)
+                    os.write(self._log, data)

@@ -1,0 +1,262 @@
+"""Run a round with ``training.vectorize``: the clients of a process train in groups.
+
+Each client has its usual turn, in which it leaves a lane instead of an update. After one training of the lanes, each
+gets the update that the deliveries know, so nothing after that depends on the groups.
+"""
+
+import logging
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Final, NoReturn, TypeAlias
+
+from typing_extensions import override
+
+from fedjob_client._baseline.training import train_alone
+from fedjob_client._differential.clients import clipped, zero_update
+from fedjob_client._differential.support import check_settings
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._policy.admission import check_epochs, check_steps
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._tables.trainer import prepare
+from fedjob_client._tasks.completion import completion
+from fedjob_client._tasks.lanes import Lane, group_of, lane_of, train_lanes
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.training_checks import check_job, try_group
+from fedjob_client._tasks.turns import Turns
+from fedjob_client._tasks.work import Work
+from fedjob_client._training.encoding import EncodedUpdate
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.quantization import narrow_tensors
+from fedjob_client._training.stacked import CheckedStack
+from fedjob_client._training.training import TrainingProgress, hardware, train, trainer_backend
+from fedjob_client._vectorize.interface import Group, StackedUpdates
+from fedjob_client.errors import Cancelled, GpuFailedError, NonFiniteError
+from fedjob_client.randomness import privacy_source
+from fedjob_client.trainer import Params, TrainConfig
+from fedjob_protocol._messages.client_api import TrainTask
+from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol.aggregator_api import TrainingReport
+
+MAX_LANE_BYTES: Final = 256 << 20
+"""A group trains as soon as its lanes hold this much."""
+
+Outcome: TypeAlias = tuple[Any, str | None] | TrainerFailed
+
+_log = logging.getLogger(__name__)
+
+
+def trains_together(task: StepTask) -> bool:
+    """Return whether a step is a round with the setting."""
+    return task.round > 0 and task.destination is not None and bool(task.config and task.config.vectorize)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Waiting:
+    """A client between its turn and the training of its group."""
+
+    client: int
+    group: Group
+    lane: Lane
+    check: Callable[[StackedUpdates, float], CheckedStack]
+    finish: Callable[[CheckedStack, int], EncodedUpdate]
+
+
+class _Paused(BaseException):
+    """Leaves an algorithm's `contribute` where it trains. Being pure, it is called again once the result is there."""
+
+
+class GroupWork(Work):
+    """Gives a client its turn. The result is `Waiting`, or an update if there is nothing to train."""
+
+    def __init__(
+        self, task: StepTask, site: SitePolicy, recorder: MetricsRecorder, observe: Callable[[Loaded], None]
+    ) -> None:
+        super().__init__(site, recorder)
+        self.title, self.step, self.needs_state = f"round {task.round}: training", (task.round, 0), True
+        self._observe = observe
+        self._groups: dict[object, Group] = {}
+
+    @override
+    def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Waiting | EncodedUpdate:
+        assert task.config is not None
+        assert model is not None
+        config = job.config
+        check_job(config)
+        check_epochs(self._site, task.config.epochs, config)
+        if job.context.is_member:
+            check_steps(self._site, task.config.local_steps, config)
+        settings = task.config.model_copy(update={"seed": task.seeds[config.index]})
+        own = None
+        if config.baseline or config.traits.has_site_code:
+            own = TrainTask(**task.about_model(), config=settings, destination=task.destination)
+        if noise := config.privacy and config.privacy.differential:
+            check_settings(config, noise.unit)
+        prepare(job.trainer, model.preparation)
+        try_group(job, settings, model.params)
+        narrow = narrow_tensors(job.trainer, model.params, settings, config.traits)
+        client = _Client(job, model, task.round, own, self._leaving)
+        given = TrainConfig(**vars(settings), round=task.round, check_cancelled=self._check_cancelled)
+        _, meaning = job.meaning.observed(job.trainer, lambda: client.begin(job, given, self._group_for))
+        client.complete = completion(job, model, task.round, settings, narrow, meaning)
+        if own and config.baseline and client.answer is None:
+            train_alone(job, model, task.round, own, self._check_cancelled)
+        self._recorder.trainings.labels(backend=client.backend).inc()
+        self._observe(job)
+        return client.result()
+
+    def _group_for(self, job: Loaded, params: Params, config: TrainConfig) -> Group:
+        kind = config.proximal_mu, config.correction is None, trainer_backend(job.trainer)
+        if kind not in self._groups:
+            self._groups[kind] = group_of(job.trainer, params, config)
+        return self._groups[kind]
+
+    def _check_cancelled(self) -> None:
+        self.progress.check_cancelled()
+
+    def _leaving(self, update: EncodedUpdate) -> EncodedUpdate:
+        update = replace(update, report=self._site.shown_report(update.report))
+        self.progress.metrics = update.report.metrics or self.progress.metrics
+        self._recorder.model.values = update.report.metrics
+        self._recorder.training_seconds.observe(update.report.train_seconds or 0.0)
+        return update
+
+
+class _Client:
+    """One client's answer to a round, from its turn to its update. It holds the trainer only for an algorithm."""
+
+    complete: Callable[[EncodedUpdate], EncodedUpdate]
+
+    def __init__(
+        self,
+        job: Loaded,
+        base: LoadedModel,
+        number: int,
+        task: TrainTask | None,
+        leaving: Callable[[EncodedUpdate], EncodedUpdate],
+    ) -> None:
+        self._base, self._number, self._leaving = base, number, leaving
+        self._index, self._noise = job.config.index, job.config.privacy and job.config.privacy.differential
+        self.backend = trainer_backend(job.trainer)
+        self._contribute = None
+        if task is not None and job.config.traits.has_site_code:
+            arguments = job.trainer, base, number, task, TrainingProgress(), job.config, job.context
+            self._contribute = partial(train, *arguments, site_cache=job.site_cache)
+        self.answer: EncodedUpdate | None = None
+        """Set if the algorithm does not train in this round."""
+        self._lane: Lane | None = None
+        self._is_corrected = False
+
+    def begin(
+        self, job: Loaded, config: TrainConfig, group_for: Callable[[Loaded, Params, TrainConfig], Group]
+    ) -> None:
+        """Go as far as the training."""
+        if self._contribute is not None:
+            asked: dict[str, Any] = {}
+
+            def pause(correction: Params | None, proximal_mu: float) -> NoReturn:
+                asked.update(correction=correction, proximal_mu=proximal_mu or config.proximal_mu)
+                raise _Paused
+
+            try:
+                self.answer = self._contribute(train_once=pause)
+            except _Paused:
+                config, self._is_corrected = config.model_copy(update=asked), asked["correction"] is not None
+            else:
+                return
+        self._group = group_for(job, self._base.params, config)
+        self._lane = lane_of(self._group, job.trainer, config)
+
+    def result(self) -> Waiting | EncodedUpdate:
+        """Return the outcome of its turn."""
+        if self.answer is not None:
+            return self._leaving(self.complete(self.answer))
+        if self._lane is not None:
+            return Waiting(
+                client=self._index, group=self._group, lane=self._lane, check=self._check, finish=self._finish
+            )
+        nothing = {name: array[None] for name, array in self._base.params.items()}  # its values are ignored
+        return self._finish(self._check(StackedUpdates(deltas=nothing, examples=[0], epochs=[()]), 0.0), 0)
+
+    def _check(self, stack: StackedUpdates, seconds: float) -> CheckedStack:
+        return CheckedStack(stack, self._base.params, self._number, seconds=seconds, machine=hardware(self.backend))
+
+    def _finish(self, stack: CheckedStack, lane: int) -> EncodedUpdate:
+        try:
+            update = self._update(stack, lane)
+        except NonFiniteError as error:
+            if self._noise is None:
+                raise
+            # A failure would tell the server something about the data.
+            _log.warning("round %d: the update counts as zero: %s", self._number, error)
+            update = zero_update(self._base.params, stack.examples(lane), stack.blank_report())
+        return self._leaving(self.complete(clipped(update, self._noise.clip_norm) if self._noise else update))
+
+    def _update(self, stack: CheckedStack, lane: int) -> EncodedUpdate:
+        report: TrainingReport = stack.report(lane, has_secret_noise=privacy_source() is not None)
+        if self._contribute is None:
+            return stack.encoded(lane, report)
+        training = stack.training(lane, report, is_corrected=self._is_corrected)
+        return self._contribute(train_once=lambda *_: (training, report))
+
+
+def compute_group(
+    turns: Turns,
+    work: Work,
+    task: StepTask,
+    model: LoadedModel | None,
+    clients: Sequence[int],
+    terms: Callable[[], str | None] = lambda: None,
+) -> dict[int, Outcome]:
+    """In the trainers' thread: return the outcomes of as many of the first clients as fill a group."""
+    outcomes, groups, held = dict[int, Outcome](), dict[int, list[tuple[Waiting, str | None]]](), 0
+    preparation = model.preparation if model else None
+    call = partial(turns.clients.call, step=work.step, columns=task.columns, preparation=preparation)
+    for client in clients:
+        if work.progress.is_cancelled:
+            return {}
+        outcome = turns.take(
+            client, work.title, partial(call, client, lambda job: (work.compute(job, task, model), terms()))
+        )
+        if isinstance(outcome, TrainerFailed) or not isinstance(waiting := outcome[0], Waiting):
+            outcomes[client] = outcome
+            if not groups:  # nothing keeps it from being sent
+                break
+            continue
+        (members := groups.setdefault(id(waiting.group), [])).append(outcome)
+        held += getattr(waiting.lane.content, "nbytes", 0)
+        if len(members) >= waiting.group.width or held >= MAX_LANE_BYTES:
+            break
+    for members in groups.values():
+        outcomes.update(_trained(turns, work.title, members))
+    return outcomes
+
+
+def _trained(turns: Turns, title: str, members: Sequence[tuple[Waiting, str | None]]) -> Iterator[tuple[int, Outcome]]:
+    """Yield the outcomes of some lanes. If their training fails, each trains alone, to show whose fault it is."""
+    first, lanes = members[0][0], [waiting.lane for waiting, _ in members]
+
+    def run() -> CheckedStack | None:
+        began = time.perf_counter()
+        try:
+            stack = train_lanes(first.group, lanes)
+        except (Cancelled, GpuFailedError):
+            raise
+        except Exception:
+            if len(lanes) == 1:
+                raise
+            _log.debug("a group failed, so its clients train one by one", exc_info=True)
+            return None
+        return first.check(stack, (time.perf_counter() - began + sum(lane.seconds for lane in lanes)) / len(lanes))
+
+    stack = turns.take(first.client, f"{title}, in a group of {len(lanes)}" if lanes[1:] else title, run)
+    for position, (waiting, terms) in enumerate(members):
+        if stack is None:
+            yield from _trained(turns, title, [(waiting, terms)])
+        elif isinstance(stack, TrainerFailed):
+            yield waiting.client, stack
+        else:
+            update = turns.worker.guarded(partial(waiting.finish, stack, position), f"client {waiting.client}: {title}")
+            yield waiting.client, update if isinstance(update, TrainerFailed) else (update, terms)

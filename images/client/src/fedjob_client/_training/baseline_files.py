@@ -1,0 +1,115 @@
+"""The files of the model that a client trains alone, with ``training.localBaseline``.
+
+They are in the folder ``alone`` of the client's state folder, beside the personal layers and the trainer's state of
+that training. Round r starts from the last file before r, so a repeated round counts once.
+"""
+
+import re
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from fedjob_client._training.personal import Folder
+from fedjob_client.errors import DataError
+from fedjob_client.trainer import Params
+from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._numerics.tensors import decode, encode_chunks
+from fedjob_protocol._storage.durable import write_durably
+
+ALONE: Final = "alone"
+_NAME: Final = re.compile(r"model-(\d+)\.(safetensors|problem)")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LoneModel:
+    """The result of a client's own training, up to some round."""
+
+    params: Params = field(default_factory=dict)
+    """Without the personal layers."""
+    rounds: int = 0
+    """Number of rounds that it was trained in."""
+    problem: str | None = None
+    """The reason why there is no model, in words that may leave the site."""
+
+
+class LoneModels:
+    """The files in one client's state folder. Raises `DataError` if one cannot be read or written.
+
+    Args:
+        state_folder: The client's.
+        job_digest: A file that was written under another one counts as absent; ``None`` accepts all.
+    """
+
+    def __init__(self, state_folder: Path, job_digest: str | None = None) -> None:
+        self.folder, self._job_digest = state_folder / ALONE, job_digest
+
+    def latest(self, before: int | None = None) -> LoneModel | None:
+        """Return the last result, or the last one before a round. Its arrays are read-only."""
+        files = [file for number, file in self._files() if before is None or number < before]
+        if not files:
+            return None
+        try:
+            data = files[-1].read_bytes()
+            if files[-1].suffix == ".problem":
+                digest, _, problem = data.decode().partition("\n")
+                model = LoneModel(problem=problem)
+            else:
+                params, metadata = decode(data)
+                digest, model = metadata.get("job", ""), LoneModel(params=params, rounds=int(metadata["rounds"]))
+        except (OSError, Refusal, KeyError, ValueError) as error:
+            raise DataError(
+                f"cannot read the model trained alone from {files[-1]}: {error}; restore it, or delete its folder"
+            ) from error
+        return model if self._job_digest in (None, digest) else None
+
+    def store(self, number: int, model: LoneModel) -> None:
+        """Store the result of a round, and keep the one before it, so that the round can be repeated."""
+        files, digest = self._files(), self._job_digest or ""
+        previous = [file for other, file in files if other < number][-1:]
+        try:
+            for _, file in files:  # first, to make room
+                if file not in previous:
+                    file.unlink()
+            if model.problem is None:
+                chunks = encode_chunks(model.params, {"rounds": str(model.rounds), "job": digest})
+                write_durably(self.folder / f"model-{number}.safetensors", chunks)
+            else:
+                write_durably(self.folder / f"model-{number}.problem", [f"{digest}\n{model.problem}".encode()])
+        except OSError as error:
+            raise DataError(
+                f"cannot write the model trained alone to {self.folder}: {error}; it needs room for two models, "
+                "on a cluster in spec.clientState.size"
+            ) from error
+
+    def _files(self) -> list[tuple[int, Path]]:
+        matches = ((_NAME.fullmatch(file.name), file) for file in self.folder.glob("model-*"))
+        return sorted((int(match[1]), file) for match, file in matches if match)
+
+
+def read_alone(folder: Path, index: int, last_round: int | None = None) -> Params | None:
+    """Return the last whole model that a client has trained alone, in the form that its trainer takes.
+
+    Args:
+        folder: The job's state folder, which has the folders ``client-INDEX``.
+        index: The client.
+        last_round: Leave out the trainings of later rounds.
+
+    Returns:
+        ``None`` if it has not trained alone.
+
+    Raises:
+        DataError: A file cannot be read, that training has given no model, or only later ones are kept.
+    """
+    models = LoneModels(folder / f"client-{index}")
+    before = None if last_round is None else last_round + 1
+    if (model := models.latest(before)) is None:
+        if models.latest() is not None:
+            found = f"the models in {models.folder} are of a later round than the job's model of round {last_round}"
+            raise DataError(f"{found}; a client keeps only those of its last two trainings, so use the final model")
+        return None
+    if model.problem is not None:
+        raise DataError(f"client {index} has no model of its own: {model.problem}")
+    layers = Folder(models.folder)
+    rounds = [number for number in layers if before is None or number < before]
+    whole = model.params | (layers[max(rounds)] if rounds else {})
+    return {name: array.copy() for name, array in whole.items()}

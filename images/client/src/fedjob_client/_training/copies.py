@@ -1,0 +1,43 @@
+"""Copy a model's arrays on their way to and from a trainer only if the trainer could tell the difference."""
+
+import sys
+import weakref
+from typing import Final, Literal
+
+import numpy as np
+
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.personal import Personal
+from fedjob_client.trainer import Params, Trainer
+
+SMALL_ELEMENTS: Final = 1 << 16
+"""Arrays up to this size are simply copied."""
+
+
+def lent(trainer: Trainer, params: Params, method: Literal["train", "evaluate"]) -> Params:
+    """Return the argument of a trainer's method: a copy, unless the method is one of ours that only reads it."""
+    inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
+    inner = inner.inner if isinstance(inner, Personal) else inner
+    # Of the class: a user's wrapper may forward attributes to a TorchTrainer, and still change the arrays.
+    only_reads = getattr(type(inner), "_fedjob_only_reads_params", None)
+    if only_reads is not None and only_reads(inner, method):
+        return dict(params)
+    return {name: np.array(array) for name, array in params.items()}
+
+
+def is_unshared(arrays: Params, name: str) -> bool:
+    """Return whether a large array's memory can be reached only through this dict, so that it may be overwritten.
+
+    NumPy reuses temporary arrays by the same test. Every view, and every tensor on the memory, refers to its owner.
+    """
+    if arrays[name].size <= SMALL_ELEMENTS or not (arrays[name].flags.owndata and arrays[name].flags.writeable):
+        return False
+    alone = {name: np.empty(0)}  # the count itself differs between versions of Python
+    return sys.getrefcount(arrays[name]) == sys.getrefcount(alone[name]) and not weakref.getweakrefcount(arrays[name])
+
+
+def make_own(arrays: Params) -> None:
+    """Replace the arrays that a trainer may still change with copies, one by one."""
+    for name in arrays:
+        if not is_unshared(arrays, name):
+            arrays[name] = np.array(arrays[name])

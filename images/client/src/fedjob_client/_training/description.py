@@ -1,0 +1,45 @@
+"""Describe the initial model of any trainer: its statistics, and the tensors that may be undeclared variances."""
+
+from collections import Counter
+from fnmatch import fnmatchcase
+from typing import Any
+
+from fedjob_client.errors import TrainerError
+from fedjob_client.trainer import Params, Trainer
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._numerics.tensor_description import MAX_POSSIBLE_VARIANCES, ModelDescription, statistics_among
+
+
+def described(trainer: Trainer, params: Params) -> ModelDescription | None:
+    """Return the description, if there is anything to tell; raise `TrainerError` for a wrong ``statistic_tensors``."""
+    own: ModelDescription | None = getattr(trainer, "describe_tensors", lambda: None)()
+    statistics, variances = statistics_among(params, own), []
+    if (patterns := getattr(trainer, "statistic_tensors", None)) is not None:
+        statistics |= _declared(patterns, params)
+    elif not (
+        variances := _possible_variances(params, statistics.union(getattr(trainer, "_fedjob_learned_tensors", ())))
+    ):
+        return own
+    fields = {"statistics": tuple(sorted(statistics)), "possible_variances": tuple(variances) or None}
+    return (own or ModelDescription()).model_copy(update=fields)
+
+
+def _declared(patterns: Any, params: Params) -> set[str]:
+    if not isinstance(patterns, list | tuple | set | frozenset) or not all(isinstance(at, str) for at in patterns):
+        raise TrainerError(f"statistic_tensors is {patterns!r}; write a list of tensor names or patterns, as strings")
+    names: set[str] = set()
+    for pattern in patterns:
+        if not (matches := [name for name in params if name == pattern or fnmatchcase(name, pattern)]):
+            raise TrainerError(
+                f"statistic_tensors: {pattern!r} matches none of the shared tensors {shortened(list(params), 10)}"
+            )
+        names.update(matches)
+    return names
+
+
+def _possible_variances(params: Params, known: frozenset[str]) -> list[str]:
+    """Return the vectors without a negative value that have a partner of their shape, as a variance has its mean."""
+    shapes = Counter(array.shape for array in params.values())
+    vectors = ((name, array) for name, array in params.items() if array.squeeze().ndim <= 1 and name not in known)
+    names = [name for name, array in vectors if shapes[array.shape] > 1 and array.any() and array.min() >= 0]
+    return names[:MAX_POSSIBLE_VARIANCES]

@@ -1,0 +1,70 @@
+"""Add an update to exact sums at a host or a party, with the aggregator's own arithmetic."""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+import numpy as np
+
+from fedjob_client._training.encoding import EncodedUpdate, schema_of, weighted_values
+from fedjob_protocol._numerics.accumulator import BLOCK_ELEMENTS, Accumulator, NumpyKernels, Sums, Values, largest_value
+from fedjob_protocol._numerics.clipping import PIECE_ELEMENTS, clipping, fold_scaled
+from fedjob_protocol._numerics.fixed_point import factor as scale
+from fedjob_protocol._numerics.tensors import DType
+from fedjob_protocol.aggregator_api import SumRule
+
+MAX_STACKED: Final = PIECE_ELEMENTS
+"""Values of an update that is folded together with others. Its norm is then the sum of one piece."""
+
+
+def largest_of(update: EncodedUpdate) -> float:
+    """Return the largest absolute value; infinity if one is not finite."""
+    return max((largest_value(NumpyKernels(), values) for _, values in weighted_values(update)), default=0.0)
+
+
+def clipping_of(update: EncodedUpdate, rule: SumRule) -> tuple[float, float | None]:
+    """Return the factor that scales an update to the rule's norm, and its norm if it is above that."""
+    if rule.clip_norm is None:
+        return 1.0, None
+    return clipping((values for _, values in weighted_values(update)), rule.clip_norm)
+
+
+def fold_update(accumulator: Accumulator, update: EncodedUpdate, rule: SumRule, factor: float) -> None:
+    """Add an update, scaled by the factor of `clipping_of`."""
+    fold = partial(accumulator.fold, NumpyKernels(), scale_bits=rule.scale_bits, weight=rule.weight(update.examples))
+    for begin, values in weighted_values(update):
+        if factor < 1.0:
+            fold_scaled(fold, begin, values, factor)
+        else:
+            fold(begin, values)
+
+
+def stacked(updates: Sequence[EncodedUpdate]) -> Values | None:
+    """Return the values of some updates as rows; ``None`` unless they are small and have the same weighted tensors."""
+    schema = schema_of(first := updates[0])
+    if not 0 < schema.elements <= MAX_STACKED or any(spec.dtype is not DType.F32 for spec in schema.tensors):
+        return None
+    head = bytes(first.blocks[0])
+    if any(bytes(update.blocks[0]) != head for update in updates):
+        return None
+    return np.array([next(weighted_values(update))[1] for update in updates])
+
+
+def clip_rows(rows: Values, rule: SumRule) -> list[float | None]:
+    """Scale finite rows in place as `fold_update` would, and return the norms that were above the rule's."""
+    if (limit := rule.clip_norm) is None:
+        return [None] * len(rows)
+    norms = np.sqrt(np.square(rows, dtype=np.float64).sum(axis=1))
+    above = norms > limit
+    rows[above] = rows[above] * (limit / norms[above, None])
+    return [norm if norm > limit else None for norm in norms.tolist()]
+
+
+def sum_of_rows(rows: Values, weights: Sequence[int], rule: SumRule) -> Sums:
+    """Return the integers that `fold_update` would add for all rows, which have to fit into the sums."""
+    total, factors = np.zeros(rows.shape[1], np.int64), np.array(weights, np.int64)
+    count = max(BLOCK_ELEMENTS // rows.shape[1], 1)
+    for at in range(0, len(rows), count):
+        scaled = rows[at : at + count] * np.float64(scale(rule.scale_bits))
+        total += np.einsum("i,ij->j", factors[at : at + count], np.rint(scaled, out=scaled).astype(np.int64))
+    return total

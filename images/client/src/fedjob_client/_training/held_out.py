@@ -1,0 +1,21 @@
+"""Find the weight of a client's metrics."""
+
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.personal import Personal
+from fedjob_client.data.dataset import Dataset
+from fedjob_client.trainer import Trainer
+
+
+def held_out_examples(trainer: Trainer) -> int | None:
+    """Return the number of examples in the last evaluation; ``None`` if it cannot be known.
+
+    Without ``num_test_examples``, it is that of the test loader or of the one data set that the trainer has read.
+    """
+    for name in ("num_test_examples", "_fedjob_test_loader_examples"):
+        if (count := getattr(trainer, name, None)) is not None:
+            return int(count)
+    inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
+    inner = inner.inner if isinstance(inner, Personal) else inner
+    splits = (value.loaded_test for value in getattr(inner, "__dict__", {}).values() if isinstance(value, Dataset))
+    counts = {len(split) for split in splits if split is not None}
+    return counts.pop() if len(counts) == 1 else None

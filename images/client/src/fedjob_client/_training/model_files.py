@@ -1,0 +1,74 @@
+"""Decode a model, from a download or from a file."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from fedjob_client._datasets.downloads import local_copy
+from fedjob_client._training.saved_models import decode_saved
+from fedjob_client.errors import DataError
+from fedjob_client.trainer import Params
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._numerics.tensors import Block, decode, sha256_of
+from fedjob_protocol._tables.preparation import PREPARATION_KEY, Preparation, preparation_of
+from fedjob_protocol.aggregator_api import ROUND_KEY
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LoadedModel:
+    """A model in memory. Its arrays are read-only."""
+
+    digest: str
+    round: int | None
+    """The round that committed it, if known."""
+    params: Params
+    preparation: Preparation | None = None
+    metadata: Mapping[str, str] = field(default_factory=dict)
+    arrays: Params | None = None
+    """Those of the algorithm's state, once they are fetched."""
+
+
+def read_model_file(path: str, digest: str | None) -> LoadedModel:
+    """Read a checkpoint.
+
+    Args:
+        path: The file, or the URL of an object.
+        digest: Its SHA-256, if known.
+
+    Raises:
+        DataError: It cannot be read, is not a model or has another digest.
+    """
+    try:
+        data = Path(local_copy(path)).read_bytes()
+    except OSError as error:
+        raise DataError(f"modelFile {path}: {error.strerror or error}") from error
+    seen = sha256_of(data)
+    if digest is not None and seen != digest:
+        raise DataError(f"modelFile {path}: has the digest {seen}, expected {digest}")
+    try:
+        return decoded(data, seen, None, is_checkpoint=digest is not None)
+    except Refusal as refusal:
+        raise DataError(f"modelFile {path}: {refusal.detail}") from refusal
+
+
+def decoded(data: Block, digest: str, round_number: int | None, *, is_checkpoint: bool) -> LoadedModel:
+    """Return the model in the bytes of a checkpoint."""
+    try:
+        params, metadata = decode(data)
+    except Refusal as refusal:
+        if bytes(data[:4]) == b"PK\x03\x04":
+            detail = "a zip file, as of torch.save or numpy.savez; write it with safetensors.torch.save_model instead"
+            raise Refusal(refusal.code, f"it is {detail}") from None
+        if is_checkpoint or refusal.code is not ErrorCode.WRONG_DTYPE:
+            raise
+        params, metadata = decode_saved(data), {}
+    number = metadata.get(ROUND_KEY, "")
+    if round_number is None and number.isascii() and number.isdigit() and len(number) <= 9:
+        round_number = int(number)
+    try:
+        preparation = preparation_of(metadata)
+    except ValueError:
+        raise Refusal(ErrorCode.MALFORMED_WEIGHTS, f"the metadata {PREPARATION_KEY} are not valid") from None
+    return LoadedModel(
+        digest=digest, round=round_number, params=dict(params), preparation=preparation, metadata=metadata
+    )

@@ -1,0 +1,89 @@
+"""Put a client's own model together from a checkpoint and its state folder. No code of the job runs."""
+
+from collections.abc import Iterator, Sequence
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from fedjob_client._training.baseline_files import read_alone
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.personal import Folder
+from fedjob_client.errors import DataError, ModelError
+from fedjob_client.trainer import Params
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._numerics.tensors import encode_chunks
+from fedjob_protocol._storage.own_model import OwnModel
+from fedjob_protocol._tables.preparation import PREPARATION_KEY
+from fedjob_protocol.aggregator_api import ROUND_KEY
+
+
+def own_model_file(
+    own: OwnModel, shared: LoadedModel, exclude: Sequence[str], state: Path, *, trained_round: int | None = None
+) -> Iterator[memoryview]:
+    """Return the blocks of a file with all tensors, which a model server reads like a checkpoint.
+
+    Args:
+        own: The wanted model.
+        shared: The job's model. The client's tensors are those that it had after the same round.
+        exclude: The job's ``model.exclude``.
+        state: The job's state folder, which has the folders ``client-INDEX``.
+        trained_round: The last round up to that one in which the client has trained, if it is known.
+
+    Raises:
+        ClientError: The folder has no such model, or one of another job.
+    """
+    if shared.round is None:
+        raise ModelError("the job's model does not name its round; use the checkpoint as the job has written it")
+    folder = state / f"client-{own.index}"
+    if own.is_alone:
+        params = read_alone(state, own.index, shared.round)
+        if params is None:
+            cause = "it needs a job with training.localBaseline, and a state folder that has lasted"
+            raise DataError(f"{folder} has no {own.title}; {cause}")
+    else:
+        layers = _layers(own, folder, shared.round, trained_round)
+        if both := sorted(layers.keys() & shared.params.keys()):
+            raise _foreign(folder, f"it has {shortened(both, 3)}, which this job shares")
+        params = shared.params | layers
+    _check_fit(params, shared.params, exclude, folder)
+    inherited = {key: shared.metadata[key] for key in (ROUND_KEY, PREPARATION_KEY) if key in shared.metadata}
+    return encode_chunks(params, inherited | own.metadata)
+
+
+def _layers(own: OwnModel, folder: Path, number: int, trained_round: int | None) -> Params:
+    """Return the personal layers after a round. The folder has those of the client's last two trainings."""
+    store = Folder(folder)
+    rounds = sorted(store)
+    if not rounds:
+        cause = f"{own.client} has trained in round {trained_round}, so its state is lost; restore the folder"
+        raise DataError(
+            f"{folder} has no personal layers: "
+            + (cause if trained_round else f"{own.client} has not trained, or its state is lost")
+        )
+    if rounds[0] > number:
+        raise DataError(
+            f"the personal layers in {folder} are of round {rounds[-1]}, later than the model of round {number}; a "
+            "client keeps only those of its last two trainings, so use the final model"
+        )
+    found = max(each for each in rounds if each <= number)
+    if found < (trained_round or 0):
+        raise DataError(
+            f"the personal layers in {folder} are of round {found}, but {own.client} has trained in round "
+            f"{trained_round}; use its current state folder"
+        )
+    try:
+        return store[found]
+    except DataError as error:  # whose remedy is for a job that goes on
+        raise DataError(f"the personal layers in {folder} cannot be read: {error.__cause__}; restore them") from error
+
+
+def _check_fit(params: Params, shared: Params, exclude: Sequence[str], folder: Path) -> None:
+    others = params.keys() - shared.keys()
+    unfit = [name for name, array in shared.items() if name not in params or params[name].shape != array.shape]
+    unfit += sorted(name for name in others if not any(fnmatchcase(name, pattern) for pattern in exclude))
+    unfit += [pattern for pattern in exclude if not any(fnmatchcase(name, pattern) for name in others)]
+    if unfit:
+        raise _foreign(folder, f"it differs from this job's model in {shortened(unfit, 3)}")
+
+
+def _foreign(folder: Path, found: str) -> DataError:
+    return DataError(f"{folder} has the state of another job: {found}; use the folder that this job has written")

@@ -1,0 +1,189 @@
+"""Layers that stay at the client, named by ``model.exclude``.
+
+The job's model consists of the other tensors. Each client trains its own values of the excluded ones (Arivazhagan et
+al. 2019, "Federated Learning with Personalization Layers", arXiv:1912.00818, Algorithm 1), starting from the trainer's
+initial model for the job's seed. Round r starts from the values after the client's last training before r, so a
+training that is repeated after a crash gives the same bits.
+"""
+
+import os
+import shutil
+from collections.abc import Iterator, MutableMapping, Sequence
+from dataclasses import replace
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Any, Final, TypeAlias, cast
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_client._keras_names import numbered_anew
+from fedjob_client.errors import DataError, TrainerError
+from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
+from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._numerics.tensors import decode, encode
+from fedjob_protocol._runtime.system import retry_while_busy
+
+SUFFIX: Final = ".safetensors"
+KEPT_JOBS: Final = 3
+
+Store: TypeAlias = MutableMapping[int, Params]
+"""A client's values of the excluded tensors, by round. A dict keeps them in memory, a `Folder` on disk."""
+
+
+def forget_old_jobs(state: Path) -> None:
+    """Delete the layers of all but the last `KEPT_JOBS` jobs, so that a server cannot fill the disk."""
+    jobs = {path.parent for path in state.glob("*/client-*")}
+    jobs = {job for job in jobs if job.name != "results" and not job.name.startswith("_")}  # those are an agent's
+    for job in sorted(jobs, key=lambda path: path.stat().st_mtime, reverse=True)[KEPT_JOBS:]:
+        shutil.rmtree(job, ignore_errors=True)
+
+
+def given_layers(params: Params, exclude: Sequence[str]) -> Store:
+    """Return a store with the excluded tensors of an exported model, or an empty one for a checkpoint."""
+    own = {name: array for name, array in params.items() if any(fnmatchcase(name, pattern) for pattern in exclude)}
+    return {0: own} if own else {}
+
+
+class Folder(Store):
+    """Files in a directory, which is created when needed. Raises `DataError` if one cannot be read or written."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    @override
+    def __getitem__(self, number: int) -> Params:
+        file = self._file(number)
+        try:
+            return dict(decode(file.read_bytes())[0])
+        except (OSError, Refusal) as error:
+            raise DataError(f"cannot read personal layers from {file}: {error}; delete it to reset them") from error
+
+    @override
+    def __setitem__(self, number: int, values: Params) -> None:
+        file = self._file(number)
+        new = file.with_suffix(".new")
+        try:
+            self._path.mkdir(parents=True, exist_ok=True)
+            with new.open("wb") as stream:
+                stream.write(encode(values))
+                stream.flush()
+                os.fsync(stream.fileno())
+            retry_while_busy(lambda: new.replace(file))
+        except OSError as error:
+            raise DataError(f"cannot write the personal layers to {file}: {error}") from error
+
+    @override
+    def __delitem__(self, number: int) -> None:
+        self._file(number).unlink(missing_ok=True)
+
+    @override
+    def __iter__(self) -> Iterator[int]:
+        names = [file.name.removesuffix(SUFFIX) for file in self._path.glob(f"*{SUFFIX}")]
+        return iter([int(name) for name in names if name.isdecimal()])
+
+    @override
+    def __len__(self) -> int:
+        return len(list(iter(self)))
+
+    def _file(self, number: int) -> Path:
+        return self._path / f"{number}{SUFFIX}"
+
+
+class Personal:
+    """Wraps a trainer so that excluded tensors stay at the client.
+
+    Args:
+        trainer: Trainer of the whole model.
+        exclude: Patterns of tensor names, as of `fnmatch`.
+        seed: The job's seed, for the first values of the excluded tensors.
+        store: Values of the excluded tensors.
+    """
+
+    def __init__(self, trainer: Trainer, exclude: Sequence[str], *, seed: int, store: Store) -> None:
+        self._trainer = trainer
+        self._exclude = tuple(exclude)
+        self._seed = seed
+        self._store = store
+        self._first: Params | None = None
+
+    def __getattr__(self, name: str) -> Any:
+        """Return an optional attribute of the trainer, such as ``num_examples``."""
+        return getattr(self._trainer, name)
+
+    @property
+    def inner(self) -> Trainer:
+        """The trainer of the whole model."""
+        return self._trainer
+
+    def init(self, seed: int) -> Params:
+        """Create the initial model without the excluded tensors.
+
+        Raises:
+            TrainerError: A pattern matches no tensor, or all are excluded.
+        """
+        arrays = self._trainer.init(seed)
+        names = list(arrays)
+        idle = [pattern for pattern in self._exclude if not any(fnmatchcase(name, pattern) for name in names)]
+        if idle:
+            raise TrainerError(f"model.exclude: {idle[0]!r} matches none of the tensors {names[:10]}")
+        shared = self.shared(arrays)
+        if not shared:
+            raise TrainerError(f"model.exclude: {list(self._exclude)} leaves no tensor to train together")
+        return shared
+
+    def train(self, params: Params, config: TrainConfig) -> Update:
+        """Train the whole model; store the excluded tensors and return the others."""
+        own = self._values(config.round)
+        update: Any = self._trainer.train({**params, **{name: np.array(array) for name, array in own.items()}}, config)
+        if not isinstance(update, Update):
+            return cast("Update", update)  # the caller refuses it
+        arrays = update.params if update.params is not None else update.delta
+        if not isinstance(arrays, dict) or update.num_examples == 0:
+            return update
+        missing = own.keys() - arrays.keys()
+        if missing:
+            raise TrainerError(f"train returned no {sorted(missing)[:5]}, which model.exclude keeps at this client")
+        trained = {name: np.asarray(arrays[name]) for name in own}
+        if update.delta is not None:
+            trained = {name: (own[name] + array).astype(own[name].dtype) for name, array in trained.items()}
+        self._save(config.round, {name: np.array(array, order="C") for name, array in trained.items()})
+        shared = self.shared(arrays)
+        return replace(update, delta=shared) if update.params is None else replace(update, params=shared)
+
+    def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
+        """Evaluate the whole model with this client's excluded tensors."""
+        if not callable(getattr(self._trainer, "evaluate", None)):
+            raise TrainerError(f"trainer {type(self._trainer).__name__} has no method evaluate")
+        return self._trainer.evaluate({**params, **self._values()}, config)
+
+    def predict(self, params: Params, inputs: Array) -> Array:
+        """Predict with the whole model and this client's excluded tensors."""
+        if not callable(getattr(self._trainer, "predict", None)):
+            raise TrainerError(f"trainer {type(self._trainer).__name__} has no method predict")
+        return self._trainer.predict({**params, **self._values()}, inputs)
+
+    def shared(self, arrays: Params) -> Params:
+        """Return the tensors that are not excluded."""
+        return {name: array for name, array in arrays.items() if not self._is_excluded(name)}
+
+    def _is_excluded(self, name: str) -> bool:
+        return any(fnmatchcase(name, pattern) for pattern in self._exclude)
+
+    def _values(self, before: int | None = None) -> Params:
+        """Return the excluded tensors after the last training, or after the last one before a round."""
+        rounds = [number for number in self._store if before is None or number < before]
+        if rounds:
+            return self._store[max(rounds)]
+        if self._first is None:
+            with numbered_anew():
+                arrays = self._trainer.init(self._seed)
+            self._first = {name: np.array(array) for name, array in arrays.items() if self._is_excluded(name)}
+        return self._first
+
+    def _save(self, number: int, values: Params) -> None:
+        """Store the excluded tensors after a round; keep those of the previous one, so that it can be repeated."""
+        self._store[number] = values
+        previous = max((other for other in self._store if other < number), default=number)
+        for other in set(self._store) - {number, previous}:
+            del self._store[other]

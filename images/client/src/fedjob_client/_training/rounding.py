@@ -1,0 +1,125 @@
+"""Find the tensors of an update, and the channels of an algorithm, that are too small for sums or the model's type."""
+
+from typing import Final
+
+import numpy as np
+
+from fedjob_client.trainer import Array, Params
+from fedjob_protocol._numerics.sums import ONE
+from fedjob_protocol._steps.layout import Layout
+from fedjob_protocol.aggregator_api import SCALE_BITS
+from fedjob_protocol.algorithms import Mean, Sum
+
+TOLERANCE: Final = 0.01
+"""Share of a tensor's largest step that rounding may change."""
+SAMPLE: Final = 256
+"""Elements that clear most tensors, so that a large model is not read once more."""
+NOISE: Final = 100
+"""Steps below this many roundings of the update's largest one stem from a gradient that is zero in theory."""
+CONVERGED: Final = 1e-6
+"""After round 1, an error below this share of a tensor's values only shows that the training has converged."""
+GRID: Final = 2.0**-SCALE_BITS
+SUM_GRID: Final = 1 / ONE
+BLOCK: Final = 1 << 16
+"""Elements that are rounded at a time, which needs several copies of them."""
+
+
+def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
+    """Return the tensors that lose a real part of their change."""
+    suspects = [name for name in delta if _may_lose(_sample(delta[name]), _sample(base[name]))]
+    largest = max(map(_largest, delta.values())) if suspects else 0.0
+    found = []
+    for name in suspects:
+        steps, values = delta[name], base[name]
+        error, step = max(map(_error, _blocks(steps), _blocks(values))), _largest(steps)
+        is_real = step > NOISE * float(np.finfo(values.dtype).eps) * largest
+        if is_real and error > TOLERANCE * step and (round_number == 1 or error > CONVERGED * _largest(values)):
+            found.append(name)
+    return found
+
+
+def rounded_channels(layout: Layout, tensors: Params, update: Params, base: Params, round_number: int) -> list[str]:
+    """Return the channels of a site's answer that lose a real part of their values.
+
+    Args:
+        layout: The round's channels. `Each` is not rounded.
+        tensors: The answer.
+        update: The result of the site's training, if it has trained.
+        base: The round's model.
+        round_number: From 1.
+    """
+    names = []
+    for name, channel in layout.channels.items():
+        arrays = [tensors[tensor] for tensor in layout.tensor_names(name)]
+        if isinstance(channel, Sum):
+            is_rounded = _is_too_fine(arrays, SUM_GRID)
+        elif not isinstance(channel, Mean):
+            is_rounded = False
+        elif channel.shape is not None:
+            is_rounded = _is_too_fine(arrays, GRID)
+        elif round_number == 1:
+            is_rounded = _has_too_fine_tensor(arrays)
+        else:  # single tensors converge early
+            is_rounded = _is_too_fine(arrays, GRID) and not _has_converged(update, base)
+        if is_rounded:
+            names.append(name)
+    return names
+
+
+def _is_too_fine(arrays: list[Array], grid: float) -> bool:
+    """Return whether a grid changes some values by more than `TOLERANCE` of the largest."""
+    if any(TOLERANCE * _largest(_sample(array)) >= grid for array in arrays):
+        return False
+    bound = TOLERANCE * max(map(_largest, arrays), default=0.0)
+    if not 0 < bound < grid:
+        return False
+    in_steps = (block.astype(np.float64) / grid for array in arrays for block in _blocks(array))
+    return any(grid * _largest(np.rint(steps) - steps) > bound for steps in in_steps)
+
+
+def _has_too_fine_tensor(arrays: list[Array]) -> bool:
+    suspects = [array for array in arrays if _is_too_fine([array], GRID)]
+    if not suspects:
+        return False
+    noise = NOISE * float(np.finfo(np.float32).eps) * max(map(_largest, arrays))
+    return any(_largest(array) > noise for array in suspects)
+
+
+def _has_converged(update: Params, base: Params) -> bool:
+    if not update:
+        return False
+    return all(
+        TOLERANCE * _largest(steps) <= max(CONVERGED * _largest(base[name]), GRID) for name, steps in update.items()
+    )
+
+
+def may_lose(stacked: Array, base: Array) -> Array:
+    """Return for each of the stacked updates of one tensor whether `rounded_away` has to look at it."""
+    samples = stacked.reshape(len(stacked), base.size)[:, :: base.size // SAMPLE | 1]
+    bounds = TOLERANCE * np.abs(samples).max(axis=1, initial=0).astype(np.float64)
+    return np.asarray((bounds > 0) & (bounds < _resolution(_sample(base))))
+
+
+def _error(steps: Array, values: Array) -> float:
+    moved = (values + np.rint(steps.astype(np.float64) / GRID) * GRID).astype(values.dtype)
+    return _largest(moved - values - steps)
+
+
+def _blocks(array: Array) -> list[Array]:
+    return np.split(array.reshape(-1), range(BLOCK, array.size, BLOCK))
+
+
+def _may_lose(steps: Array, values: Array) -> bool:
+    return 0 < TOLERANCE * _largest(steps) < _resolution(values)
+
+
+def _resolution(values: Array) -> float:
+    return GRID + float(np.finfo(values.dtype).eps) * _largest(values)
+
+
+def _sample(array: Array) -> Array:
+    return array.reshape(-1)[:: array.size // SAMPLE | 1]
+
+
+def _largest(array: Array) -> float:
+    return float(max(array.max(initial=0), -array.min(initial=0)))

@@ -1,0 +1,206 @@
+"""A client's half of a round: give the job's algorithm its site, and encode what it contributes."""
+
+import logging
+import math
+import time
+from collections.abc import Callable, Iterator, Mapping, MutableMapping
+from contextlib import contextmanager
+from functools import cached_property, lru_cache
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
+from fedjob_client._tables.rows import PreparedRows, smallest_group
+from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.encoding import EncodedUpdate, encode_update
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.personal import Folder
+from fedjob_client._training.rounding import rounded_channels
+from fedjob_client._training.site_cache import SiteCache
+from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError, _MisuseError
+from fedjob_client.trainer import Params, Trainer
+from fedjob_protocol._numerics.accumulator import Sums
+from fedjob_protocol._steps.checkpoint import restored
+from fedjob_protocol._steps.lazy_arrays import Tensors, as_floats
+from fedjob_protocol._steps.step import RoundStep
+from fedjob_protocol._steps.tracebacks import is_raised_by_engine
+from fedjob_protocol.aggregator_api import Notice, TrainingReport
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError, Query, Training
+
+Train: TypeAlias = Callable[[Params | None, float], tuple[Training, TrainingReport]]
+"""Runs the trainer with a correction of its gradients, and the weight of a proximal term."""
+
+_log = logging.getLogger(__name__)
+
+
+@contextmanager
+def _as_client_errors() -> Iterator[None]:
+    try:
+        yield
+    except DisclosureError as error:
+        raise RefusedError(str(error)) from error
+    except AlgorithmError as error:
+        if error.__cause__ is None and is_raised_by_engine(error):
+            raise _MisuseError(str(error), *getattr(error, "__notes__", ())) from None
+        raise TrainerError(str(error)) from error.__cause__
+
+
+@lru_cache(maxsize=16)  # once, not for every client and round
+def _warn_of_rounding(channel: str) -> None:
+    _log.warning(
+        "the values of the channel %r are so small that rounding changes them; multiply them by a constant", channel
+    )
+
+
+class ClientSite:
+    """One client in one round, as `fedjob_protocol.algorithms.Site`. ``folder`` keeps its memory.
+
+    Without ``train``, it only answers queries.
+    """
+
+    def __init__(
+        self,
+        trainer: Trainer,
+        base: LoadedModel,
+        train: Train | None,
+        *,
+        index: int = 0,
+        folder: Path | None = None,
+        limits: Disclosure = OWN_CLIENT,
+        cache: SiteCache | None = None,
+        threads: int = 1,
+    ) -> None:
+        self._trainer, self._base, self._train, self._index, self._folder = trainer, base, train, index, folder
+        self._limits = trainer.limits if isinstance(trainer, TableTrainer) else limits
+        self._trained: tuple[Training, TrainingReport] | None = None
+        self._cache, self.threads = cache or SiteCache(), threads
+        self._is_querying = False
+
+    def respondent(self, algorithm: Algorithm, number: int) -> Callable[[Query], Sums]:
+        """Check the site's limits, and return what answers the queries of a round. Both raise as `answer` does."""
+        self._cache.is_used = self._is_querying = True
+        with _as_client_errors():
+            step = self._step(algorithm, number)
+            algorithm.check_disclosure(step.state, self)
+
+        def respond(query: Query) -> Sums:
+            vars(self).pop("memory", None)  # only the changes of `contribute` count
+            try:
+                with _as_client_errors():
+                    return step.answer_query(query, self)
+            except BaseException:
+                self.cache.clear()  # it may be half updated
+                raise
+
+        return respond
+
+    def answer(self, algorithm: Algorithm, number: int, machine: str) -> EncodedUpdate:
+        """Return the upload for a round. The memory is durable before that.
+
+        Raises:
+            ClientError: The site's limits, its data or the algorithm do not allow an answer.
+            Exception: The algorithm or the trainer raised it.
+        """
+        began = time.perf_counter()
+        with _as_client_errors():
+            step = self._step(algorithm, number)
+            tensors = step.answer(self)
+            if self._traits.keeps_memory:
+                self._keep_memory(number)
+        if self._trained is None:
+            examples = self._examples()
+            report = TrainingReport(train_seconds=round(time.perf_counter() - began, 6), machine=machine)
+        else:
+            training, report = self._trained
+            examples = training.examples
+        if self._traits.has_site_code and examples:  # a plain update is checked with its training
+            report = self._with_rounding_noticed(report, step, tensors)
+        return encode_update(tensors, examples, report)
+
+    def _with_rounding_noticed(self, report: TrainingReport, step: RoundStep, tensors: Params) -> TrainingReport:
+        update = dict(self._trained[0].update) if self._trained else {}
+        channels = rounded_channels(step.layout, tensors, update, self._base.params, step.state.round)
+        for channel in channels:
+            _warn_of_rounding(channel)
+        notices = report.notices or ()
+        if not channels or Notice.ROUNDED in notices:
+            return report
+        return report.model_copy(update={"notices": (*notices, Notice.ROUNDED)})
+
+    def _step(self, algorithm: Algorithm, number: int) -> RoundStep:
+        base, self._traits = self._base, algorithm.traits
+        model, arrays = Tensors.of(base.params), Tensors.of(base.arrays or {})
+        state, counted = restored(self._traits, number, model, arrays, base.metadata, base.preparation)
+        self._counted = counted.get(self._index, 0)
+        return RoundStep(algorithm, state, counted)
+
+    @property
+    def cache(self) -> MutableMapping[str, Any]:
+        """Objects that save work in later queries and rounds."""
+        return self._cache.values(self._base.preparation)
+
+    @cached_property
+    def table(self) -> PreparedRows:
+        """Its training rows."""
+        if not isinstance(self._trainer, TableTrainer):
+            raise DataError("the algorithm reads site.table, but the job has none; set spec.data.name to table")
+        return self._trainer.prepared_rows()
+
+    @property
+    def min_cell(self) -> int:
+        """The fewest rows that a group may have."""
+        return smallest_group(self._limits)
+
+    @property
+    def max_parameter_ratio(self) -> float:
+        """The most parameters for each row."""
+        return self._limits.max_parameter_ratio
+
+    @cached_property
+    def memory(self) -> MutableMapping[str, Any]:
+        """The arrays of the last round in which its answer counted."""
+        if not self._traits.keeps_memory:
+            raise AlgorithmError("the algorithm uses site.memory; declare the trait keeps_memory")
+        if self._counted and self._counted not in set(self._store):
+            lost = f"client {self._index} has lost the algorithm's memory of round {self._counted}"
+            raise RefusedError(f"state: {lost}; restore its state folder, or start a new job with spec.model.initFrom")
+        return {name: array.copy() for name, array in self._store[self._counted].items()} if self._counted else {}
+
+    def train(self, *, correction: Mapping[str, Any] | None = None, proximal_mu: float = 0.0) -> Training:
+        """Train the round's model."""
+        if self._is_querying:
+            raise AlgorithmError("site.train may not be called for a query; call it in contribute")
+        if not self._traits.trains or self._trained is not None:
+            raise AlgorithmError("site.train may be called once per step, by an algorithm with the trait trains")
+        if correction is not None and not self._traits.needs_sgd:
+            raise AlgorithmError("the algorithm corrects the gradient; declare the trait needs_sgd")
+        if not 0 <= proximal_mu < math.inf:
+            raise AlgorithmError("site.train: proximal_mu must be a finite number of at least 0")
+        arrays = {}
+        for name, value in (correction or {}).items():
+            array, tensor = as_floats(value, f"the correction of {name!r}"), self._base.params.get(name)
+            if tensor is None or tensor.shape != array.shape:
+                raise AlgorithmError(f"the correction {name!r} of shape {array.shape} fits no tensor of the model")
+            arrays[name] = array.astype(tensor.dtype)
+        assert self._train is not None
+        self._trained = self._train(arrays if self._traits.needs_sgd else None, float(proximal_mu))
+        return self._trained[0]
+
+    def _examples(self) -> int:
+        """Return the weight of an answer without a training."""
+        count = len(self.table) if isinstance(self._trainer, TableTrainer) else None
+        if count is None and (count := getattr(self._trainer, "num_examples", None)) is None:
+            raise TrainerError("this step does not train, so its weight is unknown; give the trainer num_examples")
+        return int(count)
+
+    @property
+    def _store(self) -> Folder:
+        if self._folder is None:
+            raise SettingsError("the algorithm keeps memory at each client; start the client with --state-dir")
+        return Folder(self._folder / "memory")
+
+    def _keep_memory(self, number: int) -> None:
+        store = self._store
+        store[number] = {name: as_floats(value, f"site.memory[{name!r}]") for name, value in self.memory.items()}
+        for other in set(store) - {number, self._counted}:
+            del store[other]

@@ -1,0 +1,552 @@
+"""Call the trainer: train, evaluate, create the initial model."""
+
+import logging
+import math
+import platform
+import time
+from collections import deque
+from collections.abc import Mapping
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass, field
+from functools import cache, lru_cache, partial
+from pathlib import Path
+from typing import Any, Final, Literal
+
+import numpy as np
+from threadpoolctl import threadpool_info
+
+from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
+from fedjob_client._gpu import named
+from fedjob_client._sgd import needs_sgd
+from fedjob_client._tables.preprocessing import continued
+from fedjob_client._tables.trainer import TableTrainer, prepare
+from fedjob_client._training.copies import SMALL_ELEMENTS, is_unshared, lent, make_own
+from fedjob_client._training.description import described
+from fedjob_client._training.encoding import EncodedUpdate, encode_update, evenly_spaced
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.personal import Personal
+from fedjob_client._training.rounding import SAMPLE, rounded_away
+from fedjob_client._training.saved_models import in_types_of
+from fedjob_client._training.site import ClientSite, Train
+from fedjob_client._training.site_cache import SiteCache
+from fedjob_client._watched import WatchedConfig, unread_training
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.errors import (
+    ArchitectureError,
+    Cancelled,
+    ClientError,
+    GpuFailedError,
+    NonFiniteError,
+    TrainerError,
+    one_line,
+)
+from fedjob_client.randomness import privacy_source, secret_noise
+from fedjob_client.trainer import (
+    Array,
+    ClientContext,
+    EvalConfig,
+    Metrics,
+    Params,
+    TrainConfig,
+    Trainer,
+    Update,
+    check_shapes,
+)
+from fedjob_protocol._codes.errors import Refusal, shortened
+from fedjob_protocol._codes.metric_names import foremost, is_loss
+from fedjob_protocol._messages.client_api import EvaluateTask, InitTask, TrainTask
+from fedjob_protocol._numerics.tensors import TensorSchema, compare_schema
+from fedjob_protocol._steps.averaging import as_algorithm
+from fedjob_protocol._steps.loading import load
+from fedjob_protocol.aggregator_api import (
+    MAX_EPOCH_METRICS,
+    MAX_MACHINE_LENGTH,
+    Notice,
+    StrategySettings,
+    TrainingReport,
+)
+from fedjob_protocol.algorithms import Training
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS
+from fedjob_workloads._trees.trainer import ForestTrainer
+
+CPU_INFO: Final = Path("/proc/cpuinfo")
+MAX_KEPT_EPOCHS: Final = 1000
+"""Epochs whose metrics are kept for the round log."""
+MAX_LOGGED_EPOCHS: Final = 100
+"""Epochs that are logged per training, evenly spaced."""
+MAX_NAMED: Final = 5
+FLOAT_TYPES: Final = (np.dtype(np.float32), np.dtype(np.float64))
+
+
+_log = logging.getLogger(__name__)
+
+
+@cache
+def hardware(backend: str) -> str:
+    """Describe the hardware that computes updates, such as ``AMD EPYC 9B14, openblas Haswell, threads 1``.
+
+    BLAS chooses its kernels by CPU; another order of additions gives other bits.
+
+    Args:
+        backend: ``cpu`` or ``gpu``.
+
+    Returns:
+        Printable ASCII, at most `MAX_MACHINE_LENGTH` characters.
+    """
+    parts = [_cpu(), _blas(), *(["gpu"] if backend == "gpu" else [])]
+    return "".join(c if c.isascii() and c.isprintable() else "?" for c in ", ".join(parts))[:MAX_MACHINE_LENGTH]
+
+
+def _blas() -> str:
+    """Return the BLAS of NumPy. Other packages may bring their own."""
+    libraries = [library for library in threadpool_info() if library["user_api"] == "blas"]
+    own = [library for library in libraries if "numpy" in library["filepath"]]
+    for library in own or libraries:
+        kernels = library.get("architecture") or library.get("version") or ""
+        return f"{library['internal_api']} {kernels}, threads {library['num_threads']}"
+    return "no blas known"
+
+
+def _cpu() -> str:
+    try:
+        with CPU_INFO.open(encoding="utf-8", errors="replace") as lines:
+            for line in lines:
+                if line.startswith("model name"):
+                    return line.partition(":")[2].strip()
+    except OSError:
+        pass  # not Linux
+    return platform.processor() or platform.machine()
+
+
+@dataclass(slots=True, kw_only=True)
+class TrainingProgress:
+    """Progress of a training. The worker thread writes it, the event loop reads it."""
+
+    round: int = 0
+    epochs: int = 1
+    """Planned number of epochs."""
+    steps: int | None = None
+    """Planned number of steps, if they take the place of epochs."""
+    epoch: int = 0
+    """The last finished epoch."""
+    metrics: dict[str, float] = field(default_factory=dict)
+    is_cancelled: bool = False
+    history: deque[Mapping[str, float]] = field(default_factory=lambda: deque(maxlen=MAX_KEPT_EPOCHS))
+    """Metrics of the last epochs, each with its number as ``epoch``."""
+
+    def on_epoch(self, epoch: int, metrics: Mapping[str, float]) -> None:
+        """Implement `TrainConfig.on_epoch`."""
+        self.check_cancelled()
+        self.metrics = finite_metrics(metrics)[0]
+        self.epoch = int(epoch)
+        self.history.append({"epoch": self.epoch} | self.metrics | {"epoch": self.epoch})
+        interval = math.ceil((self.steps or self.epochs) / MAX_LOGGED_EPOCHS)
+        if self.steps:  # the number of passes is not known here
+            if (self.epoch - 1) % interval == 0:
+                _log.info("round %d: pass %d: %s", self.round, self.epoch, metrics_text(self.metrics))
+        elif self.epoch % interval == 0 or self.epoch == self.epochs:
+            _log.info("round %d: epoch %d of %d: %s", self.round, self.epoch, self.epochs, metrics_text(self.metrics))
+
+    def check_cancelled(self) -> None:
+        """Implement `TrainConfig.check_cancelled`."""
+        if self.is_cancelled:
+            raise Cancelled("the training was cancelled")
+
+
+def metrics_text(metrics: Mapping[str, float]) -> str:
+    """Return metrics for people, such as ``accuracy 0.95, loss 0.1``."""
+    return ", ".join(f"{name} {value:.4g}" for name, value in sorted(metrics.items())) or "no metrics"
+
+
+def train(  # noqa: PLR0913 - the parts of a site
+    trainer: Trainer,
+    base: LoadedModel,
+    round_number: int,
+    task: TrainTask,
+    progress: TrainingProgress,
+    job: ClientConfig | None = None,
+    context: ClientContext | None = None,
+    *,
+    site_cache: SiteCache | None = None,
+    train_once: Train | None = None,
+) -> EncodedUpdate:
+    """Answer a round of the job's algorithm; by default, train once. ``train_once`` replaces the call of the trainer.
+
+    Raises:
+        Cancelled: The training was cancelled.
+        ClientError: The trainer returned no valid update.
+        Exception: The trainer raised it.
+    """
+    prepare(trainer, base.preparation)
+    job = job or (trainer.config if isinstance(trainer, TableTrainer) else None)
+    algorithm = as_algorithm(load(job.site_algorithm if job else StrategySettings()))
+    train_once = train_once or partial(_train_once, trainer, base, round_number, task, progress)
+    folder, limits = (context.state_folder, context.disclosure or Disclosure()) if context else (None, OWN_CLIENT)
+    index, threads = job.index if job else 0, context.threads if context else 1
+    site = ClientSite(
+        trainer, base, train_once, index=index, folder=folder, limits=limits, cache=site_cache, threads=threads
+    )
+    update = site.answer(algorithm, round_number, hardware("cpu"))
+    if not algorithm.traits.trains:
+        _log.info("round %d: summed over %d rows", round_number, update.examples)
+    return update
+
+
+def _train_once(
+    trainer: Trainer,
+    base: LoadedModel,
+    round_number: int,
+    task: TrainTask,
+    progress: TrainingProgress,
+    correction: Params | None,
+    proximal_mu: float,
+) -> tuple[Training, TrainingReport]:
+    began = time.perf_counter()
+    config = task.config.model_copy(update={"proximal_mu": proximal_mu}) if proximal_mu else task.config
+    progress.round, progress.epochs, progress.steps = round_number, config.epochs, config.local_steps
+    length = f"{config.local_steps} steps" if config.local_steps else f"{config.epochs} epochs"
+    settings = f"{length}, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
+    _log.info("round %d: training begins: %s", round_number, settings)
+    given = TrainConfig(
+        **dict(config),
+        round=round_number,
+        on_epoch=progress.on_epoch,
+        check_cancelled=progress.check_cancelled,
+        correction=correction,
+    )
+    update, unread = _watched_training(trainer, lent(trainer, base.params, "train"), given)
+    seconds = time.perf_counter() - began
+    progress.check_cancelled()
+    delta, is_whole = _returned(update, base.params)
+    # Without the trainer's dict, the arrays that it has not kept can take their own differences.
+    update = Update(delta={}, num_examples=update.num_examples, metrics=update.metrics, step_sizes=update.step_sizes)
+    _subtract(delta, base.params if is_whole else None)
+    metrics, left_out = finite_metrics(update.metrics if update.num_examples else {})
+    if left_out:
+        _log.warning("round %d: ignoring metrics that are not finite: %s", round_number, left_out)
+    words = metrics_text(metrics)
+    _log.info("round %d: trained on %d examples in %.2f s: %s", round_number, update.num_examples, seconds, words)
+    if rounded := rounded_away(delta, base.params, round_number):
+        _log.info("round %d: rounding loses a part of the change of %s", round_number, shortened(rounded, MAX_NAMED))
+    notices = notices_of(
+        metrics,
+        left_out,
+        is_secret=privacy_source() is not None,
+        is_rounded=bool(rounded),
+        is_zero=bool(update.num_examples) and _is_zero(delta),
+        lacks_tensors=getattr(trainer, "lacks_tensors", False),
+    )
+    report = TrainingReport(
+        notices=notices,
+        unread=tuple(unread) if unread and update.num_examples else None,
+        train_seconds=round(seconds, 6),
+        metrics=metrics,
+        epochs=evenly_spaced(progress.history, MAX_EPOCH_METRICS),
+        machine=hardware(trainer_backend(trainer)),
+    )
+    sizes = {} if correction is None or not update.num_examples else checked_step_sizes(update.step_sizes, delta)
+    return Training(update=delta, examples=int(update.num_examples), metrics=metrics, step_sizes=sizes), report
+
+
+def notices_of(
+    metrics: Metrics,
+    left_out: list[str],
+    *,
+    is_secret: bool,
+    is_rounded: bool,
+    is_zero: bool,
+    lacks_tensors: bool = False,
+) -> tuple[Notice, ...] | None:
+    """Return the notices of a training, which has these `finite_metrics`."""
+    notices = {
+        Notice.SECRET_NOISE: is_secret,
+        Notice.ROUNDED: is_rounded,
+        Notice.ZERO_UPDATE: is_zero,
+        Notice.TENSORS_MISSING: lacks_tensors,
+        Notice.NON_FINITE_LOSS: any(map(is_loss, left_out)) and not any(map(is_loss, metrics)),
+    }
+    return tuple(notice for notice, applies in notices.items() if applies) or None
+
+
+def _watched_training(trainer: Trainer, params: Params, config: TrainConfig) -> tuple[Update, list[str]]:
+    """Call the trainer, and return the settings that it did not read too."""
+    if type(trainer) is BuiltinTrainer:  # it reads them all, and its steps may take only microseconds
+        return trained(trainer, params, config), []
+    reads: set[str] = set()
+    return trained(trainer, params, WatchedConfig.of(config, reads)), unread_training(config, reads)
+
+
+def _is_zero(delta: Params) -> bool:
+    """Return whether an update is all zeros. Its first values settle most, so a large one is not read again."""
+    return not any(array.reshape(-1)[:end].any() for end in (SAMPLE, None) for array in delta.values())
+
+
+def checked_step_sizes(given: Mapping[str, float] | None, delta: Params) -> dict[str, float]:
+    """Return the step sizes of the tensors that have moved; raise `TrainerError` if they are not valid."""
+    sizes = {name: float(size) for name, size in (given or {}).items() if name in delta}
+    if not sizes or not all(0 <= size < math.inf for size in sizes.values()):
+        raise needs_sgd(
+            "train returned no valid step_sizes for the model's tensors",
+            "add config.correction to each gradient and return them, use a built-in model or TorchTrainer",
+        )
+    return {name: size for name, size in sizes.items() if size}
+
+
+def trained(trainer: Trainer, params: Params, config: TrainConfig) -> Update:
+    """Call the trainer. If it uses a privacy library, the seed in ``config`` is replaced by a secret one."""
+    try:
+        with named("training on the GPU"), secret_noise(lambda seed: vars(config).update(seed=seed)):
+            getattr(trainer, "_fedjob_reset_module", lambda: None)()  # a TorchTrainer may have its own train
+            return trainer.train(params, config)
+    except (Cancelled, GpuFailedError):
+        raise
+    except Exception:
+        # Most libraries raise on empty data. Counting may read the data, so it is not done before every training.
+        with suppress(ClientError):
+            if announced_examples(trainer) == 0:
+                return Update(params=params, num_examples=0)
+        raise
+
+
+def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> EncodedUpdate:
+    """Create the initial model.
+
+    Args:
+        trainer: The trainer.
+        given: Checkpoint to start from instead of the trainer's ``init``. It may have tensors that ``model.exclude``
+            names; they are dropped.
+        task: The task.
+
+    Raises:
+        ArchitectureError: The checkpoint has other tensors than the trainer's model.
+        ClientError: The trainer returned no valid model.
+        Exception: The trainer raised it.
+    """
+    began = time.perf_counter()
+    preparation = task.preparation if given is None else continued(given.preparation, task.preparation)
+    prepare(trainer, preparation)
+    params = checked_params(trainer.init(task.seed))
+    if given is not None:
+        params = fitted(trainer, given.params, params)
+    make_own(params)
+    seconds = time.perf_counter() - began
+    report = TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer)))
+    description = described(trainer, params)
+    return encode_update(params, announced_examples(trainer) or 1, report, preparation, description)
+
+
+def fitted(trainer: Trainer, saved: Params, own: Params) -> Params:
+    """Return a saved model in the form of the trainer's own; raise `ArchitectureError` if it has other tensors."""
+    inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
+    if isinstance(inner, ForestTrainer):  # its tensors have grown
+        return checked_params(inner.continued(saved), what="the checkpoint")
+    given = checked_params(in_types_of(own, getattr(trainer, "convert_state_dict", dict)(saved)), what="the checkpoint")
+    given = inner.shared(given) if isinstance(inner, Personal) else given
+    try:
+        compare_schema(TensorSchema.of_arrays(own), TensorSchema.of_arrays(given))
+    except Refusal as refusal:
+        message = f"the checkpoint of model.initFrom does not fit the model: {refusal.detail}"
+        raise ArchitectureError(message) from refusal
+    return given
+
+
+def evaluate(trainer: Trainer, model: LoadedModel, task: EvaluateTask) -> tuple[Metrics, list[str]]:
+    """Return a model's finite metrics, and the names of the others.
+
+    Raises:
+        TrainerError: The trainer cannot evaluate, or returned no valid metrics.
+        Exception: The trainer raised it.
+    """
+    if not callable(getattr(trainer, "evaluate", None)):
+        raise TrainerError(f"trainer {type(trainer).__name__} has no method evaluate")
+    prepare(trainer, model.preparation)
+    config = EvalConfig(round=task.base.round, batch_size=task.batch_size, parameters=task.parameters)
+    return evaluated(trainer, lent(trainer, model.params, "evaluate"), config)
+
+
+def evaluated(trainer: Trainer, params: Params, config: EvalConfig) -> tuple[Metrics, list[str]]:
+    """Call the trainer's ``evaluate``, and return its `finite_metrics`."""
+    with named("evaluating on the GPU"), getattr(trainer, "module_in_evaluation", nullcontext)():
+        return finite_metrics(trainer.evaluate(params, config), what="evaluate")
+
+
+def trainer_backend(trainer: Trainer) -> Literal["cpu", "gpu"]:
+    """Return the device that a trainer computes on; ``cpu`` by default."""
+    return "gpu" if getattr(trainer, "backend", "cpu") == "gpu" else "cpu"
+
+
+def announced_examples(trainer: Trainer) -> int | None:
+    """Return the trainer's ``num_examples``, if it has one.
+
+    Raises:
+        TrainerError: It is not a count, or reading it failed.
+    """
+    try:
+        count = getattr(trainer, "num_examples", None)
+    except ClientError:
+        raise
+    except Exception as error:
+        raise TrainerError(f"counting the training examples failed: {one_line(error)}") from error
+    if count is None:
+        return None
+    check_examples(count)
+    return int(count)
+
+
+# Checks of what a trainer returns. The messages are for its author, who reads them in the job's status.
+
+
+def checked_params(value: Any, *, what: str = "init") -> Params:
+    """Validate a model.
+
+    Args:
+        value: The return value of a trainer's method.
+        what: Name of the method for error messages.
+
+    Returns:
+        The same arrays in C order, not copied.
+
+    Raises:
+        TrainerError: It is not a dict of finite float32 and float64 arrays.
+    """
+    params = _arrays(value, what)
+    for name, array in params.items():
+        check_finite(array, name, what)
+    return params
+
+
+def all_finite(array: Array) -> bool:
+    """Return whether all values are finite. Minimum and maximum are NaN if any value is; no mask is allocated."""
+    return array.size == 0 or bool(np.isfinite(array.min()) and np.isfinite(array.max()))
+
+
+def delta_of(update: Any, base: Params) -> Params:
+    """Return the difference between an update and its base model in float32.
+
+    If either is float64, the difference is computed in float64 and then rounded.
+
+    Args:
+        update: The return value of `Trainer.train`.
+        base: The model that the training started from.
+
+    Raises:
+        TrainerError: It is not an `Update`, has other arrays than ``base``, or no valid number of examples.
+        NonFiniteError: A value is NaN or infinite, or its difference exceeds float32.
+    """
+    arrays, is_whole = _returned(update, base)
+    _subtract(arrays, base if is_whole else None)
+    return arrays
+
+
+def _returned(update: Any, base: Params) -> tuple[Params, bool]:
+    """Return an update's arrays in a new dict, and whether they are a whole model instead of a difference."""
+    if not isinstance(update, Update):
+        raise TrainerError(f"train returned {_kind(update)}; it has to return an Update")
+    check_examples(update.num_examples)
+    if update.num_examples == 0:  # its arrays are often NaN
+        return {name: np.zeros(array.shape, np.float32) for name, array in base.items()}, False
+    arrays = _arrays(update.params if update.params is not None else update.delta, "train")
+    check_shapes(arrays, base, "train returned other arrays than the model has")
+    return arrays, update.delta is None
+
+
+def _subtract(arrays: Params, base: Params | None) -> None:
+    """Replace each array with its difference in float32; without a base, it is one already."""
+    for name in arrays:
+        start = None if base is None else base[name]
+        if is_unshared(arrays, name) and arrays[name].dtype == np.float32:
+            _subtract_in_place(arrays[name], start, name)
+        else:
+            arrays[name] = _delta(arrays[name], start, name)
+
+
+def _subtract_in_place(array: Array, base: Array | None, name: str) -> None:
+    if base is None:
+        check_finite(array, name, "train")
+        return
+    values, start = array.reshape(-1), base.reshape(-1)
+    for block in (slice(at, at + SMALL_ELEMENTS) for at in range(0, values.size, SMALL_ELEMENTS)):
+        values[block] = _delta(values[block], start[block], name, whole=array)
+
+
+def check_examples(count: Any) -> None:
+    """Raise `TrainerError` unless a number of examples is an integer of at least 0."""
+    if isinstance(count, bool) or not isinstance(count, int | np.integer) or count < 0:
+        raise TrainerError(f"num_examples is {count!r}, expected an integer of at least 0")
+
+
+def finite_metrics(metrics: Any, *, what: str = "train") -> tuple[Metrics, list[str]]:
+    """Return the finite metrics, and the names of those that are not finite. Any others are dropped with a warning.
+
+    Raises:
+        TrainerError: They are not a mapping.
+    """
+    if not isinstance(metrics, Mapping):
+        raise TrainerError(f"{what} returned {_kind(metrics)} as metrics, expected a dict of numbers")
+    numbers: Metrics = {}
+    for name, value in metrics.items():
+        if isinstance(name, str) and 1 <= len(name) <= MAX_METRIC_NAME:
+            with suppress(TypeError, ValueError, OverflowError, RuntimeError):  # the last is PyTorch's
+                numbers[name] = float(value)
+    kept = foremost(numbers)
+    if len(kept) < len(metrics):
+        _warn_of_dropped(shortened([str(name)[:MAX_METRIC_NAME] for name in metrics if name not in kept], MAX_NAMED))
+    finite = {name: numbers[name] for name in kept if math.isfinite(numbers[name])}
+    return finite, [name for name in kept if name not in finite]
+
+
+@lru_cache(maxsize=16)  # once, not in every epoch
+def _warn_of_dropped(names: str) -> None:
+    _log.warning(
+        "ignoring the metrics %s: a round holds %d single numbers, with names of up to %d characters",
+        names,
+        MAX_METRICS,
+        MAX_METRIC_NAME,
+    )
+
+
+def _arrays(value: Any, what: str) -> Params:
+    """Validate names and types of arrays, not their values."""
+    if not isinstance(value, Mapping) or not value:
+        raise TrainerError(f"{what} returned {_kind(value)}, expected a dict with at least one numpy array")
+    params: Params = {}
+    for name, array in value.items():
+        if not isinstance(name, str) or not name:
+            raise TrainerError(f"{what} returned a dict with the key {name!r}; expected strings")
+        if not isinstance(array, np.ndarray | np.generic):
+            hint = "; convert it with .detach().cpu().numpy()" if hasattr(array, "detach") else ""
+            raise TrainerError(f"{what} returned {name!r} as {_kind(array)}, expected a numpy array{hint}")
+        if array.dtype not in FLOAT_TYPES:
+            raise TrainerError(
+                f"{what} returned {name!r} of type {array.dtype}, expected float32 or float64: keep counters in the "
+                "trainer, or convert them"
+            )
+        params[name] = np.asarray(array, order="C")
+    return params
+
+
+def check_finite(array: Array, name: str, what: str) -> None:
+    """Raise `NonFiniteError` unless all values that a method has returned are finite."""
+    if all_finite(array):
+        return
+    bad = int(array.size - np.isfinite(array).sum())
+    remedy = (
+        "a lower learningRate often helps" if what == "train" else "keep a constant, such as a mask, in the trainer"
+    )
+    raise NonFiniteError(f"{what} returned {name!r} with {bad} of {array.size} values that are not finite; {remedy}")
+
+
+def _delta(array: Array, base: Array | None, name: str, whole: Array | None = None) -> Array:
+    """Return the difference as a new array. ``array`` may be a part of ``whole``, which an error then describes."""
+    with np.errstate(over="ignore", invalid="ignore"):  # checked below
+        delta = array.astype(np.float32) if base is None else np.asarray(array - base, dtype=np.float32)
+    if all_finite(delta):
+        return delta
+    check_finite(array if whole is None else whole, name, "train")
+    raise NonFiniteError(f"train moved {name!r} by more than a float32 can hold; a lower learningRate often helps")
+
+
+def _kind(value: Any) -> str:
+    kind = type(value)
+    return "None" if value is None else f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")

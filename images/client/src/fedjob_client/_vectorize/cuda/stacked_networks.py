@@ -1,0 +1,34 @@
+"""Train a group of perceptrons on a GPU with PyTorch. Examples are copied by the chunk, and metrics read with it."""
+
+from collections.abc import Callable
+from typing import Any
+
+import torch
+from typing_extensions import override
+
+from fedjob_client._vectorize.dense.stacked_batches import Chunk
+from fedjob_client._vectorize.dense.stacked_descent import StackedDescent
+from fedjob_client.torch import reproducible
+from fedjob_client.trainer import Array
+
+
+class StackedNetworks(StackedDescent):
+    """Keeps parameters and optimizers on `device`."""
+
+    library = torch
+    has_fixed_width = True  # cuBLAS chooses its kernels by the number of matrices too
+    device = "cuda"
+
+    @override
+    def run(self, chunk: Chunk, check_cancelled: Callable[[], None]) -> tuple[Array, Array]:
+        with reproducible():
+            return super().run(chunk, check_cancelled)
+
+    @override
+    def _placed(self, array: Array) -> Any:
+        return torch.from_numpy(array).to(self.device)
+
+    @override
+    def _fetched(self, array: Any) -> Array:
+        found: Array = array.cpu().numpy()
+        return found

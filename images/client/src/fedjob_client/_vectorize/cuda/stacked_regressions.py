@@ -1,0 +1,105 @@
+"""Compute the gradients of a group of regressions on a GPU: one launch for each step, with one block for each client.
+
+A block reads only its client's rows, in a fixed order. As in `fedjob_client._cuda.gradient`, scores and products are
+float32, sums over rows float64, and the optimizers run on the CPU.
+"""
+
+# ruff: noqa: ANN001, ANN202 - Numba infers the types of kernels
+# mypy: allow-untyped-defs, allow-untyped-decorators
+
+from collections.abc import Callable
+from functools import cache
+from typing import Any, Final
+
+import numpy as np
+from numba import cuda, float64
+from typing_extensions import override
+
+from fedjob_client._cuda.kernels import LINKS, METRICS, SIMULATED_THREADS
+from fedjob_client._gpu import is_simulated
+from fedjob_client._vectorize.dense.stacked_batches import Chunk
+from fedjob_client._vectorize.dense.stacked_descent import StackedDescent
+from fedjob_client.errors import DataError
+from fedjob_client.trainer import Array
+
+THREADS: Final = 128
+
+
+@cache
+def group_kernel(link: str) -> Any:
+    """Return the kernel that writes each client's sums for a step: weights, intercepts, loss and correct answers."""
+    derivative = LINKS[link]
+
+    @cuda.jit
+    def kernel(x, y, counts, step, params, scores, metrics, totals):
+        lane, thread, threads = cuda.blockIdx.x, cuda.threadIdx.x, cuda.blockDim.x
+        rows, features, classes = counts[step, lane], x.shape[3], scores.shape[2]
+        for row in range(thread, rows, threads):
+            for c in range(classes):
+                score = params[lane, features * classes + c]
+                for j in range(features):
+                    score += x[step, lane, row, j] * params[lane, j * classes + c]
+                scores[lane, row, c] = score
+            loss, right = derivative(scores[lane, row], y[step, lane, row])
+            metrics[lane, row, 0] = loss
+            metrics[lane, row, 1] = right
+        cuda.syncthreads()
+        for output in range(thread, totals.shape[1], threads):
+            feature, column = output // classes, output % classes
+            total = float64(0)
+            for row in range(rows):
+                if feature < features:
+                    total += x[step, lane, row, feature] * scores[lane, row, column]
+                elif feature == features:
+                    total += scores[lane, row, column]
+                else:
+                    total += metrics[lane, row, output - params.shape[1]]
+            totals[lane, output] = total
+
+    return kernel
+
+
+class StackedRegressions(StackedDescent):
+    """Trains linear, logistic or softmax regressions without class weights; `link` names which."""
+
+    link: str
+    on_device: Callable[[], Any]
+    """Returns a context in which Numba uses the client's GPU."""
+
+    @override
+    def run(self, chunk: Chunk, check_cancelled: Callable[[], None]) -> tuple[Array, Array]:
+        with type(self).on_device():
+            return super().run(chunk, check_cancelled)
+
+    @override
+    def _gradient_of(self, chunk: Chunk) -> Callable[[int, int], None]:
+        steps, width, rows, features = chunk.x.shape
+        size, factor = self._vectors.shape[1], 2.0 if self.link == "linear" else 1.0
+        try:
+            with np.errstate(over="raise"):
+                examples = (
+                    chunk.x.astype(np.float32),
+                    chunk.y.astype(np.int32 if self.link == "softmax" else np.float32),
+                )
+        except FloatingPointError:
+            raise DataError("the data have values beyond float32, which a GPU computes in: use device CPU") from None
+        x, y, counts = map(cuda.to_device, (*examples, chunk.counts))
+        params = cuda.device_array((width, size), np.float32)
+        scores = cuda.device_array((width, rows, size // (features + 1)), np.float32)
+        metrics = cuda.device_array((width, rows, METRICS), np.float32)
+        totals = cuda.device_array((width, size + METRICS), np.float64)
+        kernel, threads = group_kernel(self.link), SIMULATED_THREADS if is_simulated() else THREADS
+        self._metrics = np.zeros((steps, width, METRICS))
+
+        def gradient(step: int, lanes: int) -> None:
+            params.copy_to_device(self._vectors.astype(np.float32))
+            kernel[lanes, threads](x, y, counts, step, params, scores, metrics, totals)
+            found = totals.copy_to_host()[:lanes]
+            self._gradients[:lanes] = found[:, :size] * (factor / chunk.counts[step, :lanes, None])
+            self._metrics[step, :lanes] = found[:, size:]
+
+        return gradient
+
+    @override
+    def _sums(self, chunk: Chunk) -> tuple[Array, Array]:
+        return self._metrics[..., 0], self._metrics[..., 1]

@@ -1,0 +1,111 @@
+"""The tensors of a module that a training takes from the job's model, and their way back into an update."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+import torch
+
+from fedjob_client._vectorize.torch.program import Ref
+from fedjob_client._vectorize.torch.refusals import refusal
+from fedjob_client.torch._tensors import _borrowed, tensors_of
+from fedjob_client.trainer import Params
+
+
+@dataclass(frozen=True, kw_only=True)
+class Layout:
+    """A round's model. Tied tensors have several names, and one block."""
+
+    refs: Sequence[Ref]
+    keys: Sequence[str]
+    """For each block, a name in the module."""
+    slots: Mapping[str, int]
+    """By the name in the job."""
+    learned: Sequence[int]
+    """The blocks that require a gradient."""
+    start: Sequence[Any]
+    """For each block, its values in one dimension."""
+    params: Params
+
+    @classmethod
+    def of(cls, trainer: Any, params: Params) -> "Layout":
+        """Load a model into a trainer, and describe it."""
+        trainer.load(params)
+        tensors = tensors_of(trainer.model)
+        keys = {entry.name: entry.key for entry in trainer._fedjob_fates}  # noqa: SLF001 - this package is a part of the trainer
+        first = {id(tensors[keys[name]]): keys[name] for name in sorted(params)}  # recordings outlast a round
+        own = [tensors[key] for key in first.values()]
+        refs = [Ref.of(slot, tensor) for slot, tensor in enumerate(own)]
+        for key, tensor, ref in zip(first.values(), own, refs, strict=True):
+            _check_tensor(key, tensor, ref)
+        for key, tensor in trainer.model.named_parameters():
+            if tensor.requires_grad and id(tensor) not in first:
+                raise refusal(f"the parameter {key} is trained, but the job's model lacks it")
+        if not any(tensor.requires_grad for tensor in own):
+            raise refusal("all parameters are frozen")
+        return cls(
+            refs=refs,
+            keys=list(first.values()),
+            slots={name: list(first).index(id(tensors[keys[name]])) for name in params},
+            learned=[slot for slot, tensor in enumerate(own) if tensor.requires_grad],
+            start=[tensor.detach().as_strided((tensor.numel(),), (1,)).clone() for tensor in own],
+            params=params,
+        )
+
+    @cached_property
+    def _shaped(self) -> list[Any]:
+        return [block.as_strided(ref.shape, ref.strides) for ref, block in zip(self.refs, self.start, strict=True)]
+
+    def tensors(self, model: Any) -> list[Any]:
+        """Return the tensor of each block in a client's module."""
+        found = []
+        for key in self.keys:
+            owner, (*path, name) = vars(model), key.split(".")  # a module's getattr is slow
+            for part in path:
+                owner = getattr(owner.get("_modules", {}).get(part), "__dict__", {})
+            tensor = owner.get("_parameters", {}).get(name)
+            tensor = owner.get("_buffers", {}).get(name) if tensor is None else tensor
+            if not isinstance(tensor, torch.Tensor):
+                raise refusal(f"{key} is not a parameter or a buffer of each client's module")
+            found.append(tensor)
+        return found
+
+    def load(self, model: Any) -> list[Any]:
+        """Copy the round's model into a client's module, and return its tensors."""
+        tensors = self.tensors(model)
+        if [tensor.shape for tensor in tensors] != [ref.shape for ref in self.refs]:
+            raise refusal("the modules of the clients differ in their shapes")
+        with torch.no_grad():
+            torch._foreach_copy_(tensors, self._shaped)
+        return tensors
+
+    def check_loaded(self, model: Any) -> None:
+        """Raise `SettingsError` if a client's module no longer has the round's model."""
+        if not all(map(torch.equal, self.tensors(model), self._shaped)):
+            raise refusal("make_loader or its loader changes the module's tensors")
+
+    def flat(self, slot: int, array: Any) -> Any:
+        """Return an array of a tensor's shape as its block."""
+        ref = self.refs[slot]
+        return ref.empty().copy_(_borrowed(array)).as_strided((ref.span,), (1,))
+
+    def deltas(self, values: Sequence[Any]) -> Params:
+        """Return the updates for blocks whose first axis has the clients."""
+        deltas = {}
+        for name, slot in self.slots.items():
+            ref, block = self.refs[slot], values[slot]
+            is_real = block.is_floating_point()
+            block = block - self.start[slot] if is_real else block
+            array = block.as_strided((len(block), *ref.shape), (block.stride(0), *ref.strides)).cpu().numpy()
+            # An integer starts as the rounded mean, and the next model has to be a mean of integers.
+            deltas[name] = np.asarray(array if is_real else array - self.params[name], np.float32, order="C")
+        return deltas
+
+
+def _check_tensor(key: str, tensor: Any, ref: Ref) -> None:
+    if tensor.is_complex() or (tensor.is_floating_point() and tensor.dtype not in (torch.float32, torch.float64)):
+        raise refusal(f"{key} has the type {tensor.dtype}", "use float32 or float64")
+    if type(tensor) not in (torch.Tensor, torch.nn.Parameter) or ref.span != tensor.numel():
+        raise refusal(f"{key} is not a plain, dense tensor")

@@ -1,0 +1,200 @@
+"""Record the step of a trainer on a batch, and keep recordings for the clients that would give the same."""
+
+import random
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Final
+
+import numpy as np
+import torch
+import xxhash
+
+from fedjob_client._vectorize.torch.batches import copied, described
+from fedjob_client._vectorize.torch.captured_state import Code, Reach
+from fedjob_client._vectorize.torch.layout import Layout
+from fedjob_client._vectorize.torch.program import Program, Ref
+from fedjob_client._vectorize.torch.recorder import Recorder
+from fedjob_client._vectorize.torch.refusals import refusal
+from fedjob_client._vectorize.torch.sampling import Sampling
+from fedjob_client.errors import SettingsError
+from fedjob_client.torch._single_rows import SINGLE_VALUE
+from fedjob_client.torch._tensor_roles import _unread
+from fedjob_client.torch._tensors import fingerprint
+
+KEPT_CALLS: Final = 50_000
+"""The recordings of a process have at most about as many operations."""
+
+
+@dataclass(frozen=True, slots=True)
+class Recording:
+    """A program, and where a trainer has its constants."""
+
+    program: Program
+    constants: Sequence[int]
+    """Positions in `Reach.tensors`."""
+    values: Sequence[Any] | None
+    """The fingerprints of the constants, if the program depends on them."""
+
+    def fits(self, reach: Reach) -> bool:
+        """Return whether it holds for a trainer with the same tokens."""
+        return self.values is None or self.values == _values(reach, self.constants)
+
+
+class Library:
+    """The recordings of one class of trainer. They only save time: a result is the same without them."""
+
+    def __init__(self, kind: type) -> None:
+        self.code = Code.of(kind)
+        self.is_checked = False
+        """True once a step has been compared with the loop's."""
+        self.sampling = Sampling()
+        self._rejection: str | None = None
+        self._shelves: dict[Any, dict[Any, Recording]] = {}
+        self._programs: dict[bytes, Program] = {}
+        self._calls = 0
+
+    def reject(self, cause: str, remedy: str | None = None) -> SettingsError:
+        """Return the refusal for a wrong replay. It holds for all clients, since most steps are not compared."""
+        error = refusal(cause, remedy)
+        self._rejection = str(error)
+        return error
+
+    def check_trusted(self) -> None:
+        """Raise `SettingsError` if any replay was found to be wrong."""
+        if self._rejection:
+            raise SettingsError(self._rejection)
+
+    def shelf(self, reach: Reach) -> dict[Any, Recording]:
+        """Return the recordings for trainers like one, by the description of the batch."""
+        if self._calls > KEPT_CALLS:
+            self._shelves, self._programs, self._calls = {}, {}, 0
+            self.sampling.forget_programs()
+        return self._shelves.setdefault(reach.tokens, {})
+
+    def record(self, trainer: Any, layout: Layout, reach: Reach, batch: Any, rows: int) -> Recording:
+        """Record a step, which leaves the trainer and the random number generators as they are.
+
+        Raises:
+            SettingsError: A replay would differ from the loop.
+        """
+        others = _other_generators()
+        with generators_restored(trainer.device) as state:
+            recording = _recorded(trainer, layout, reach, copied(batch), rows)
+            drawn = state()
+        with generators_restored(trainer.device) as state:
+            for draw in recording.program.draws:
+                draw.run()
+            if state() != drawn:
+                raise refusal("forward, loss or metrics seeds or restores PyTorch's random number generator")
+        if _other_generators() != others:
+            raise refusal("forward, loss or metrics draws random numbers from Python or NumPy", "use torch.rand")
+        if name := reach.change_to(self.code.reach(trainer)):
+            remedy = "set it in __init__ or make_loader"
+            raise refusal(f"forward, loss or metrics changes {name}, and their code does not run in each step", remedy)
+        program = self._programs.setdefault(recording.program.key, recording.program)
+        self._calls += len(program.calls) + len(reach.tokens) // 10
+        return replace(recording, program=program)
+
+
+@contextmanager
+def generators_restored(device: Any) -> Iterator[Any]:
+    """Undo PyTorch's draws. Yields a function that returns the state of its generators."""
+    gpus = [device] if device.type == "cuda" else []
+    with torch.random.fork_rng(gpus):
+        yield lambda: [item.numpy().tobytes() for item in (torch.get_rng_state(), *map(torch.cuda.get_rng_state, gpus))]
+
+
+def step_of(trainer: Any, parameters: Sequence[Any], batch: Any) -> tuple[Sequence[Any], Any, Callable[[], Any]]:
+    """Return the gradients and the loss of a batch, and a function for its other metrics."""
+    outputs, targets = trainer.forward(batch)
+    loss = trainer.loss(outputs, targets)
+    gradients = torch.autograd.grad(loss, parameters, allow_unused=True)
+    return gradients, loss.detach(), partial(trainer.metrics, outputs.detach(), targets)
+
+
+def _recorded(trainer: Any, layout: Layout, reach: Reach, batch: Any, rows: int) -> Recording:
+    state = layout.tensors(trainer.model)
+    tensors: list[Any] = []
+    described(batch, tensors)
+    learned = [slot for slot, item in enumerate(state) if item.requires_grad]
+    if learned != layout.learned or [Ref.of(*item) for item in enumerate(state)] != layout.refs:
+        raise refusal("the modules of the clients differ in their shapes, or in what is frozen")
+    recorder = Recorder([*state, *tensors], reach.tensors)
+    gradients: dict[int, Ref] = {}
+    metrics: dict[str, Ref | float] = {}
+    try:
+        with recorder.recording():
+            found, loss, measure = step_of(trainer, [state[slot] for slot in learned], batch)
+            pairs = ((slot, item) for slot, item in zip(learned, found, strict=True) if item is not None)
+            gradients = {slot: _gradient(recorder, layout.refs[slot], item) for slot, item in pairs}
+            first = len(recorder.calls)
+            metrics = _metrics(recorder, {"loss": loss, **measure()})
+            # The loop calls it after the optimizer's step, and reads its results at once.
+            read = {ref.slot for call in recorder.calls[first:] for ref in call.refs}.intersection(learned)
+            if read or any(isinstance(ref, Ref) and ref.slot < len(state) for ref in metrics.values()):
+                raise refusal("metrics reads the module's parameters", "compute them from outputs and targets")
+    except ValueError as error:
+        if rows != 1 or SINGLE_VALUE not in str(error):
+            raise
+    unread = _check_writes(recorder, reach, trainer.model, range(len(state), len(state) + len(tensors)))
+    calls = [call for call in recorder.calls if metrics and unread.isdisjoint(call.written)]
+    inputs = [*recorder.blocks[len(state) : len(state) + len(tensors)], *recorder.constants.values()]
+    literals = [(slot, fingerprint(item), item.cpu().reshape(-1).tolist()) for slot, item in recorder.literals.items()]
+    layouts = [Ref.of(block.slot, block.tensor) for block in inputs]
+    program = Program(
+        key=xxhash.xxh3_128_digest(repr((calls, layouts, literals, recorder.draws, gradients, metrics)).encode()),
+        calls=calls,
+        inputs=[*layouts, *(draw.ref for draw in recorder.draws)],
+        literals=recorder.literals,
+        draws=recorder.draws,
+        gradients=gradients,
+        metrics=metrics,
+        elements=sum(block.tensor.numel() for block in recorder.blocks),
+        is_skipped=not metrics,
+    )
+    constants = list(recorder.constants)
+    return Recording(program, constants, _values(reach, constants) if recorder.reads_constants else None)
+
+
+def _gradient(recorder: Recorder, parameter: Ref, gradient: Any) -> Ref:
+    if gradient.layout != torch.strided:
+        raise refusal("a layer has sparse gradients", "set sparse=False")
+    is_alike = gradient.stride() == parameter.strides or (gradient.is_contiguous() and parameter.is_contiguous)
+    return recorder.ref(gradient if is_alike else parameter.empty().copy_(gradient))
+
+
+def _metrics(recorder: Recorder, values: Mapping[str, Any]) -> dict[str, Ref | float]:
+    """Return the metrics that are single numbers. The client would drop the others."""
+    metrics: dict[str, Ref | float] = {}
+    for name, value in values.items():
+        if isinstance(value, torch.Tensor):
+            if value.numel() == 1:
+                metrics[name] = replace(recorder.ref(value), shape=(), strides=())
+        elif isinstance(value, int | float | np.number):
+            metrics[name] = float(value)
+    return metrics
+
+
+def _check_writes(recorder: Recorder, reach: Reach, model: Any, batch: range) -> set[int]:
+    """Refuse changes that a replay would lose. Return the blocks of BatchNorm's counters, which nothing reads."""
+    if any(recorder.blocks[slot].before is not None for slot in batch):
+        raise refusal("forward, loss or metrics changes the batch in place", "write x = x / 2 in place of x /= 2")
+    counters, unread = {id(item) for item in _unread(model)}, set()
+    for number, block in recorder.constants.items():
+        if id(reach.tensors[number]) in counters:
+            unread.add(block.slot)
+        elif block.before is not None:
+            cause = f"a step changes the tensor {reach.name_of(number)}, which is not in the job's model"
+            raise refusal(cause, "make it a buffer that is shared")
+    return unread
+
+
+def _values(reach: Reach, constants: Sequence[int]) -> list[Any]:
+    return [fingerprint(reach.tensors[number]) for number in constants]
+
+
+def _other_generators() -> tuple[Any, ...]:
+    _, words, *rest = np.random.get_state()  # noqa: NPY002 - the user's code may use the global generator
+    return random.getstate(), np.asarray(words).tobytes(), rest

@@ -1,0 +1,217 @@
+"""Run a program for one client, or for `WIDTH` clients at once."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+from operator import itemgetter
+from typing import Any, Final, NamedTuple, TypeAlias
+
+import torch
+
+from fedjob_client._vectorize.torch.program import Call, Program, Ref, leaves
+from fedjob_client._vectorize.torch.wide import WIDTH, rule_for
+
+aten: Final = torch.ops.aten
+_BOUND: Final = (
+    {
+        op: getattr(torch, op.overloadpacket.__name__)
+        for op in (
+            *(aten.addmm.default, aten.mm.default, aten.bmm.default, aten.relu.default, aten.sum.dim_IntList),
+            *(aten.mean.default, aten.argmax.default, aten.eq.Tensor, aten.mul.Tensor, aten.add.Tensor),
+            *(aten._log_softmax.default, aten._log_softmax_backward_data.default),  # noqa: SLF001
+        )
+    }
+    | {aten.addmm_.default: torch.Tensor.addmm_, aten.add_.Tensor: torch.Tensor.add_}
+    | {
+        op: op
+        for op in (aten.nll_loss_forward.default, aten.nll_loss_backward.default, aten.threshold_backward.default)
+    }
+)
+"""Frequent operations whose results always have the recorded layout, each in the form that is called fastest."""
+_Getter: TypeAlias = Callable[[dict[int, Any]], Any]
+
+
+class _Instruction(NamedTuple):
+    function: Callable[..., Any]
+    args: list[Any]
+    getters: list[tuple[int, _Getter]]
+    """For the arguments with tensors."""
+    named: dict[str, Any]
+    named_getters: list[tuple[str, _Getter]]
+    slot: int | None
+    """The block of a single result that needs no check."""
+    results: list[tuple[int, Ref, bool]]
+    """Otherwise: position, layout, and whether that is contiguous."""
+    freed: list[int]
+
+
+class Replay:
+    """A program, prepared to run. With ``descends``, it ends with a step of plain SGD in place of the gradients.
+
+    Creating a view takes as long as a small operation, so those that outlast a step are made only once, by `bind`.
+    """
+
+    def __init__(self, program: Program, state: Sequence[Ref], *, is_wide: bool, descends: bool) -> None:
+        self._program, self._is_wide, self._state = program, is_wide, len(state)
+        calls, updates = _descending(program, state) if descends else (list(program.calls), [])
+        written = {slot for call in calls for slot in call.written}
+        self._inputs = [ref.slot for ref in program.inputs]
+        self._changed = written.intersection([*self._inputs, *program.literals])
+        self._whole = {ref for call in calls for ref in call.results if ref}
+        self._whole |= {ref for ref in program.inputs if ref.is_contiguous}
+        self._windows: dict[Ref, int] = {}
+        """Those on the model, with numbers below 0."""
+        ones = [call for call in calls if call.op is aten.ones_like.default and _created(call).slot not in written]
+        self._ones = [_created(call) for call in ones]
+        calls = [call for call in calls if call not in ones]
+        gradients = {} if descends else {slot: _flat(ref) for slot, ref in program.gradients.items()}
+        metrics = [ref for ref in program.metrics.values() if isinstance(ref, Ref)]
+        self._gradients = {slot: self._getter(ref) for slot, ref in gradients.items()}
+        self._metrics = [self._getter(ref) for ref in metrics]
+        needed = {*range(len(state)), *(ref.slot for ref in (*gradients.values(), *metrics))}
+        instructions = []
+        for call in reversed([*calls, *updates]):
+            used = {ref.slot for ref in (*call.refs, *call.results) if ref}
+            instructions.append(self._instruction(call, sorted(used - needed)))
+            needed |= used
+        self._instructions = instructions[::-1]
+        self._updates = self._instructions[len(calls) :]
+
+    @classmethod
+    def of(cls, program: Program, state: Sequence[Ref], *, is_wide: bool, descends: bool) -> "Replay":
+        """Return the replay of a program, which is prepared only once."""
+        if (is_wide, descends) not in program.replays:
+            program.replays[is_wide, descends] = cls(program, state, is_wide=is_wide, descends=descends)
+        replay: Replay = program.replays[is_wide, descends]
+        return replay
+
+    def bind(self, state: Sequence[Any]) -> dict[int, Any]:
+        """Return the tensors that all steps on some blocks of a model use."""
+        blocks, lanes = dict(enumerate(state)), (WIDTH,) if self._is_wide else ()
+        bound = {number: self._window(ref)(blocks) for ref, number in self._windows.items()}
+        for slot, literal in self._program.literals.items():
+            bound[slot] = literal.reshape(1, -1).repeat(WIDTH if self._is_wide else 1, 1)
+        for ref in self._ones:
+            ones = torch.ones((*lanes, ref.span), dtype=ref.dtype, device=ref.device)
+            bound[ref.slot] = self._window(ref)({ref.slot: ones})
+        return bound
+
+    def run(self, bound: dict[int, Any], inputs: Sequence[Any], rate: float) -> tuple[dict[int, Any], list[Any]]:
+        """Return the gradients as blocks with the clients as the first axis, and the metrics that are tensors."""
+        blocks = bound | dict(zip(self._inputs, inputs, strict=True))
+        for changed in self._changed:  # a lane may be trained again
+            blocks[changed] = blocks[changed].clone()
+        for instruction in self._updates:
+            instruction.named["alpha"] = -rate
+        conformed = _conformed_wide if self._is_wide else _conformed
+        for function, template, getters, named, named_getters, slot, results, freed in self._instructions:
+            args = template.copy()
+            for position, getter in getters:
+                args[position] = getter(blocks)
+            if named_getters:
+                named = named | {name: getter(blocks) for name, getter in named_getters}  # noqa: PLW2901
+            found = function(*args, **named)
+            if slot is not None:
+                blocks[slot] = found
+            elif results:
+                found = found if isinstance(found, tuple | list) else (found,)
+                for position, ref, is_contiguous in results:
+                    blocks[ref.slot] = conformed(found[position], ref, is_contiguous)
+            for unused in freed:
+                del blocks[unused]
+        lanes = WIDTH if self._is_wide else 1
+        gradients = {slot: getter(blocks).view(lanes, -1) for slot, getter in self._gradients.items()}
+        return gradients, [getter(blocks) for getter in self._metrics]
+
+    def _instruction(self, call: Call, freed: list[int]) -> _Instruction:
+        function = rule_for(call) if self._is_wide else _BOUND.get(call.op, call.op)
+        is_bound = not self._is_wide and call.op in _BOUND
+        if not (self._is_wide or is_bound) and len(call.op._schema.returns) > 1:  # noqa: SLF001 - has no public name
+            function = partial(_flattened, function)
+        return _Instruction(
+            function,
+            list(call.args),
+            [(position, self._getter(item)) for position, item in enumerate(call.args) if _has_ref(item)],
+            dict(call.named),
+            [(name, self._getter(item)) for name, item in call.named.items() if _has_ref(item)],
+            _created(call).slot if is_bound and len(call.results) == 1 and call.results[0] else None,
+            [(position, ref, ref.is_contiguous) for position, ref in enumerate(call.results) if ref],
+            freed,
+        )
+
+    def _getter(self, value: Any) -> _Getter:
+        if isinstance(value, tuple):
+            getters = [self._getter(item) for item in value]
+            return lambda blocks: [getter(blocks) for getter in getters]
+        if not isinstance(value, Ref):
+            return lambda _: value
+        if value.slot < self._state:
+            return itemgetter(self._windows.setdefault(value, -1 - len(self._windows)))
+        return itemgetter(value.slot) if value in self._whole else self._window(value)
+
+    def _window(self, ref: Ref) -> _Getter:
+        slot, shape, strides, offset = ref.slot, ref.shape, ref.strides, ref.offset
+        if self._is_wide:
+            return lambda blocks: (block := blocks[slot]).as_strided(
+                (WIDTH, *shape), (block.stride(0), *strides), block.storage_offset() + offset
+            )
+        if offset:
+            return lambda blocks: (block := blocks[slot]).as_strided(shape, strides, block.storage_offset() + offset)
+        return lambda blocks: blocks[slot].as_strided(shape, strides)
+
+
+def _flattened(op: Any, *args: Any, **named: Any) -> list[Any]:
+    return list(leaves(op(*args, **named)))
+
+
+def _created(call: Call) -> Ref:
+    return next(filter(None, call.results))
+
+
+def _conformed(tensor: Any, ref: Ref, is_contiguous: bool) -> Any:  # noqa: FBT001 - called for each operation
+    """Return a result in the layout of the recording, which the windows on it assume."""
+    if tensor.is_contiguous() if is_contiguous else tensor.stride() == ref.strides:
+        return tensor
+    return ref.empty().copy_(tensor)
+
+
+def _conformed_wide(tensor: Any, ref: Ref, is_contiguous: bool) -> Any:  # noqa: FBT001
+    if is_contiguous:
+        return tensor.contiguous()
+    strides = (ref.span, *ref.strides)
+    if tensor.stride() == strides:
+        return tensor
+    return torch.empty_strided(tensor.shape, strides, dtype=ref.dtype, device=ref.device).copy_(tensor)
+
+
+def _descending(program: Program, state: Sequence[Ref]) -> tuple[list[Call], list[Call]]:
+    """Return a program's calls, and those that then move the parameters.
+
+    The gradient of a dense layer is a product, which BLAS adds to the weights without storing it.
+    """
+    calls, updates = list(program.calls), []
+    uses = [ref.slot for call in calls for ref in call.refs]
+    uses += [ref.slot for ref in (*program.gradients.values(), *program.metrics.values()) if isinstance(ref, Ref)]
+    for slot, gradient in program.gradients.items():
+        at = next((at for at, call in enumerate(calls) if call.op is aten.mm.default and _is(call, gradient)), None)
+        changing = {*range(len(state)), *(each for call in calls[at:] for each in call.written)}
+        if at is None or uses.count(gradient.slot) > 1 or any(ref.slot in changing for ref in calls[at].refs):
+            updates.append(Call(aten.add_.Tensor, (state[slot], gradient), {"alpha": -0.5}, (), (slot,)))
+        else:
+            product = calls.pop(at)
+            weights = replace(_created(product), slot=slot)
+            updates.append(Call(aten.addmm_.default, (weights, *product.args), {"alpha": -0.5}, (), (slot,)))
+    return calls, updates
+
+
+def _is(call: Call, gradient: Ref) -> bool:
+    result = call.results[0]
+    return result is not None and (result.slot, result.span, 0) == (gradient.slot, gradient.span, gradient.offset)
+
+
+def _flat(ref: Ref) -> Ref:
+    return replace(ref, shape=(ref.span,), strides=(1,))
+
+
+def _has_ref(value: Any) -> bool:
+    return any(isinstance(item, Ref) for item in leaves(value))

@@ -1,0 +1,194 @@
+"""The default loop of one client, as the steps that it would take. They are listed in that client's turn."""
+
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+import torch
+
+from fedjob_client._vectorize.torch.batches import copied, described, indexed_epoch, is_indexed, watched_epoch
+from fedjob_client._vectorize.torch.captured_state import Reach
+from fedjob_client._vectorize.torch.comparison import Comparison
+from fedjob_client._vectorize.torch.layout import Layout
+from fedjob_client._vectorize.torch.program import Draw, Program, block_of
+from fedjob_client._vectorize.torch.recording import Library, Recording
+from fedjob_client._vectorize.torch.refusals import check_parameters, refusal
+from fedjob_client.errors import DataError, TrainerError
+from fedjob_client.randomness import seed_training
+from fedjob_client.torch._counting import with_checked_counts
+from fedjob_client.torch._loop import on_device
+from fedjob_client.torch._trainer import _NOTHING_TO_SHUFFLE
+from fedjob_client.trainer import TrainConfig
+
+
+class Batch(NamedTuple):
+    """A forward and a backward pass. Without gradient accumulation, the optimizer steps after it."""
+
+    program: Program
+    inputs: list[Any]
+    """In the order of `Program.inputs`."""
+    rows: int
+    epoch: int
+    """From 0."""
+
+
+class Flush(NamedTuple):
+    """With gradient accumulation: a step of the optimizer."""
+
+    slots: tuple[int, ...]
+    """The parameters with a gradient."""
+    rows: int
+
+
+class Steps:
+    """Mirrors `TorchTrainer.train` with the default ``fit``."""
+
+    def __init__(self, trainer: Any, config: TrainConfig, layout: Layout, library: Library) -> None:
+        self._trainer, self._config, self._layout, self._library = trainer, config, layout, library
+        self.copies = True
+        """True if the steps have to stay valid when the trainer changes its tensors."""
+        self.examples = self.epochs = self.steps = 0
+        """Complete after the last step."""
+        self._count = self._skipped = 0
+        self._slots: tuple[int, ...] | None = None
+        self._is_indexed = False
+        self._reach = Reach((), [], [])
+        self._shelf: dict[Any, Recording] = {}
+        self._constants: dict[int, Any] = {}
+
+    def __iter__(self) -> Iterator[Batch | Flush]:
+        try:
+            yield from self._fit()
+        except ValueError as error:
+            if not str(error).endswith(_NOTHING_TO_SHUFFLE) or self._trainer.num_examples:
+                raise
+
+    def _fit(self) -> Iterator[Batch | Flush]:
+        trainer, config = self._trainer, self._config
+        trainer._fedjob_ensure_constructed()  # noqa: SLF001 - this package is a part of the trainer
+        state = self._layout.load(trainer.model)  # make_loader may use it
+        check_parameters(state)
+        seed_training(config.seed)
+        _to_training(trainer.model)
+        versions = [item._version for item in state]  # noqa: SLF001 - has no public name
+        loader = trainer.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
+        size = trainer._fedjob_epoch_size(loader) if config.local_steps else None  # noqa: SLF001 - as in fit
+        self._is_indexed = is_indexed(loader)
+        self._library.sampling.begin_training(trainer.context.index, config.round, self._certain_batches(loader))
+        loader = with_checked_counts(loader, trainer, config.batch_size)
+        for epoch in range(config.local_steps or config.epochs):
+            before = self._count
+            batches = indexed_epoch(loader) if self._is_indexed else watched_epoch(loader, trainer.model)
+            yield from self._epoch(batches, epoch)
+            if before and not self._count:
+                raise DataError(
+                    f"training: epoch {epoch + 1} has no examples; make_loader has to return batches that repeat"
+                )
+            self.epochs += 1
+            if config.local_steps and size is None:
+                size = self._count + self._skipped + trainer._fedjob_count_rest(batches, config)  # noqa: SLF001
+            if config.local_steps and (self.steps == config.local_steps or not self._count):
+                break
+        if versions != [item._version for item in state]:  # noqa: SLF001 - also after a recording, which undoes its writes
+            self._layout.check_loaded(trainer.model)
+        self.examples = (size or self._count + self._skipped) if self._count else 0
+
+    def _certain_batches(self, loader: Any) -> int:
+        """Return a number of batches that the training will reach, if it has any."""
+        size = self._trainer._fedjob_epoch_size(loader)  # noqa: SLF001 - as in fit
+        if not size:
+            return 1
+        full_batches: int = max(size // loader.batch_size, 1)
+        return min(full_batches, self._config.local_steps or full_batches)
+
+    def _epoch(self, batches: Iterator[Any], epoch: int) -> Iterator[Batch | Flush]:
+        config, group = self._config, self._config.gradient_accumulation or 1
+        _to_training(self._trainer.model)
+        self._count = self._skipped = 0
+        sizes: list[int] = []
+        # The user's code between two steps may change what they read.
+        runs_own_code = not self._is_indexed or self._trainer._fedjob_has_own("count")  # noqa: SLF001
+        for number, batch in enumerate(batches):
+            step = self._batch(batch, epoch, looks_again=runs_own_code or not number)
+            if step.program.is_skipped:
+                if self._skipped:
+                    raise TrainerError("BatchNorm cannot train on batches of one row; raise spec.training.batchSize")
+                self._skipped = 1
+                continue
+            self._count += step.rows
+            sizes.append(max(step.rows, 1))
+            yield step
+            if len(sizes) == group:
+                yield from self._end_step(sizes)
+                if self.steps == config.local_steps:
+                    return
+        if sizes:
+            yield from self._end_step(sizes)
+
+    def _end_step(self, sizes: list[int]) -> Iterator[Flush]:
+        self.steps += 1
+        if (self._config.gradient_accumulation or 1) > 1:
+            yield Flush(self._slots or (), sum(sizes))
+        sizes.clear()
+
+    def _batch(self, batch: Any, epoch: int, *, looks_again: bool) -> Batch:
+        trainer = self._trainer
+        self._config.check_cancelled()
+        rows = trainer.count(batch)
+        if not self._is_indexed:
+            batch = copied(on_device(trainer.device, batch))
+        elif trainer.device.type != "cpu":
+            batch = on_device(trainer.device, batch)
+        if looks_again:
+            self._reach = self._library.code.reach(trainer)
+            self._shelf, self._constants = self._library.shelf(self._reach), {}
+        tensors: list[Any] = []
+        description = described(batch, tensors), rows == 1
+        recording = self._shelf.get(description)
+        if recording is None or not recording.fits(self._reach):
+            recording = self._shelf[description] = self._library.record(trainer, self._layout, self._reach, batch, rows)
+        program = recording.program
+        if not program.is_skipped:
+            self._check_slots(tuple(program.gradients))
+            if self._library.sampling.takes(program.key):
+                self._compare(recording, batch, rows)
+        inputs = [*map(block_of, tensors), *map(self._constant, recording.constants), *map(_drawn, program.draws)]
+        return Batch(program, inputs, rows, epoch)
+
+    def _compare(self, recording: Recording, batch: Any, rows: int) -> None:
+        library = self._library
+        comparison = Comparison(
+            trainer=self._trainer,
+            layout=self._layout,
+            library=library,
+            reach=self._reach,
+            recording=recording,
+            batch=batch,
+            rows=rows,
+        )
+        comparison.check(moves_weights=library.sampling.is_new(recording.program.key))
+
+    def _check_slots(self, slots: tuple[int, ...]) -> None:
+        if self._slots not in (None, slots):  # each parameter would need its own count of steps
+            raise refusal("the parameters that get a gradient differ between the batches of a client")
+        self._slots = slots
+
+    def _constant(self, number: int) -> Any:
+        if number not in self._constants:
+            block = block_of(self._reach.tensors[number].detach())
+            self._constants[number] = block.clone() if self.copies else block
+        return self._constants[number]
+
+
+def _drawn(draw: Draw) -> Any:
+    tensor = draw.run()
+    return block_of(tensor if tensor.stride() == draw.ref.strides else draw.ref.empty().copy_(tensor))
+
+
+def _to_training(model: Any) -> None:
+    """Do as ``model.train()``, which takes long also if nothing changes."""
+    layers = [model]
+    for layer in layers:
+        if not layer.training or type(layer).train is not torch.nn.Module.train:
+            model.train()
+            return
+        layers += [item for item in layer._modules.values() if item is not None]  # noqa: SLF001 - faster than modules()

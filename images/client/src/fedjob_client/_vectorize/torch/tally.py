@@ -1,0 +1,42 @@
+"""The metrics of each client's epochs."""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from fedjob_client._vectorize.torch.program import Ref
+from fedjob_client._vectorize.torch.steps import Batch
+from fedjob_client.torch._loop import Means
+from fedjob_client.trainer import Metrics
+
+UNREAD_STEPS: Final = 64
+"""A GPU has to finish its work whenever metrics are read."""
+
+
+class Tally:
+    """Adds the metrics of steps, for each client in the order of its own."""
+
+    def __init__(self) -> None:
+        self._means: defaultdict[tuple[int, int], Means] = defaultdict(Means)
+        self._unread: list[tuple[Mapping[int, Batch], Sequence[Any]]] = []
+
+    def add(self, batches: Mapping[int, Batch], tensors: Sequence[Any]) -> None:
+        """Take the metrics of a replay: single numbers, or one for each lane."""
+        self._unread.append((batches, tensors))
+        if len(self._unread) == UNREAD_STEPS:
+            self._read()
+
+    def epochs(self, lane: int, count: int) -> list[Metrics]:
+        """Return the metrics of a client."""
+        self._read()
+        return [self._means[lane, epoch].means() for epoch in range(count)]
+
+    def _read(self) -> None:
+        for batches, tensors in self._unread:
+            columns = [tensor.tolist() for tensor in tensors]
+            for lane, batch in batches.items():
+                found = (column[lane] if type(column) is list else column for column in columns)
+                metrics = batch.program.metrics.items()
+                means = {name: next(found) if type(value) is Ref else value for name, value in metrics}
+                self._means[lane, batch.epoch].add(means, batch.rows)
+        self._unread.clear()

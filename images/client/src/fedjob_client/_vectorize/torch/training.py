@@ -1,0 +1,105 @@
+"""Take the steps of one client, or those of several in lockstep."""
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any, Final
+
+import torch
+
+from fedjob_client._vectorize.torch.layout import Layout
+from fedjob_client._vectorize.torch.optimizer import Optimizer, Rows
+from fedjob_client._vectorize.torch.program import new_memory
+from fedjob_client._vectorize.torch.replay import Replay
+from fedjob_client._vectorize.torch.steps import Batch, Flush
+from fedjob_client._vectorize.torch.tally import Tally
+from fedjob_client._vectorize.torch.wide import WIDTH
+
+BOUND_REPLAYS: Final = 16
+
+
+class Training:
+    """One run of some clients from the round's model."""
+
+    def __init__(self, layout: Layout, optimizer: Optimizer) -> None:
+        self._layout, self._optimizer = layout, optimizer
+        self.tally = Tally()
+
+    def alone(self, steps: Iterable[Batch | Flush], correction: Mapping[int, Any]) -> Rows:
+        """Train one client, as lane 0."""
+        rows = self._optimizer.start([correction])
+        with new_memory(is_filled=False):
+            for step in steps:
+                self._step(rows, {0: step}, is_wide=False)
+        return rows
+
+    def together(
+        self,
+        lanes: Sequence[Sequence[Batch | Flush]],
+        corrections: Sequence[Mapping[int, Any]],
+        is_wide: Callable[[Batch], bool],
+        check_cancelled: Callable[[], None],
+    ) -> list[Any]:
+        """Train up to `WIDTH` clients, and return their models. Each takes the batches that are not wide by itself."""
+        rows = self._optimizer.start([*corrections, *[{}] * (WIDTH - len(lanes))])
+        queues = {lane: deque(steps) for lane, steps in enumerate(lanes) if steps}
+        end_together = len(queues) == len(lanes) and len(set(map(len, lanes))) == 1
+        result = None if end_together else rows.take(range(len(lanes)))
+        with _one_thread(), new_memory(is_filled=False):
+            while queues:
+                check_cancelled()
+                alike: defaultdict[Any, dict[int, Any]] = defaultdict(dict)
+                for lane, queue in queues.items():
+                    step = queue.popleft()
+                    if isinstance(step, Flush) or is_wide(step):
+                        alike[step.slots if isinstance(step, Flush) else step.program.key][lane] = step
+                    else:
+                        own = rows.take([lane])
+                        self._step(own, {lane: step}, is_wide=False)
+                        rows.put([lane], own)
+                for steps in alike.values():
+                    self._wide_step(rows, steps, waiting=[lane for lane in queues if lane not in steps])
+                if done := [lane for lane, queue in queues.items() if not queue]:
+                    if result is not None:
+                        result.put(done, rows.take(done))  # from now on their rows hold anything
+                    queues = {lane: queue for lane, queue in queues.items() if queue}
+        return [block[: len(lanes)] for block in rows.values] if result is None else result.values
+
+    def _wide_step(self, rows: Rows, steps: Mapping[int, Any], waiting: Sequence[int]) -> None:
+        kept = rows.take(waiting) if waiting else None
+        self._step(rows, steps, is_wide=True)
+        if kept:
+            rows.put(waiting, kept)
+
+    def _step(self, rows: Rows, steps: Mapping[int, Any], *, is_wide: bool) -> None:
+        optimizer, first = self._optimizer, next(iter(steps.values()))
+        padded = [steps.get(lane, first) for lane in range(WIDTH)] if is_wide else [first]
+        if isinstance(first, Flush):
+            optimizer.step_with_sums(rows, first.slots, [step.rows for step in padded])
+            return
+        inputs = first.inputs
+        if is_wide:
+            inputs = [torch.stack(blocks) for blocks in zip(*(step.inputs for step in padded), strict=True)]
+        replay = Replay.of(first.program, self._layout.refs, is_wide=is_wide, descends=optimizer.is_plain)
+        if replay not in rows.bound:
+            if len(rows.bound) == BOUND_REPLAYS:
+                rows.bound.clear()
+            rows.bound[replay] = replay.bind(rows.values)
+        with torch.inference_mode():
+            gradients, metrics = replay.run(rows.bound[replay], inputs, optimizer.rate)
+            self.tally.add(steps, metrics)
+            if optimizer.accumulates:
+                optimizer.add(rows, gradients, [max(step.rows, 1) for step in padded])
+            elif not optimizer.is_plain:
+                optimizer.step(rows, gradients)
+
+
+@contextmanager
+def _one_thread() -> Iterator[None]:
+    """Threads would divide a loop anywhere, and leave rests in the middle of some clients."""
+    before = torch.get_num_threads()
+    torch.set_num_threads(1)
+    try:
+        yield
+    finally:
+        torch.set_num_threads(before)

@@ -1,0 +1,227 @@
+"""Wrap the methods of a running strategy: give it the job's model, and collect its metrics.
+
+The wrappers are on the classes, so that an app can still copy or pickle its strategy.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from copy import deepcopy
+from functools import partial, wraps
+from typing import Any, Final
+from unittest.mock import patch
+
+import numpy as np
+from flwr.app import ArrayRecord
+from flwr.common import ndarrays_to_parameters, parameters_to_ndarrays
+from flwr.server.strategy import Strategy as LegacyStrategy
+from flwr.serverapp.strategy import Strategy
+
+from fedjob_client.errors import TrainerError
+from fedjob_client.flower._arrays import arrays_in, filled, places, shared
+from fedjob_client.flower._nodes import Refused, sampled_like_jobs
+from fedjob_client.flower._replies import measured, numbers
+from fedjob_client.flower._rounds import WITH_STATE, Rounds
+from fedjob_client.flower._takeover import family
+from fedjob_client.trainer import Array, Metrics
+
+RELATIVE_ERROR: Final = 1e-5
+ABSOLUTE_ERROR: Final = 1e-6
+"""Together, the difference that rounding explains: Flower sums in the type of the arrays."""
+
+
+def is_flowers(code: Any) -> bool:
+    """Return whether a class or function is part of Flower."""
+    return str(getattr(code, "__module__", "")).startswith("flwr.")
+
+
+def train_metric_function(strategy: Any) -> Any:
+    """Return the function that combines the metrics of trainings, if there is one."""
+    return getattr(strategy, "train_metrics_aggr_fn", None) or getattr(strategy, "fit_metrics_aggregation_fn", None)
+
+
+class Hooks:
+    """The wrappers for one stage. With ``substitute``, the strategy does not aggregate updates at all."""
+
+    def __init__(self, strategy: Any, rounds: Rounds, *, seed: int, is_own: bool, substitute: bool) -> None:
+        self._strategy, self._rounds, self._seed, self._substitute = strategy, rounds, seed, substitute
+        self._is_own = is_own
+        self._is_legacy = not isinstance(strategy, Strategy)
+        self._is_in_flower = False
+        self.on_initial: Callable[[Metrics], None] = lambda _: None
+        """Gets the server's metrics of the initial model, which a job does not record."""
+
+    @contextmanager
+    def installed(self) -> Iterator[None]:
+        """Wrap the methods while the block runs."""
+        train = "fit" if self._is_legacy else "train"
+        aggregate = f"aggregate_{train}"
+        own = {f"configure_{train}": self._configure, aggregate: self._aggregate, "aggregate_evaluate": self._combine}
+        if self._is_legacy:
+            own["evaluate"] = self.evaluate
+        with ExitStack() as patches:
+            for kind in set(family(LegacyStrategy if self._is_legacy else Strategy)):
+                if is_flowers(kind) and aggregate in vars(kind):
+                    patches.enter_context(_wrapped(kind, aggregate, self._aggregate_in_flower))
+            for name, hook in own.items():
+                if name in vars(self._strategy):
+                    patches.enter_context(_assigned(self._strategy, name, hook))
+                else:
+                    patches.enter_context(_wrapped(type(self._strategy), name, hook, only=self._strategy))
+            yield
+
+    def evaluate(self, method: Callable[..., Any], *args: Any, **named: Any) -> Any:
+        """Evaluate on the server."""
+        result = method(*args, **named)
+        metrics = self._numbers(result)
+        if not self._rounds.number:
+            self.on_initial(metrics)
+        elif result or not self._is_legacy or getattr(self._strategy, "evaluate_fn", None):
+            self._rounds.metrics["server"] = metrics
+        return result
+
+    def _configure(self, method: Callable[..., Any], *args: Any, **named: Any) -> list[Any]:
+        self._rounds.close()
+        with sampled_like_jobs(self._seed, self._rounds.number + 1):
+            messages = list(method(*args, **named) or ())
+        if not messages:
+            self._rounds.train({})
+        return messages
+
+    def _combine(self, method: Callable[..., Any], *args: Any, **named: Any) -> Any:
+        result = method(*args, **named)
+        # Without a function, a legacy strategy drops all metrics but the loss.
+        means = self._means() if self._is_legacy and not result[1] else {}
+        self._rounds.metrics["clients"] = means | self._numbers(result)
+        return result
+
+    def _aggregate_in_flower(self, method: Callable[..., Any], *args: Any, **named: Any) -> Any:
+        """Give a subclass or wrapper the committed model, so that its checkpoints have the same bits."""
+        if self._is_in_flower or not self._is_own:
+            return method(*args, **named)
+        self._is_in_flower = True
+        try:
+            arrays, metrics = method(*args, **named)
+        finally:
+            self._is_in_flower = False
+        # A replay has no updates, so the momentum of Flower's optimizers is wrong from there on.
+        is_lost = self._rounds.is_resumed and self._rounds.strategy in WITH_STATE
+        has_state = any(kind.__name__ in WITH_STATE for kind in type(args[0]).__mro__)
+        if arrays and ((is_lost and has_state) or self._difference(arrays) is None):
+            arrays = self._committed(self._record(arrays))
+        return arrays, metrics
+
+    def _aggregate(self, method: Callable[..., Any], *args: Any, **named: Any) -> Any:
+        rounds, function = self._rounds, train_metric_function(self._strategy)
+        contents = [reply for reply in rounds.record.get("train", {}).values() if not isinstance(reply, str)]
+        if not contents:
+            return method(*args, **named)
+        if self._substitute:
+            replies = args[2] if len(args) > 2 else named.get("replies", named.get("results"))
+            layout, metrics = _as_means(arrays_in(contents[0])), self._train_metrics(function, replies)
+        else:
+            arrays, metrics = method(*args, **named)
+            if not arrays and not self._is_own:
+                raise Refused(
+                    f"round {rounds.number}: the strategy discards the round, since only {len(contents)} clients "
+                    "replied, but the job has committed it; correct the clients, or lower min_completion_rate_fit"
+                )
+            is_trusted = arrays and (rounds.is_replay or not self._is_own)
+            if not is_trusted and (difference := self._difference(arrays)):
+                raise Refused(
+                    f"round {rounds.number}: strategy {type(self._strategy).__name__} does not aggregate like "
+                    f"{rounds.strategy}: {difference}; run the app with flwr run, or accept {rounds.strategy} with "
+                    "--replace-aggregation"
+                )
+            layout = self._record(arrays)
+        if rounds.is_replay:
+            metrics = rounds.record.get("metrics", metrics)
+        rounds.record["metrics"] = deepcopy(metrics)
+        if function and not is_flowers(function):
+            rounds.metrics["train"] = numbers(metrics or {})
+        return self._committed(layout), metrics
+
+    def _train_metrics(self, function: Any, replies: Any) -> Any:
+        if self._is_legacy:
+            return function([(each.num_examples, each.metrics) for _, each in replies]) if function else {}
+        return function and function([each.content for each in replies if each.has_content()], self._rounds.weight_key)
+
+    def _difference(self, arrays: Any) -> str | None:
+        """Return how the strategy's model differs from the committed one, if it does."""
+        if not arrays:
+            return "it returned no model"
+        record, rounds = self._record(arrays), self._rounds
+        try:
+            found = places(record, rounds.model)
+        except TrainerError:
+            return "it returned other arrays"
+        for name, place in found.items():
+            if self._is_legacy and np.dtype(record[name].dtype).kind in "biu":
+                continue  # its mean in place rounds the weights to integers, too
+            base = rounds.base[place] if rounds.strategy in WITH_STATE else None
+            if gap := _gap(record[name].numpy(), rounds.model[place], base):
+                return f"its array {name!r} differs by {gap:.3g}"
+        return None
+
+    def _record(self, arrays: Any) -> ArrayRecord:
+        return ArrayRecord(parameters_to_ndarrays(arrays)) if self._is_legacy else arrays
+
+    def _committed(self, layout: Mapping[str, Any]) -> Any:
+        record = filled(layout, self._rounds.model)
+        return ndarrays_to_parameters(record.to_numpy_ndarrays()) if self._is_legacy else record
+
+    def _numbers(self, result: Any) -> Metrics:
+        if self._is_legacy and result:
+            result = {"loss": result[0], **(result[1] or {})}
+        return numbers(result) if isinstance(result, Mapping) else {}
+
+    def _means(self) -> Metrics:
+        replies = self._rounds.record.get("evaluate", {}).values()
+        found = [measured(reply, self._rounds.weight_key) for reply in replies if not isinstance(reply, str)]
+        weighted = [(weight, metrics) for weight, metrics in found if weight]
+        return {
+            name: sum(weight * each[name] for weight, each in weighted if name in each)
+            / sum(weight for weight, each in weighted if name in each)
+            for name in {name for _, metrics in weighted for name in metrics}
+        }
+
+
+def _as_means(layout: ArrayRecord) -> ArrayRecord:
+    """Return a layout with the types that Flower's mean has."""
+    means = deepcopy(layout)
+    for array in means.values():
+        array.dtype = str(np.result_type(array.dtype, 1.0))
+    return means
+
+
+def _gap(theirs: Array, ours: Array, base: Array | None) -> float:
+    """Return the largest difference, or 0 if rounding explains it. ``base`` is given under a server optimizer."""
+    finite = np.isfinite(ours)
+    values = ours[finite]
+    gaps = np.abs(shared(theirs)[finite] - values)
+    if theirs.dtype.kind in "biu":
+        allowed = 1.0
+    else:
+        relative = max(RELATIVE_ERROR, 8 * float(np.finfo(theirs.dtype).eps))
+        allowed = ABSOLUTE_ERROR + relative * float(np.abs(values).max(initial=0))
+    if base is None:
+        return 0.0 if (gaps <= allowed).all() else float(gaps.max())
+    # Adaptive optimizers magnify the rounding of values that hardly move, so the majority of the others decides.
+    steps = np.abs(values - base[finite])
+    agree = (gaps <= allowed + steps / 100)[steps > allowed]
+    return 0.0 if 2 * agree.sum() >= agree.size else float(gaps.max())
+
+
+def _assigned(strategy: Any, name: str, hook: Callable[..., Any]) -> Any:
+    """Wrap a function that the app has assigned to its strategy."""
+    function = getattr(strategy, name)
+    return patch.object(strategy, name, partial(hook, lambda _, *args, **named: function(*args, **named), strategy))
+
+
+def _wrapped(kind: type[Any], name: str, hook: Callable[..., Any], only: Any = None) -> Any:
+    method = getattr(kind, name)
+
+    @wraps(method)
+    def wrapper(owner: Any, *args: Any, **named: Any) -> Any:
+        return hook(method, owner, *args, **named) if only is None or owner is only else method(owner, *args, **named)
+
+    return patch.object(kind, name, wrapper)

@@ -1,0 +1,60 @@
+"""Connect the `Server` of an app with a ``server_fn`` to the nodes."""
+
+import sys
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, Final
+
+from flwr.app import Message
+from flwr.server import Server
+from flwr.server.compat.grid_client_proxy import GridClientProxy
+
+from fedjob_client.flower._nodes import Nodes
+
+SERVERS: Final = sys.modules[Server.__module__]
+CONVERSIONS: Final = sys.modules[GridClientProxy.__module__].compat
+"""Flower's conversions between instructions and messages. Their module differs between its versions."""
+
+
+class _Proxy(GridClientProxy):  # type: ignore[misc]
+    def fit(self, *_arguments: Any, **_named: Any) -> None:
+        self.grid.refuse(
+            "the app's Server sends its own messages to single clients; use Flower's fit_clients and "
+            "evaluate_clients, or run the app with flwr run"
+        )
+
+    evaluate = fit
+
+
+def register(manager: Any, nodes: Nodes) -> None:
+    """Add all nodes to a client manager."""
+    for index in range(nodes.count):
+        manager.register(_Proxy(index + 1, nodes, 0))
+
+
+def messages_of(kind: str, instructions: Sequence[tuple[Any, Any]], number: int) -> list[Message]:
+    """Return the messages for the result of ``configure_fit`` or ``configure_evaluate``."""
+    convert = CONVERSIONS.fitins_to_recorddict if kind == "train" else CONVERSIONS.evaluateins_to_recorddict
+    return [
+        Message(convert(given, keep_input=True), proxy.node_id, kind, group_id=str(number))
+        for proxy, given in instructions
+    ]
+
+
+def send_in_batches() -> None:
+    """Make servers send the messages of a round at once instead of one per thread. Call it before the app's imports."""
+    for kind, name in (("train", "fit_clients"), ("evaluate", "evaluate_clients")):
+        setattr(SERVERS, name, partial(_send, kind, getattr(SERVERS, name)))
+
+
+def _send(
+    kind: str, original: Any, client_instructions: Sequence[Any], max_workers: Any, timeout: Any, group_id: int
+) -> Any:
+    if not client_instructions or not isinstance(client_instructions[0][0], _Proxy):
+        return original(client_instructions, max_workers, timeout, group_id)
+    proxies = {proxy.node_id: proxy for proxy, _ in client_instructions}
+    replies = client_instructions[0][0].grid.send_and_receive(messages_of(kind, client_instructions, group_id))
+    fit_result = partial(CONVERSIONS.recorddict_to_fitres, keep_input=True)
+    convert = fit_result if kind == "train" else CONVERSIONS.recorddict_to_evaluateres
+    results = [(proxies[each.metadata.src_node_id], convert(each.content)) for each in replies if each.has_content()]
+    return results, [ValueError(each.error.reason) for each in replies if each.has_error()]

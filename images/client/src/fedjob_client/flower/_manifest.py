@@ -1,0 +1,112 @@
+"""Convert a Flower app to a manifest, which runs without its `ServerApp`."""
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from flwr.app import ArrayRecord, ConfigRecord, Context, Message, RecordDict
+from flwr.common import ndarrays_to_parameters
+
+from fedjob_client.errors import TrainerError
+from fedjob_client.flower._arrays import arrays_in
+from fedjob_client.flower._legacy import messages_of
+from fedjob_client.flower._limits import later_stages, message_limits, metric_limits, schedule_limits, value_limits
+from fedjob_client.flower._nodes import Nodes, Refused, sampled_like_jobs, without_waiting
+from fedjob_client.flower._project import Project, read_project
+from fedjob_client.flower._settings import changes_of, settings_of
+from fedjob_client.flower._strategies import translate
+from fedjob_client.flower._takeover import SUPERNODES, Start, load_app, start
+
+MAX_ROUNDS: Final = 1000
+"""Rounds whose settings are read."""
+
+
+def job_of(
+    folder: Path, run_config: Sequence[str], clients: int | None = None, *, substitute: bool = False
+) -> dict[str, Any]:
+    """Convert a Flower app to the name, spec and notes of a job.
+
+    Args:
+        folder: Directory with its `pyproject.toml`.
+        run_config: Overrides as for `flwr run --run-config`.
+        clients: Number of clients, instead of the app's.
+        substitute: Leave out what a manifest cannot do, with a note.
+
+    Raises:
+        TrainerError: The app is not supported.
+    """
+    project = read_project(folder, run_config)
+    clients = clients or project.supernodes or SUPERNODES
+    limits: list[str] = []
+    found = start(project.apps["serverapp"], project.config, clients, lambda: limits.extend(later_stages()))
+    translation = translate(found, clients, substitute=substitute, initial=lambda: _from_client(project, clients))
+    limits += metric_limits(found.strategy)
+    settings: dict[str, list[dict[str, Any]]] = {"train": [], "evaluate": []}
+    counts: dict[str, list[int]] = {"train": [], "evaluate": []}
+    for number, kind, messages in _sent(found, Nodes(clients)):
+        limits += message_limits(found, number, kind, messages, clients)
+        settings[kind].append(settings_of(messages[0]) if messages else {})
+        counts[kind].append(len(messages))
+    if not any(counts["train"][:1]):
+        raise TrainerError("the strategy trains no client in round 1, so the app has no manifest; use fedjob run DIR")
+    limits = list(dict.fromkeys([*limits, *schedule_limits(settings["train"], counts["train"], found.rounds)]))
+    if values := list(value_limits(found, [*settings["train"], *settings["evaluate"]])):
+        raise TrainerError(f"a manifest cannot have {'; '.join(values)}; run the folder of the app with fedjob run")
+    if limits and not substitute:
+        raise TrainerError(
+            f"a manifest runs without the ServerApp, so it cannot have {'; '.join(limits)}. Run the folder of the app "
+            "with fedjob run, or do without this with --replace-aggregation"
+        )
+    records = [
+        getattr(found.strategy, "arrayrecord_key", "arrays"),
+        getattr(found.strategy, "configrecord_key", "config"),
+    ]
+    spec = project.spec_of(
+        found,
+        translation,
+        clients,
+        changes=changes_of(settings["train"]),
+        evaluate=next((each for each in settings["evaluate"] if each), None),
+        evaluateChanges=changes_of(settings["evaluate"]),
+        records=None if records == ["arrays", "config"] else records,
+    )
+    if settings["train"][0]:
+        spec["training"] = {"parameters": settings["train"][0]}
+    if (trained := counts["train"][0]) < clients:  # a percentage also fits other numbers of clients
+        spec["roundPolicy"] = {"clientsPerRound": f"{100 * trained // clients}%" if clients <= 100 else trained}
+    evaluates = any(counts["evaluate"])
+    spec["evaluation"] = {"modes": [*(["Evaluator"] if found.evaluate_fn else []), *(["Clients"] if evaluates else [])]}
+    notes = [*translation.warnings, *(f"the job runs without {limit}" for limit in limits)]
+    if found.server and not found.evaluate_fn and not type(found.strategy).evaluate.__module__.startswith("flwr."):
+        notes.append(f"{type(found.strategy).__name__}.evaluate does not run, since the strategy has no evaluate_fn")
+    if evaluates and min(counts["evaluate"]) < clients:
+        notes.append(f"all {clients} clients evaluate each round, not only those that the strategy samples")
+    return {"name": project.name, "spec": spec, "notes": notes}
+
+
+def _from_client(project: Project, clients: int) -> ArrayRecord:
+    """Return the initial model of a legacy app whose strategy has none."""
+    message = Message(RecordDict({"getparametersins.config": ConfigRecord()}), 1, "get_parameters")
+    context = Context(0, 1, {"partition-id": 0, "num-partitions": clients}, RecordDict(), dict(project.config))
+    return arrays_in(load_app(project.apps["clientapp"])(message, context).content)
+
+
+def _sent(found: Start, nodes: Nodes) -> Iterator[tuple[int, str, list[Message]]]:
+    """Yield round, kind and messages of each training and evaluation, as if the model stayed the same."""
+    strategy = found.strategy
+    configs = {"train": ConfigRecord(dict(found.train_config)), "evaluate": ConfigRecord(dict(found.evaluate_config))}
+    parameters = ndarrays_to_parameters(found.arrays.to_numpy_ndarrays() if found.server and found.arrays else [])
+    nodes.deliver = nodes.own_messages
+    for number in range(1, min(found.rounds, MAX_ROUNDS) + 1):
+        for kind, config in configs.items():
+            try:
+                with without_waiting(nodes), sampled_like_jobs(0, number):
+                    if found.server:
+                        configure = strategy.configure_fit if kind == "train" else strategy.configure_evaluate
+                        instructions = configure(number, parameters, found.server.client_manager())
+                        messages = messages_of(kind, instructions or [], number)
+                    else:
+                        messages = list(getattr(strategy, f"configure_{kind}")(number, found.arrays, config, nodes))
+            except Refused as refusal:
+                raise TrainerError(str(refusal)) from None
+            yield number, kind, messages

@@ -1,0 +1,67 @@
+"""Read the ``pyproject.toml`` of a Flower app, and build the spec that all its jobs share."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from flwr.common.config import get_fused_config_from_dir, get_project_config, parse_config_args
+
+from fedjob_client.flower._arrays import order_of
+from fedjob_client.flower._replies import EXAMPLES
+from fedjob_client.flower._strategies import Translation
+from fedjob_client.flower._takeover import SUPERNODES, Start
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Project:
+    """A Flower app."""
+
+    name: str
+    apps: Mapping[str, str]
+    config: Mapping[str, Any]
+    supernodes: int | None
+
+    def spec(self, clients: int | None = None, **parameters: Any) -> dict[str, Any]:
+        """Return the spec of a job of one round; ``parameters`` of the model are left out if they are empty."""
+        given = {name: value for name, value in parameters.items() if value}
+        replicas = clients or self.supernodes or SUPERNODES
+        return {
+            "rounds": 1,
+            "model": {"name": "flower", "parameters": {**self.apps, "config": self.config, **given}},
+            "data": {"name": "flower", "partition": {"scheme": "IID"}},
+            "clientGroups": [{"name": "clients", "replicas": replicas, "trainer": "fedjob_client.flower:App"}],
+            "evaluation": {"modes": ["Clients"]},
+        }
+
+    def spec_of(self, found: Start, translation: Translation, clients: int, **parameters: Any) -> dict[str, Any]:
+        """Return the spec of the job for a strategy."""
+        spec = self.spec(
+            clients,
+            order=order_of(found.arrays or ()),
+            weightKey=None if translation.weight_key in EXAMPLES else translation.weight_key,
+            unweighted=is_unweighted(translation.strategy),
+            **parameters,
+        )
+        return spec | {"rounds": found.rounds, "strategy": translation.strategy}
+
+
+def read_project(folder: Path, run_config: Sequence[str]) -> Project:
+    """Read an app, with overrides as for `flwr run --run-config`."""
+    project = get_project_config(folder)
+    flower = project["tool"]["flwr"]
+    federations = flower.get("federations", {})
+    supernodes = federations.get(federations.get("default"), {}).get("options", {}).get("num-supernodes")
+    # One at a time: of a.b=1 and a.c=2 in two options, Flower's parser keeps only the last.
+    overrides = {name: value for text in run_config for name, value in parse_config_args([text]).items()}
+    return Project(
+        name=project["project"]["name"],
+        apps=flower["app"]["components"],
+        config=get_fused_config_from_dir(folder, overrides),
+        supernodes=None if supernodes is None else int(supernodes),
+    )
+
+
+def is_unweighted(strategy: Mapping[str, Any]) -> bool:
+    """Return whether all updates count the same under a job's strategy."""
+    return strategy["name"] in {"Median", "TrimmedMean", "Krum"} or strategy.get("weighting") == "Uniform"

@@ -1,0 +1,109 @@
+"""The process in which `fedjob run` runs the `ServerApp` of the current directory.
+
+Its arguments are the descriptor of a connection, and overrides of the run config. It sends requests as JSON, and waits
+for the answer to each; `fedjob._flower` describes them.
+"""
+
+import json
+import logging
+import os
+import signal
+import sys
+import threading
+import traceback
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from importlib import import_module
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Any
+
+import flwr
+
+from fedjob_client.data.dataset import seed_everything
+from fedjob_client.errors import explained, raised_by_user
+from fedjob_client.flower._legacy import send_in_batches
+from fedjob_client.flower._nodes import Nodes, Refused
+from fedjob_client.flower._project import read_project
+from fedjob_client.flower._stage import Stages
+from fedjob_client.flower._takeover import load_app, run_server
+from fedjob_protocol._runtime.lifeline import take_stdin
+
+
+def serve(ask: Callable[..., Any], run_config: Sequence[str]) -> None:
+    """Run the app from start to end."""
+    project = read_project(Path.cwd(), run_config)
+    given = ask("project", name=project.name, spec=project.spec(), names_clients=project.supernodes is not None)
+    send_in_batches()
+    # The same steps as in the client that creates the initial model of a manifest, for the same model.
+    for library in given["libraries"]:
+        with suppress(ImportError):
+            import_module(library)
+    seed_everything(given["seed"])
+    for app in ("clientapp", "serverapp"):
+        load_app(project.apps[app])
+    seed_everything(given["init_seed"])
+    stages = Stages(
+        project=project,
+        nodes=Nodes(given["clients"]),
+        ask=ask,
+        folder=Path(given["folder"]),
+        seed=given["seed"],
+        rounds=given["rounds"],
+        substitute=given["substitute"],
+    )
+    try:
+        run_server(project.apps["serverapp"], project.config, stages.nodes, stages.run)
+    except SystemExit as error:
+        if error.code:
+            raise
+    stages.close()
+
+
+def _end_with_parent() -> None:
+    """End this process and those that the app started when standard input closes, which the app does not get."""
+    lifeline = take_stdin()
+
+    def watch() -> None:
+        os.read(lifeline, 1)
+        os.killpg(os.getpid(), signal.SIGKILL)
+
+    threading.Thread(target=watch, name="lifeline", daemon=True).start()
+
+
+def _is_shown(record: logging.LogRecord) -> bool:
+    """Leave out Flower's account of the rounds, which `fedjob run` gives. Apps use the same logger."""
+    return record.levelno > logging.WARNING or not Path(record.pathname).is_relative_to(Path(flwr.__file__).parent)
+
+
+def main() -> None:
+    """Run the app, and report how it ended."""
+    _end_with_parent()
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    connection, run_config = Connection(int(sys.argv[1])), sys.argv[2:]
+    del sys.argv[1:]  # the app may parse them
+    os.set_inheritable(connection.fileno(), False)
+    os.register_at_fork(after_in_child=connection.close)
+    sys.path.insert(0, str(Path.cwd()))
+    logging.getLogger("flwr").addFilter(_is_shown)
+
+    def ask(kind: str, **fields: Any) -> Any:
+        try:
+            connection.send_bytes(json.dumps({"kind": kind, **fields}).encode())
+            return json.loads(connection.recv_bytes())
+        except (EOFError, OSError):
+            raise KeyboardInterrupt from None
+
+    with suppress(KeyboardInterrupt):
+        try:
+            serve(ask, run_config)
+        except Refused as refusal:
+            ask("error", message=str(refusal), traceback="")
+        except (Exception, SystemExit) as error:  # noqa: BLE001 - an app may raise anything
+            ask("error", message=explained(error), traceback=traceback.format_exc() if raised_by_user(error) else "")
+        else:
+            ask("end")
+
+
+if __name__ == "__main__":
+    main()

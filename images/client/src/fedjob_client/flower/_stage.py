@@ -1,0 +1,164 @@
+"""Run each start of a strategy as one job, or return the result that an earlier run stored."""
+
+import math
+import shutil
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
+from pathlib import Path
+from typing import Any, Final
+
+from flwr.serverapp.strategy import Result
+
+from fedjob_client.data.dataset import seed_everything
+from fedjob_client.errors import TrainerError
+from fedjob_client.flower._archive import load, save
+from fedjob_client.flower._arrays import model_of
+from fedjob_client.flower._files import StageFiles
+from fedjob_client.flower._hooks import Hooks, is_flowers, train_metric_function
+from fedjob_client.flower._nodes import Nodes, check_minimums
+from fedjob_client.flower._project import Project
+from fedjob_client.flower._rounds import Rounds
+from fedjob_client.flower._strategies import Translation, translate
+from fedjob_client.flower._takeover import Loop, Start
+
+NO_DEADLINE: Final = 365 * 24 * 3600
+MAX_KEPT_JOURNAL: Final = 256 << 20
+"""Bytes of a stage's journal that stay after the app has ended, for a further resume."""
+
+
+@dataclass(kw_only=True)
+class Stages:
+    """The stages of one run of a `ServerApp`."""
+
+    project: Project
+    nodes: Nodes
+    ask: Callable[..., Any]
+    """Sends a request to `fedjob run`, and returns the answer."""
+    folder: Path
+    seed: int
+    rounds: int | None
+    """Rounds of each stage, instead of the app's."""
+    substitute: bool
+    _strategies: list[Any] = field(default_factory=list)
+
+    def run(self, found: Start, loop: Loop) -> Any:
+        """Return the result of a start of a strategy."""
+        found = replace(found, rounds=self.rounds or found.rounds)
+        translation = self._translated(found)
+        self._strategies.append(found.strategy)
+        number = len(self._strategies)
+        files, spec = StageFiles(self.folder, number), self._spec(found, translation, number)
+
+        @cache
+        def begin() -> None:
+            self.ask(
+                "stage",
+                spec=spec,
+                warnings=translation.warnings,
+                needs_all=not getattr(found.strategy, "accept_failures", True),
+            )
+            if not files.initial.exists() and not files.result.exists():
+                save(files.initial, {"arrays": found.arrays})
+
+        # Later code may read what the app's own code has collected in the rounds, such as the best model.
+        needs_replay = translation.is_own or _has_callbacks(found)
+        if needs_replay and files.result.exists():
+            self.nodes.refuse(
+                f"the app has ended, and the rounds of stage {number} were too large to keep for its own functions; "
+                "get the model with fedjob model pull, or start a new run"
+            )
+        if found.arrays is not None and files.initial.exists():  # the app may create other ones each time
+            found = replace(found, arrays=load(files.initial, "arrays"))
+        if files.path.exists():  # a new job waits for its first message, so that a refused app leaves no run
+            begin()
+        if files.result.exists():
+            fields, failures = load(files.result, "result")
+            result = fields and Result(**fields)
+        else:
+            keeps_models = bool(found.evaluate_fn) or translation.is_own
+            rounds = Rounds(self.ask, begin, files, self.nodes, spec, keeps_models=keeps_models)
+            result, failures = (
+                self._train(found, loop, rounds, spec["seed"], is_own=translation.is_own),
+                rounds.failures,
+            )
+        if files.path.exists():
+            self.ask("finish", failures=failures)
+            _store(files, result, failures)
+            if not needs_replay:
+                _settle(files)
+        seed_everything(self.seed + number)  # the same with a stored result
+        return result
+
+    def close(self) -> None:
+        """Replace large journals by results, once the app has ended."""
+        for number in range(1, len(self._strategies) + 1):
+            files = StageFiles(self.folder, number)
+            if sum(file.stat().st_size for file in files.journal.glob("*")) > MAX_KEPT_JOURNAL:
+                _settle(files)
+
+    def _translated(self, found: Start) -> Translation:
+        check_minimums(found.strategy, self.nodes)
+        try:
+            translation = translate(found, self.nodes.count, substitute=self.substitute, live=True)
+            is_empty = found.arrays is not None and not model_of(found.arrays)
+        except TrainerError as error:
+            self.nodes.refuse(str(error))
+        if is_empty:
+            self.nodes.refuse("the strategy starts without arrays; give it an initial model like the clients' replies")
+        name = translation.strategy["name"]
+        if translation.has_state and any(found.strategy is other for other in self._strategies):
+            self.nodes.refuse(
+                f"the momentum of {name} does not last into a further stage; create a new strategy for it"
+            )
+        return translation
+
+    def _spec(self, found: Start, translation: Translation, number: int) -> dict[str, Any]:
+        function, count = train_metric_function(found.strategy), self.nodes.count
+        # Krum combines the metrics of the updates that it selects.
+        reads = translation.is_own or "Krum" in translation.strategy["name"]
+        reads |= found.server is None and function is not None and not is_flowers(function)
+        deadline = math.ceil(min(found.timeout or NO_DEADLINE, NO_DEADLINE))
+        return self.project.spec_of(found, translation, count, stage=number, nodes=count, readsUpdates=reads) | {
+            "seed": self.seed + number - 1,
+            "roundPolicy": {"deadlineSeconds": deadline, "onQuorumLoss": "Fail"},
+            "evaluation": {"modes": ["Clients"], "deadlineSeconds": deadline},
+        }
+
+    def _train(self, found: Start, loop: Loop, rounds: Rounds, seed: int, *, is_own: bool) -> Any:
+        substitute = self.substitute and is_own
+        hooks = Hooks(found.strategy, rounds, seed=seed, is_own=is_own, substitute=substitute)
+        hooks.on_initial = lambda metrics: self.ask("initial", metrics=metrics)
+        if found.evaluate_fn:
+            found = replace(found, evaluate_fn=partial(hooks.evaluate, found.evaluate_fn))
+        self.nodes.deliver = rounds.deliver
+        try:
+            with hooks.installed():
+                result = loop(found, substitute)
+        finally:
+            self.nodes.deliver = None
+        if self.nodes.refusal:
+            raise self.nodes.refusal
+        rounds.close()
+        return result
+
+
+def _has_callbacks(found: Start) -> bool:
+    values = (found.evaluate_fn, *vars(found.strategy).values())
+    return any(callable(value) and not is_flowers(value) for value in values)
+
+
+def _store(files: StageFiles, result: Any, failures: list[str]) -> None:
+    """Add a result to the journal. One of another kind is not stored, and a resume replays its stage."""
+    is_plain = type(result) is Result and vars(result).keys() == vars(Result()).keys()
+    if not files.result.exists() and (result is None or is_plain):
+        with suppress(TypeError):
+            save(files.journal / files.result.name, {"result": (result and vars(result), failures)})
+
+
+def _settle(files: StageFiles) -> None:
+    with suppress(FileNotFoundError):
+        (files.journal / files.result.name).replace(files.result)
+    if files.result.exists():
+        shutil.rmtree(files.journal, ignore_errors=True)

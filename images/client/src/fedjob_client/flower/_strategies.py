@@ -1,0 +1,250 @@
+"""Translate the strategy of a Flower app to one that makes the same models, or refuse it.
+
+Flower's own strategies are looked up. Subclasses, wrappers, custom servers and unknown strategies go to `probe`.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from flwr.app import ArrayRecord
+from flwr.server import Server
+from flwr.server.strategy import Strategy as LegacyStrategy
+from flwr.serverapp.strategy import Strategy
+from pydantic import ValidationError
+
+from fedjob_client.errors import TrainerError
+from fedjob_client.flower._probe import FOR_LOOPS, FOR_NOISE, FOR_OUTLIERS, FOR_RULES, Different, Probe, Same, Unknown
+from fedjob_client.flower._takeover import Start
+from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol.declaration import ComparingParameters
+
+_ADAPTIVE: Final = {"serverLearningRate": "eta", "beta1": "beta_1", "tau": "tau"}
+NEAREST: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
+    "FedAvg": ("FedAvg", {}),
+    "FaultTolerantFedAvg": ("FedAvg", {}),
+    "FedOpt": ("FedAvg", {}),  # the base of the optimizers only averages
+    "FedProx": ("FedProx", {"mu": "proximal_mu"}),
+    "FedAvgM": ("FedAvgM", {"serverLearningRate": "server_learning_rate", "momentum": "server_momentum"}),
+    "FedAdam": ("FedAdam", {**_ADAPTIVE, "beta2": "beta_2"}),
+    "FedYogi": ("FedYogi", {**_ADAPTIVE, "beta2": "beta_2"}),
+    "FedAdagrad": ("FedAdagrad", _ADAPTIVE),
+    "FedMedian": ("Median", {}),
+    "FedTrimmedAvg": ("TrimmedMean", {"trimFraction": "beta"}),
+    "Krum": ("Krum", {"byzantine": "num_malicious_nodes"}),
+    "MultiKrum": ("MultiKrum", {"byzantine": "num_malicious_nodes", "select": "num_nodes_to_select"}),
+}
+"""Strategy for each of Flower's, with the attribute for each parameter."""
+LEGACY_NAMES: Final = {
+    "num_malicious_nodes": "num_malicious_clients",
+    "num_nodes_to_select": "num_clients_to_keep",
+    "fraction_train": "fraction_fit",
+    "min_train_nodes": "min_fit_clients",
+}
+_PRIVACY: Final = Different("uses central differential privacy (clipping, and noise on the server)", FOR_NOISE)
+REFUSED: Final = {
+    "DifferentialPrivacy": _PRIVACY,
+    "DPFedAvg": _PRIVACY,
+    "FedXgb": Different(
+        "combines boosted trees",
+        "build trees on the same tables with `fedjob init --table FILE --label COLUMN --model trees`, or run this app "
+        "with Flower",
+    ),
+}
+"""Strategies without a substitute, by the beginning of their names: their models are protected, or not means."""
+FEATURES: Final = {
+    **REFUSED,
+    "Bulyan": Different("uses Bulyan's robust aggregation", FOR_OUTLIERS),
+    "QFedAvg": Different("weights updates by the clients' losses (q-FedAvg)", FOR_RULES),
+    "FedAvgAndroid": Different("exchanges raw bytes with Android clients", "use FedAvg with clients in Python"),
+}
+"""Names for a difference that the probe finds."""
+HANDWRITTEN: Final = ({"name": "FedAvg"}, {"name": "FedAvg", "weighting": "Uniform"}, {"name": "Median"})
+"""Rules that apps write out themselves."""
+NO_WEIGHT_LIMIT: Final = {"maxWeightRatio": 1_000_000}
+"""The largest ratio, for metrics. Updates have no limit, since the clients of an app announce no examples."""
+STATES: Final = ("m_t", "v_t", "momentum_vector", "current_arrays")
+"""Attributes of Flower's optimizers that are empty before round 1."""
+NOT_RUN: Final = (
+    *("start", "summary", "aggregate_train", "aggregate_fit", "aggregate_evaluate"),
+    *("fit", "fit_round", "evaluate_round", "disconnect_all_clients"),
+)
+"""Methods of strategies and servers that the job of a manifest does not call."""
+FLAG: Final = "--replace-aggregation"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Translation:
+    """The strategy of an app, for a job."""
+
+    strategy: dict[str, Any]
+    """``spec.strategy``."""
+    warnings: list[str]
+    """Lines to print at the start and at the end."""
+    weight_key: str
+    """Metric with the weight of a reply."""
+    has_state: bool
+    """True if Flower's strategy keeps its momentum across calls of ``start``."""
+    is_own: bool
+    """True for a custom server, or a strategy that is not exactly one in `NEAREST`."""
+
+
+def translate(
+    found: Start,
+    clients: int,
+    *,
+    substitute: bool,
+    live: bool = False,
+    initial: Callable[[], ArrayRecord] | None = None,
+) -> Translation:
+    """Return the job's strategy. The app's objects, random state and files stay as they are.
+
+    Args:
+        found: Arguments of the strategy's ``start``.
+        clients: Number of all clients.
+        substitute: Take the nearest strategy without a probe.
+        live: The caller runs the strategy with the real replies, and compares its model in each round.
+        initial: Returns a client's initial model, for a server without one.
+
+    Raises:
+        TrainerError: The job would make other models than the app.
+    """
+    strategy, parts = found.strategy, _parts(found)
+    subject = f"strategy {type(strategy).__name__}"
+    if found.server is not None and type(found.server) is not Server:
+        subject += f" with server {type(found.server).__name__}"
+    if refused := _feature([strategy], REFUSED):
+        raise TrainerError(f"{subject} {refused.feature}; fedjob does not. Instead, {refused.remedy}")
+    candidates = [*filter(None, map(_nearest, parts)), *HANDWRITTEN]
+    spec: Mapping[str, Any] = candidates[0]
+    key = next((part.weighted_by_key for part in parts if "weighted_by_key" in vars(part)), None)
+    key = key or ("num-examples" if isinstance(strategy, Strategy) else "num_examples")
+    is_own, known, warnings = not _is_plain(found), _feature(parts, FEATURES), []
+    methods = ", ".join(dict.fromkeys(name for part in parts for name in _not_run(part, live=live)))
+    if is_own and substitute:
+        lost = f", which {known.feature}" if known else ""
+        unused = f"; these methods do not run: {methods}" if methods else ""
+        warnings = [f"updates are aggregated by {spec['name']} in place of the app's {subject}{lost}{unused}"]
+    elif is_own:
+        verdict = Probe(found, parts, candidates).judge(clients, key, is_live=live, initial=initial)
+        if isinstance(verdict, Same):
+            spec, key = verdict.strategy, verdict.weight_key
+        elif known or isinstance(verdict, Different) or not live:
+            raise _refusal(subject, known or verdict, spec["name"])
+        if methods and not live:
+            rule = spec["name"] + (" with equal weights" if "weighting" in spec else "")
+            agreement = f"the app's {subject} aggregated made-up replies of {clients} clients like {rule}"
+            warnings = [
+                f"{agreement}, which takes its place; these methods do not run, so they save and log nothing: {methods}"
+            ]
+    for part in parts:
+        if "byzantine" in spec.get("parameters", ()) and _nearest(part) == spec:
+            _check_krum(part, spec["parameters"], clients)
+    parameters = spec.get("parameters", {})
+    return Translation(
+        strategy={**spec, **NO_WEIGHT_LIMIT},
+        warnings=warnings,
+        weight_key=key,
+        has_state="tau" in parameters or bool(parameters.get("momentum")),
+        is_own=is_own,
+    )
+
+
+def _refusal(subject: str, verdict: Different | Unknown, nearest: str) -> TrainerError:
+    if isinstance(verdict, Unknown):
+        problem = f"cannot be checked, since it fails on made-up replies ({verdict.reason}). Instead, {FOR_LOOPS}"
+    else:
+        problem = f"{verdict.feature}; this job would not. Instead, {verdict.remedy}"
+    return TrainerError(f"{subject} {problem}. With {FLAG}, plain {nearest} takes its place")
+
+
+def _parts(found: Start) -> list[Any]:
+    """Return the strategy, the server, and all strategies that they hold, outermost first."""
+    parts = [part for part in (found.strategy, found.server) if part is not None]
+    for part in parts:
+        for value in vars(part).values():
+            held = value.values() if isinstance(value, dict) else value if isinstance(value, list | tuple) else [value]
+            inner = (each for each in held if isinstance(each, Strategy | LegacyStrategy))
+            parts.extend(each for each in inner if not any(each is known for known in parts))
+    return parts
+
+
+def _is_flowers(thing: object) -> bool:
+    """Return whether a class or function is Flower's, or ours in its place."""
+    return str(getattr(thing, "__module__", "")).startswith(("flwr.", "fedjob_client."))
+
+
+def _ancestors(part: object) -> list[str]:
+    return [kind.__name__ for kind in type(part).__mro__ if _is_flowers(kind)]
+
+
+def _feature(parts: Sequence[object], table: Mapping[str, Different]) -> Different | None:
+    names = (name for part in parts for name in _ancestors(part))
+    return next((feature for name in names for prefix, feature in table.items() if name.startswith(prefix)), None)
+
+
+def _is_plain(found: Start) -> bool:
+    """Return whether strategy and server are Flower's known ones, unused, and without replaced methods."""
+    for part in filter(None, (found.strategy, found.server)):
+        kind = type(part)
+        methods = [getattr(part, name) for name in dir(kind) if "__" not in name and callable(getattr(kind, name))]
+        if not all(map(_is_flowers, [kind, *methods])) or kind.__name__ not in (*NEAREST, "Server"):
+            return False
+        if any(name in vars(part) for name in NOT_RUN):  # an assigned function may have the name of the one it wraps
+            return False
+    return not any(getattr(found.strategy, name, None) for name in STATES)
+
+
+def _not_run(part: object, *, live: bool) -> Iterator[str]:
+    for name in NOT_RUN:
+        is_own = any(
+            name in vars(owner) for owner in (part, *(kind for kind in type(part).__mro__ if not _is_flowers(kind)))
+        )
+        if is_own and not (live and name in ("summary", "aggregate_evaluate")):
+            yield f"{type(part).__name__}.{name}"
+
+
+def _option(strategy: object, name: str) -> str:
+    return name if isinstance(strategy, Strategy) else LEGACY_NAMES.get(name, name)
+
+
+def _nearest(strategy: object) -> dict[str, Any] | None:
+    """Return ``spec.strategy`` for the nearest of Flower's classes that a strategy derives from, if there is one."""
+    known = next((name for name in _ancestors(strategy) if name in NEAREST), None)
+    if known is None:
+        return None
+    if known == "Krum" and getattr(strategy, _option(strategy, "num_nodes_to_select"), 1) > 1:
+        known = "MultiKrum"
+    name, attributes = NEAREST[known]
+    options = {ours: _option(strategy, theirs) for ours, theirs in attributes.items()}
+    if not all(hasattr(strategy, option) for option in options.values()):
+        return None
+    parameters = {ours: getattr(strategy, option) for ours, option in options.items()}
+    for ours, value in parameters.items():
+        with suppress(AttributeError, ValueError):
+            parameters[ours] = value.item()  # of NumPy
+    if "flower_arithmetic" in STRATEGIES[name].model_fields:
+        parameters["flowerArithmetic"] = True
+    try:
+        STRATEGIES[name].model_validate(parameters)
+    except ValidationError as error:
+        problem = error.errors()[0]
+        option = f"{options[str(problem['loc'][0])]}={problem['input']!r}"
+        raise TrainerError(f"strategy {type(strategy).__name__} has {option}: {problem['msg'].lower()}") from None
+    return {"name": name, **({"parameters": parameters} if parameters else {})}
+
+
+def _check_krum(strategy: object, parameters: Mapping[str, Any], clients: int) -> None:
+    """Refuse numbers that Flower accepts, although its result then means nothing."""
+    fraction, fewest = (getattr(strategy, _option(strategy, name)) for name in ("fraction_train", "min_train_nodes"))
+    count, subject = max(int(clients * fraction), fewest), f"strategy {type(strategy).__name__}"
+    if count < (least := ComparingParameters(byzantine=parameters["byzantine"]).least_updates):
+        raise TrainerError(
+            f"{subject} with {_option(strategy, 'num_malicious_nodes')}={parameters['byzantine']} is robust only with "
+            f"{least} or more updates in a round, but {count} clients train: use more clients, or FedMedian"
+        )
+    if not isinstance(strategy, Strategy) and count < parameters.get("select", 1):
+        raise TrainerError(
+            f"{subject} has num_clients_to_keep={parameters['select']}, but {count} clients train: keep at most {count}"
+        )

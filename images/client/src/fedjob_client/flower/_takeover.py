@@ -1,0 +1,222 @@
+"""Run a `ServerApp`, and take over where it starts a strategy."""
+
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from functools import wraps
+from inspect import Parameter, signature
+from pkgutil import resolve_name
+from typing import Any, Final, NoReturn, TypeAlias
+from unittest.mock import patch
+
+from flwr.app import ArrayRecord, Context, RecordDict
+from flwr.common import ndarrays_to_parameters, parameters_to_ndarrays
+from flwr.server import Server, ServerConfig
+from flwr.server.workflow import DefaultWorkflow, SecAggPlusWorkflow
+from flwr.serverapp import ServerApp
+from flwr.serverapp.strategy import Strategy
+
+from fedjob_client.errors import TrainerError
+from fedjob_client.flower._legacy import SERVERS, register
+from fedjob_client.flower._nodes import STRATEGIES_ONLY, Nodes, Refused, without_waiting
+
+SUPERNODES: Final = 10
+"""Default number of clients."""
+FLOWERS_START: Final = Strategy.start
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Start:
+    """Arguments that a `ServerApp` starts its strategy with."""
+
+    strategy: Any
+    arrays: ArrayRecord | None
+    """Initial model; ``None`` if a client creates it."""
+    rounds: int
+    train_config: Mapping[str, Any]
+    evaluate_config: Mapping[str, Any]
+    evaluate_fn: Callable[[int, ArrayRecord], Mapping[str, Any] | None] | None
+    """Evaluation on the server."""
+    timeout: float | None = None
+    server: Any = None
+    """The `Server` of an app with a ``server_fn``."""
+    extra: Mapping[str, Any] = field(default_factory=dict)
+    """Further arguments of an overridden ``start``."""
+
+
+Loop: TypeAlias = Callable[[Start, bool], Any]
+"""Runs the rounds of a `Start` with its ``evaluate_fn``; with ``True`` in Flower's loop instead of the app's own."""
+
+
+class _Started(BaseException):
+    """Stops a `ServerApp`. Not an `Exception`, so that the app does not catch it."""
+
+
+def load_app(reference: str) -> Any:
+    """Import a `ServerApp` or `ClientApp`; raise `TrainerError` if there is none."""
+    try:
+        return resolve_name(reference)
+    except (ModuleNotFoundError, AttributeError, ValueError) as error:
+        raise TrainerError(f"Flower app {reference}: {error}") from error
+
+
+def identify() -> None:
+    """Set the identity of this process, which newer versions of Flower need to create messages."""
+    if module := sys.modules.get("flwr.supercore.task_identity"):
+        identity = module.TaskIdentity
+        identity.run_id = identity.node_id = identity.task_id = 0
+
+
+def start(
+    reference: str, run_config: Mapping[str, Any], clients: int = SUPERNODES, look: Callable[[], None] = lambda: None
+) -> Start:
+    """Run a `ServerApp` until it starts its strategy, and call ``look`` there; raise `TrainerError` if it does not."""
+
+    def stop(found: Start, _loop: Loop) -> NoReturn:
+        look()
+        raise _Started(found)
+
+    try:
+        run_server(reference, run_config, Nodes(clients), stop)
+    except _Started as started:
+        found: Start = started.args[0]
+        return found
+    except Refused as refusal:
+        raise TrainerError(str(refusal)) from None
+    raise TrainerError(f"Flower app {reference} starts no strategy; {STRATEGIES_ONLY}")
+
+
+def run_server(
+    reference: str, run_config: Mapping[str, Any], nodes: Nodes, on_start: Callable[[Start, Loop], Any]
+) -> None:
+    """Run a `ServerApp` with ``on_start`` in the place of each start of a strategy.
+
+    Raises:
+        Refused: It sends its own messages, or waits for more nodes.
+    """
+    app = load_app(reference)
+    identify()
+    active: list[Start] = []
+
+    def begin(found: Start, loop: Loop) -> Any:
+        active.append(found)
+        try:
+            return on_start(found, loop)
+        finally:
+            active.pop()
+
+    def intercept(kind: type[Any]) -> None:
+        if original := vars(kind).get("start"):
+
+            @wraps(original)
+            def intercepted(*args: Any, **named: Any) -> Any:
+                call = None if active else _call(original, args, named, nodes)
+                return begin(*call) if call else original(*args, **named)
+
+            patches.enter_context(patch.object(kind, "start", intercepted))
+
+    with ExitStack() as patches:
+        for kind in family(Strategy):
+            intercept(kind)
+        for owner, name, replacement in (
+            (Strategy, "__init_subclass__", classmethod(intercept)),  # for classes that its main function defines
+            (sys.modules[ServerApp.__module__], "start_grid", lambda **given: begin(*_legacy_call(given, nodes))),
+            (DefaultWorkflow, "__call__", _refuse_workflow),
+            (SecAggPlusWorkflow, "__call__", _refuse_workflow),
+        ):
+            patches.enter_context(patch.object(owner, name, replacement))
+        patches.enter_context(without_waiting(nodes))
+        app(nodes, Context(0, 0, {}, RecordDict(), dict(run_config)))
+    if nodes.refusal:
+        raise nodes.refusal
+
+
+def family(kind: type[Any]) -> Iterator[type[Any]]:
+    """Yield a class and all that derive from it."""
+    yield kind
+    for child in kind.__subclasses__():
+        yield from family(child)
+
+
+def _refuse_workflow(workflow: Any, *_arguments: Any, **_named: Any) -> NoReturn:
+    training = getattr(workflow, "fit_workflow", workflow)
+    if isinstance(training, SecAggPlusWorkflow):
+        raise Refused(
+            f"the ServerApp uses secure aggregation ({type(training).__name__}), whose messages fedjob does not "
+            "carry; start a plain strategy without the mod, and set spec.privacy.secureAggregation, or use flwr run"
+        )
+    raise Refused(
+        f"the ServerApp sends its own messages in a workflow ({type(workflow).__name__}); return its strategy from a "
+        "server_fn, or run this app with flwr run"
+    )
+
+
+def _call(
+    method: Callable[..., Any], args: tuple[Any, ...], named: dict[str, Any], nodes: Nodes
+) -> tuple[Start, Loop] | None:
+    """Convert a call of ``start``; ``None`` for an overridden one that does not name the model and the rounds."""
+    bound = signature(method).bind(*args, **named)
+    bound.apply_defaults()
+    rest = [name for name, each in bound.signature.parameters.items() if each.kind is Parameter.VAR_KEYWORD]
+    keywords = bound.arguments[rest[0]] if rest else {}
+    given = {name: value for name, value in bound.arguments.items() if name not in rest} | keywords
+    if not {"initial_arrays", "num_rounds"} <= given.keys():
+        return None
+    usual = signature(FLOWERS_START).parameters.keys()
+
+    def loop(found: Start, is_flowers: bool) -> Any:  # noqa: FBT001 - a Loop
+        changed = {"num_rounds": found.rounds, **({"evaluate_fn": found.evaluate_fn} if found.evaluate_fn else {})}
+        if is_flowers:
+            known = {name: given[name] for name in usual & given.keys()}
+            return FLOWERS_START(**known | changed | {"self": found.strategy, "grid": nodes})
+        for name, value in changed.items():
+            (keywords if name in keywords else bound.arguments)[name] = value
+        return method(*bound.args, **bound.kwargs)
+
+    found = Start(
+        strategy=args[0],
+        arrays=given["initial_arrays"],
+        rounds=given["num_rounds"],
+        train_config=given.get("train_config") or {},
+        evaluate_config=given.get("evaluate_config") or {},
+        evaluate_fn=given.get("evaluate_fn"),
+        timeout=given.get("timeout", 3600),
+        extra={name: value for name, value in given.items() if name not in usual and not _is_rest(bound, name)},
+    )
+    return found, loop
+
+
+def _is_rest(bound: Any, name: str) -> bool:
+    parameter = bound.signature.parameters.get(name)
+    return parameter is not None and parameter.kind is Parameter.VAR_POSITIONAL
+
+
+def _legacy_call(given: Mapping[str, Any], nodes: Nodes) -> tuple[Start, Loop]:
+    """Convert the components that a ``server_fn`` returned."""
+    server, config = SERVERS.init_defaults(given["server"], given["config"], given["strategy"], given["client_manager"])
+    strategy, manager = server.strategy, server.client_manager()
+    register(manager, nodes)
+    parameters = strategy.initialize_parameters(client_manager=manager)
+
+    def evaluate(round_number: int, arrays: ArrayRecord) -> Mapping[str, Any] | None:
+        found = strategy.evaluate(round_number, ndarrays_to_parameters(arrays.to_numpy_ndarrays()))
+        return found and {"loss": found[0], **found[1]}
+
+    def loop(found: Start, is_flowers: bool) -> None:  # noqa: FBT001 - a Loop
+        chosen = Server(client_manager=manager, strategy=strategy) if is_flowers else server
+        # Flower's strategies give their initial model only once.
+        with patch.object(type(strategy), "initialize_parameters", return_value=parameters):
+            SERVERS.run_fl(chosen, ServerConfig(found.rounds, config.round_timeout))
+
+    found = Start(
+        strategy=strategy,
+        arrays=ArrayRecord(parameters_to_ndarrays(parameters)) if parameters else None,
+        rounds=config.num_rounds,
+        train_config={},
+        evaluate_config={},
+        evaluate_fn=evaluate if getattr(strategy, "evaluate_fn", None) else None,
+        timeout=config.round_timeout,
+        server=server,
+    )
+    return found, loop

@@ -1,1 +1,0 @@
-"""The ways in which answers leave a process. Those with masks are in `fedjob_client.secure`."""

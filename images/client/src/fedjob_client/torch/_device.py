@@ -1,0 +1,126 @@
+"""Choose PyTorch's device, and observe where a training computes."""
+
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import cache
+from typing import Any, Final
+
+import torch
+from torch.optim.optimizer import register_optimizer_step_pre_hook
+
+from fedjob_client._gpu import ask_driver, check_driver_for, cuda_available, gpu_slot, requested_gpus
+from fedjob_client.errors import GpuUnavailableError, one_line
+from fedjob_protocol._runtime.gpus import gpus_of_slot
+from fedjob_protocol.config import Device
+
+ELSEWHERE: Final = "other processes"
+"""Among the devices of a step if it is part of a distributed training."""
+
+_log = logging.getLogger(__name__)
+
+
+def check_torch_gpu(device: Any = "cuda") -> None:
+    """Raise `GpuUnavailableError` unless PyTorch can compute on a GPU."""
+    name = f"PyTorch {torch.__version__}"
+    if not torch.cuda.is_available():
+        ask_driver()  # only for the cause: builds for AMD work without NVIDIA's driver
+        if torch.version.cuda:
+            check_driver_for(name, torch.version.cuda)
+        raise GpuUnavailableError(f"there is a GPU, but {name} finds none that it can use: install its CUDA build")
+    try:
+        torch.ones(2, device=device).sum().item()  # a card that the build has no code for is "available" too
+    except Exception as error:
+        raise GpuUnavailableError(
+            f"{name} cannot compute on this GPU; check that its build supports the card: {one_line(error)}"
+        ) from error
+
+
+def choose_device(device: Device, slot: Callable[[], int | None] = lambda: None) -> tuple[Any, str | None]:
+    """Return PyTorch's device, and the reason if ``Auto`` gives the CPU.
+
+    Args:
+        device: The manifest's.
+        slot: Returns the index of this process among those that share the GPUs. Called only with several GPUs.
+
+    Raises:
+        GpuUnavailableError: A GPU is required and cannot be used.
+    """
+    if device is Device.CPU:
+        return torch.device("cpu"), None
+    chosen = torch.device("cuda")
+    if torch.cuda.is_available() and torch.cuda.device_count() > 1 and (place := slot()) is not None:
+        chosen = torch.device("cuda", gpus_of_slot(_names(), place, 1)[0])
+    try:
+        check_torch_gpu(chosen)
+    except GpuUnavailableError as error:
+        if device is Device.GPU:
+            raise GpuUnavailableError(f"device is GPU, but PyTorch finds none: {error}; or use Auto or CPU") from error
+        _log.log(logging.WARNING if cuda_available() else logging.INFO, "device: Auto: computing on the CPU: %s", error)
+        return torch.device("cpu"), str(error)
+    if chosen.index is not None:
+        _load_stored_tensors_to(chosen.index)
+    return chosen, None
+
+
+def rank_devices(first: Any) -> list[Any]:
+    """Return a device for each of the client's ``gpus`` that it has. Without any, the CPU stands in for all."""
+    if first.type != "cuda" or requested_gpus() == 1:
+        return [first] * requested_gpus()
+    if (slot := gpu_slot()) is not None and first.index is not None:
+        ordinals = gpus_of_slot(_names(), slot, requested_gpus())
+    else:
+        ordinals = [*range(min(requested_gpus(), torch.cuda.device_count()))]
+    return [torch.device("cuda", ordinal) for ordinal in ordinals]
+
+
+def _names() -> list[str]:
+    return [torch.cuda.get_device_name(ordinal) for ordinal in range(torch.cuda.device_count())]
+
+
+@cache
+def _load_stored_tensors_to(ordinal: int) -> None:
+    """PyTorch restores tensors where they were, but a client may have stored its state with another slot."""
+
+    def restore(storage: Any, location: str) -> Any:
+        return storage.cuda(ordinal) if location.startswith("cuda") else None
+
+    torch.serialization.register_package(19, lambda _: None, restore)  # before CUDA's own, at 20
+
+
+@contextmanager
+def devices_of_steps(model: Any) -> Iterator[set[str]]:
+    """Collect the types of the devices that hold parameters while optimizers step.
+
+    The end of a training tells nothing: a loop may train on the GPU and then move the module back.
+    """
+    found: set[str] = set()
+    seen: set[int] = set()
+
+    def note(optimizer: Any, _args: Any, _kwargs: Any) -> None:
+        if id(optimizer) not in seen:
+            seen.add(id(optimizer))
+            stepped = (item for group in optimizer.param_groups for item in group["params"])
+            found.update(item.device.type for item in (*stepped, *model.parameters()))
+            if torch.distributed.is_available() and torch.distributed.is_initialized():
+                found.add(ELSEWHERE)
+
+    with register_optimizer_step_pre_hook(note):
+        yield found
+
+
+@contextmanager
+def without_tf32() -> Iterator[None]:
+    """Compute convolutions and matrix products with all bits of float32."""
+    cudnn, matmul = torch.backends.cudnn, torch.backends.cuda.matmul
+    # From 2.9 on, reading allow_tf32 fails once anyone has set fp32_precision.
+    is_new = hasattr(cudnn, "conv")
+    name, exact = ("fp32_precision", "ieee") if is_new else ("allow_tf32", False)
+    before = [(owner, getattr(owner, name)) for owner in (cudnn.conv if is_new else cudnn, matmul)]
+    try:
+        for owner, _ in before:
+            setattr(owner, name, exact)
+        yield
+    finally:
+        for owner, value in before:
+            setattr(owner, name, value)

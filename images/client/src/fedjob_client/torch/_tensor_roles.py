@@ -1,0 +1,211 @@
+"""Decide for each tensor of a module whether it is shared, local or constant, and hold a training to that."""
+
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from fnmatch import fnmatchcase
+from typing import Any, Final
+
+import torch
+
+from fedjob_client.errors import TrainerError
+from fedjob_client.torch._tensors import Fingerprint, fingerprint, in_mode, is_dense, is_finite, tensors_of
+from fedjob_protocol._codes.errors import shortened
+
+PLAIN: Final = (dict, list, int, float, str)
+"""Results of ``get_extra_state`` that can be compared."""
+
+
+class Fate(StrEnum):
+    """Role of a tensor in the job."""
+
+    SHARED = "shared"
+    LOCAL = "local"
+    """Named by ``model.exclude``."""
+    CONSTANT = "constant"
+    UNREAD = "unread"
+    """BatchNorm's count of batches, which has no effect unless its momentum is ``None``."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """One tensor of a module."""
+
+    key: str
+    """Its name in the module."""
+    name: str
+    """Its name in the job's model."""
+    fate: Fate
+    is_buffer: bool
+    is_saved: bool
+    """True if it is in the state dict."""
+    is_required: bool
+    """False if a model may lack it, as those of version 0.1 do."""
+
+    @property
+    def is_trained(self) -> bool:
+        """True if the trainer takes and returns it."""
+        return self.fate in (Fate.SHARED, Fate.LOCAL)
+
+
+def assign(model: Any, *, shared: str, also_shared: Sequence[str], exclude: Sequence[str]) -> list[Entry]:
+    """Return the fate of every parameter and buffer; the arguments are those of `TorchTrainer` and the manifest.
+
+    Raises:
+        TrainerError: They do not fit the module.
+    """
+    saved = model.state_dict(keep_vars=True)
+    tensors = tensors_of(model, saved)
+    _check_settings(tensors, shared, also_shared)
+    names = _adapter_names(model) if shared == "trainable" and is_adapter(model) else {}
+    buffers = {id(item) for item in model.buffers()}
+    running = {id(item) for item in _running(model)} if buffers else set()
+    unread = {id(item) for item in _unread(model)} if buffers else set()
+    # PEFT refuses to load an adapter without the buffers that it would save.
+    running |= names.keys() & buffers
+    unread -= names.keys()
+    entries = []
+    for key, value in tensors.items():
+        is_default = key in saved and (value.requires_grad if shared == "trainable" else _is_continuous(value))
+        for name in names.get(id(value), [key]):
+            is_local = _matches(name, exclude)
+            is_wanted = is_default or is_local or id(value) in running or _matches(key, also_shared)
+            can_train = is_wanted and is_dense(value) and (value.requires_grad or is_finite(value))
+            fate = (Fate.LOCAL if is_local else Fate.SHARED) if can_train else Fate.CONSTANT
+            entries.append(
+                Entry(
+                    key=key,
+                    name=name,
+                    fate=Fate.UNREAD if id(value) in unread else fate,
+                    is_buffer=not isinstance(value, torch.nn.Parameter),
+                    is_saved=key in saved,
+                    is_required=is_default and value.is_floating_point(),
+                )
+            )
+    if shared == "trainable" and not any(value.requires_grad for value in tensors.values()):
+        raise TrainerError(f"shared is 'trainable', and all parameters of {type(model).__name__} are frozen")
+    if not any(entry.is_trained for entry in entries):
+        raise TrainerError(f"the module {type(model).__name__} has no floating-point tensor")
+    _check_ties(entries, tensors)
+    return entries
+
+
+def is_adapter(model: Any) -> bool:
+    """Return whether PEFT saves a module's trainable parameters. Of a prompt encoder it saves only the output."""
+    peft = sys.modules.get("peft")
+    return peft is not None and isinstance(model, peft.PeftModel) and not model.active_peft_config.is_prompt_learning
+
+
+def constants_of(
+    model: Any, entries: Sequence[Entry], state: Mapping[str, Any] | None = None
+) -> dict[str, Fingerprint]:
+    """Return the fingerprints of the tensors that have to stay as they are. ``state`` saves taking the state dict."""
+    state = model.state_dict(keep_vars=True) if state is None else state
+    keys = [entry.key for entry in entries if entry.fate is Fate.CONSTANT]
+    tensors = tensors_of(model, state) if keys else {}
+    keys = [key for key in keys if key in tensors]
+    extra = {key: value for key, value in state.items() if isinstance(value, PLAIN)}
+    return {key: fingerprint(tensors[key]) for key in keys} | {
+        key: Fingerprint(None, (), hash(repr(value))) for key, value in extra.items()
+    }
+
+
+def check_kept(model: Any, entries: Sequence[Entry], before: Mapping[str, Fingerprint]) -> None:
+    """Raise `TrainerError` if a training has changed something that the job's model would lose."""
+    if changed := changed_constants(model, entries, before):
+        raise lost_error(changed)
+
+
+def changed_constants(model: Any, entries: Sequence[Entry], before: Mapping[str, Fingerprint]) -> list[str]:
+    """Return the constants that a training has changed; raise `TrainerError` if it has added or removed a tensor."""
+    saved = {entry.key for entry in entries if entry.is_saved}
+    state = model.state_dict(keep_vars=True)
+    now = {key for key, value in state.items() if torch.is_tensor(value)}
+    if now != saved:
+        raise TrainerError(
+            f"the training added the tensors {sorted(now - saved)[:3]} and removed {sorted(saved - now)[:3]}; create "
+            "all tensors in make_model, and keep a wrapper of the module in another variable than self.model"
+        )
+    return [
+        key
+        for key, after in constants_of(model, entries, state).items()
+        # A change of type is the precision of a loop. A buffer outside the state dict that is resized is a cache.
+        if (old := before.get(key, after)) != after
+        and old.dtype == after.dtype
+        and (key in saved or old.shape == after.shape)
+    ]
+
+
+def lost_error(changed: Sequence[str]) -> TrainerError:
+    """Return the error for changed constants that the model needs."""
+    return TrainerError(
+        f"the training changed {shortened(changed, 3)}, which is neither shared nor local, so the model would lose "
+        "it. To keep it at each client, as an index needs, name it in spec.model.exclude; to average it, set "
+        f'also_shared = ["{changed[0]}"] in the trainer. For both, make_model has to create it as a finite tensor '
+        "of its final shape"
+    )
+
+
+def _check_settings(tensors: Mapping[str, Any], shared: str, also_shared: Sequence[str]) -> None:
+    if shared not in ("all", "trainable"):
+        raise TrainerError(f"shared is {shared!r}, expected 'all' or 'trainable'")
+    if isinstance(also_shared, str):
+        raise TrainerError(f"also_shared is a string; write a list: [{also_shared!r}]")
+    for pattern in also_shared:
+        if not any(fnmatchcase(key, pattern) for key in tensors):
+            raise TrainerError(f"also_shared: {pattern!r} matches none of the tensors {shortened(list(tensors), 10)}")
+    for key, value in tensors.items():
+        if torch.nn.parameter.is_lazy(value):
+            raise TrainerError(f"{key} of a lazy module has no shape yet; call the module once in make_model")
+
+
+def _check_ties(entries: Sequence[Entry], tensors: Mapping[str, Any]) -> None:
+    first: dict[int, Entry] = {}
+    for entry in entries:
+        other = first.setdefault(id(tensors[entry.key]), entry)
+        if other.fate is not entry.fate:
+            raise TrainerError(
+                f"{other.name} is {other.fate} and {entry.name} is {entry.fate}, but they are one tensor; "
+                "name both or neither in spec.model.exclude or also_shared"
+            )
+
+
+def _matches(name: str, patterns: Sequence[str]) -> bool:
+    return any(fnmatchcase(name, pattern) for pattern in patterns)
+
+
+def _is_continuous(value: Any) -> bool:
+    return bool(value.is_floating_point() or value.is_complex())
+
+
+def _adapter_names(model: Any) -> dict[int, list[str]]:
+    """Return the names in ``adapter_model.safetensors``, by the identity of the tensor."""
+    state = sys.modules["peft"].get_peft_model_state_dict(
+        model, model.state_dict(keep_vars=True), model.active_adapter, save_embedding_layers=False
+    )
+    names: dict[int, list[str]] = {}
+    for name, value in state.items():
+        names.setdefault(id(value), []).append(name)
+    for key, value in model.named_parameters():
+        if value.requires_grad and id(value) not in names:
+            raise TrainerError(f"PEFT saves no {key!r}, which is trainable: add its module to modules_to_save")
+    return names
+
+
+def _running(model: Any) -> Iterator[Any]:
+    """Yield the buffers that PyTorch's own layers change in training mode."""
+    with in_mode(model, training=True):  # a module may keep frozen layers in evaluation mode
+        training = [module for module in model.modules() if module.training]
+    for module in training:
+        is_measuring = getattr(module, "track_running_stats", False) or type(module).__name__ == "_SpectralNorm"
+        for name, value in module.named_buffers(recurse=False):
+            if is_measuring or (name.endswith(("_u", "_v")) and hasattr(module, f"{name[:-2]}_orig")):
+                yield value
+
+
+def _unread(model: Any) -> Iterator[Any]:
+    for module in model.modules():
+        is_cumulative = getattr(module, "momentum", None) is None
+        if not is_cumulative and torch.is_tensor(counter := getattr(module, "num_batches_tracked", None)):
+            yield counter

@@ -1,0 +1,107 @@
+"""Find, copy and compare the tensors of a module."""
+
+import zlib
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from types import SimpleNamespace
+from typing import Any, NamedTuple
+
+import numpy as np
+import torch
+
+from fedjob_client.trainer import Array
+from fedjob_protocol._numerics.state_dict import as_floats, as_type
+
+
+def tensors_of(model: Any, state: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Return the tensors of a module's state dict, which may be given, and the buffers that it leaves out."""
+    state = model.state_dict(keep_vars=True) if state is None else state
+    found = {name: value for name, value in state.items() if isinstance(value, torch.Tensor)}
+    saved = {id(value) for value in found.values()}
+    return {name: value for name, value in model.named_buffers() if id(value) not in saved} | found
+
+
+@contextmanager
+def in_mode(model: Any, *, training: bool) -> Iterator[None]:
+    """Set the mode of a module, and then restore that of each layer."""
+    modes = {module: module.training for module in model.modules()}
+    model.train(training)
+    try:
+        yield
+    finally:
+        _set_modes(model, modes)
+
+
+def _set_modes(model: Any, modes: Mapping[Any, bool]) -> None:
+    model.train(modes.get(model, True))  # a layer may do more than set its flag
+    for module, mode in modes.items():
+        module.training = mode
+
+
+def is_dense(value: Any) -> bool:
+    """Return whether a tensor has values that NumPy can hold."""
+    return bool(value.layout == torch.strided and not value.is_quantized and not value.is_meta)
+
+
+def is_finite(value: Any) -> bool:
+    """Return whether a dense tensor has neither infinity nor NaN."""
+    return bool(torch.isfinite(value.float() if value.element_size() == 1 else value).all())
+
+
+def to_numpy(value: Any) -> Array:
+    """Copy a tensor; floating-point types below float32 become float32."""
+    is_narrow = value.is_floating_point() and value.dtype != torch.float64
+    kind = torch.float32 if is_narrow else torch.complex64 if value.dtype == torch.complex32 else value.dtype
+    array: Array = value.detach().to("cpu", kind, copy=True).contiguous().numpy()
+    return array
+
+
+def to_array(value: Any) -> Array:
+    """Copy a tensor as a checkpoint stores it."""
+    return as_floats(to_numpy(value))
+
+
+def type_name(value: Any) -> str | None:
+    """Return NumPy's name for the type of a tensor; ``None`` for real numbers."""
+    return None if value.is_floating_point() else to_numpy(value.new_empty(0)).dtype.name
+
+
+def stored_view(value: Any) -> Any:
+    """Return a tensor in the shape that a checkpoint stores it in."""
+    return torch.view_as_real(value) if value.is_complex() else value
+
+
+def from_array(array: Array, like: Any) -> Any:
+    """Undo `to_array`."""
+    return torch.from_numpy(np.require(as_type(array, type_name(like)), requirements="W"))
+
+
+def _borrowed(array: Array, like: Any = None) -> Any:
+    """Do as `from_array` for a caller that only reads the tensor, which may then share a read-only array's memory."""
+    array = np.require(as_type(array, None if like is None else type_name(like)), requirements="A")
+    if not array.flags.writeable:  # PyTorch has no read-only tensors, and would warn
+        interface = array.__array_interface__
+        alias = SimpleNamespace(__array_interface__=interface | {"data": (interface["data"][0], False)}, owner=array)
+        array = np.asarray(alias)
+    return torch.from_numpy(array)
+
+
+class Fingerprint(NamedTuple):
+    """Stands in for a tensor that is too large to keep twice."""
+
+    dtype: Any
+    shape: tuple[int, ...]
+    checksum: int
+
+
+def fingerprint(value: Any) -> Fingerprint:
+    """Return a checksum of the values: PyTorch's count of changes misses those through ``.data``."""
+    plain = value.detach()
+    if plain.layout != torch.strided:
+        plain = plain.to_sparse().coalesce().values()
+    try:
+        plain = plain.int_repr() if plain.is_quantized else plain
+        checksum = zlib.crc32(plain.cpu().contiguous().reshape(-1).view(torch.uint8).numpy())
+    except (RuntimeError, TypeError):  # offloaded, or a quantisation library's own kind of tensor
+        checksum = 0
+    return Fingerprint(value.dtype, tuple(value.shape), checksum)

@@ -1,0 +1,602 @@
+"""The trainer of a PyTorch module.
+
+Names with one underscore belong to the user's subclass. Ours have two, or begin with ``_fedjob_`` if other modules
+use them.
+"""
+
+import logging
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import cached_property
+from itertools import chain
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, TypeAlias, cast
+
+import torch
+
+from fedjob_client._datasets.media.examples import LazyExamples
+from fedjob_client._gpu import gpu_slot, named
+from fedjob_client._watched import WatchedConfig, reads_of
+from fedjob_client.data.dataset import Dataset, seed_everything
+from fedjob_client.errors import DataError, SettingsError, TrainerError
+from fedjob_client.randomness import seed_training
+from fedjob_client.torch import _single_rows
+from fedjob_client.torch import _state_dict as state_dict
+from fedjob_client.torch import _tensor_roles as fates
+from fedjob_client.torch._classification import default_loss, default_metrics, default_probabilities
+from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
+from fedjob_client.torch._counting import default_count, with_checked_counts
+from fedjob_client.torch._device import ELSEWHERE, choose_device, devices_of_steps, rank_devices
+from fedjob_client.torch._difference import Start
+from fedjob_client.torch._loop import Loop
+from fedjob_client.torch._loop import Means as Means  # noqa: PLC0414 - released here
+from fedjob_client.torch._loop import on_device as on_device  # noqa: PLC0414 - released here
+from fedjob_client.torch._pictures import Pictures
+from fedjob_client.torch._placement import chooses_gpus, gpus_with_memory, usable_gpus
+from fedjob_client.torch._proximal import check_term, each_step
+from fedjob_client.torch._scratch import ScratchBuffers
+from fedjob_client.torch._shortcuts import PlainSgd, in_whole_batches
+from fedjob_client.torch._stepper import Stepper
+from fedjob_client.torch._tensors import _borrowed, _set_modes, in_mode, stored_view, tensors_of, to_array
+from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._numerics.tensor_description import ModelDescription
+from fedjob_protocol.training import Precision
+
+if TYPE_CHECKING:
+    from fedjob_client._vectorize.interface import Group
+
+MODULE_BOOKKEEPING: Final = frozenset(vars(torch.nn.Module()))
+"""PyTorch's own attributes of every module."""
+Fit: TypeAlias = Callable[[TrainConfig], tuple[int, Mapping[str, Any]]]
+
+_log = logging.getLogger(__name__)
+
+
+@contextmanager
+def reproducible() -> Any:
+    """Make PyTorch use deterministic algorithms, and warn if there is none."""
+    os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")  # read when cuBLAS is first used
+    before = torch.get_deterministic_debug_mode()
+    torch.set_deterministic_debug_mode("warn")  # use_deterministic_algorithms imports for seconds
+    try:
+        yield
+    finally:
+        torch.set_deterministic_debug_mode(before)
+
+
+class TorchTrainer:
+    """Trainer of a `torch.nn.Module`.
+
+    Implement `make_model`. You may override `make_loader` for your own data, `forward` for modules whose argument is
+    not a single tensor, `loss`, `metrics`, `outputs`, `make_optimizer`, and `fit` for your own training loop.
+    """
+
+    task: ClassVar[Literal["classification", "regression"]] = "classification"
+    """Selects the default `loss`, `metrics` and `outputs`."""
+    shared: ClassVar[Literal["all", "trainable"]] = "all"
+    """Tensors in the job's model: all real and complex ones, or only those that a training is expected to change.
+
+    ``"trainable"`` means parameters that require a gradient, and the statistics of normalisation layers. Each client
+    creates the frozen part in `make_model`, which runs with the job's seed. Adapters of PEFT are named as in
+    ``adapter_model.safetensors``.
+    """
+    also_shared: ClassVar[Sequence[str]] = ()
+    """Patterns of further tensors to share, such as ``["*.steps"]``. The mean of integers is rounded."""
+    adds_proximal_term: ClassVar[bool] = False
+    """Set it to true if your loop adds FedProx's term itself, from ``config.proximal_mu``."""
+    splits_batches: ClassVar[bool] = False
+    """Set it to true to train on all of a client's ``gpus``: the default `fit` then splits each batch among them.
+
+    `loss` has to be a mean over the examples. Copies of the trainer in other processes call `forward`, `loss`,
+    `metrics` and `count`; these copies do not have the client's data.
+    """
+    num_test_examples: int | None = None
+    """Number of held-out examples in the last evaluation. It is the weight of this client's metrics."""
+    device_problem: str | None = None
+    """The reason why the trainer uses the CPU although ``device`` allows a GPU."""
+    _fedjob_stepped_on_cpu = False
+    _fedjob_gpus_seen: int | None = None
+    """GPUs that the last training has used, if it stepped in this process alone."""
+    _fedjob_test_loader_examples: int | None = None
+    _fedjob_write_marks: Mapping[str, object] | None = None
+    _fedjob_first_modes: Mapping[Any, bool] | None = None
+    """The mode of each layer after the constructor; ``None`` until `_fedjob_end_construction`."""
+    BOOKKEEPING: Final = frozenset(
+        {"context", "device", "device_problem", "model", "lacks_tensors", "num_test_examples"}
+        | {"_fedjob_initial", "_fedjob_buffers", "_fedjob_first_modes", "_fedjob_write_marks", "_fedjob_fates"}
+        | {"_fedjob_scratch_buffers", "_fedjob_stepped_on_cpu", "_fedjob_gpus_seen", "_fedjob_test_loader_examples"}
+    )
+    """Attributes that fedjob manages itself. A host, which runs many clients in turn, does not store them as a client's
+    state."""
+
+    def __init__(self, context: ClientContext) -> None:
+        self.context = context
+        self.device, self.device_problem = context.once(
+            ("device", context.device), lambda: choose_device(context.device, self.__slot)
+        )
+        self.__select_device()
+        torch.set_num_threads(context.threads)
+        seed_everything(context.seed)
+        self.model = self.make_model().to(self.device)
+        self.lacks_tensors = False
+        self._fedjob_write_marks = write_marks(self.model) if self.shared == "all" else None
+        if self.shared != "all":
+            self._fedjob_tensors()  # refuses settings that do not fit the module
+
+    @property
+    def backend(self) -> str:
+        """The device that trains: ``cpu`` or ``gpu``."""
+        return "gpu" if self.device.type == "cuda" and not self._fedjob_stepped_on_cpu else "cpu"
+
+    @property
+    def num_examples(self) -> int | None:
+        """Number of training examples; ``None`` if the loader has no length."""
+        own_data = type(self).fit is not TorchTrainer.fit and type(self).make_loader is TorchTrainer.make_loader
+        if self.context.role != "Trainer" or own_data:
+            return None
+        try:
+            examples = getattr(self.make_loader("train", 1, torch.Generator()), "dataset", None)
+        except ValueError as error:
+            if not str(error).endswith(_NOTHING_TO_SHUFFLE):
+                raise
+            return 0
+        return len(examples) if isinstance(examples, Sized) else None
+
+    # For subclasses
+
+    def make_model(self) -> Any:
+        """Create the module, and load its weights if it is pretrained. Runs with the job's seed."""
+        raise TrainerError(f"{type(self).__name__} has no method make_model")
+
+    def make_loader(self, split: Literal["train", "test"], batch_size: int, generator: Any = None) -> Iterable[Any]:
+        """Return the batches of one epoch, by default from the manifest's dataset.
+
+        Args:
+            split: Training examples of this client, or held-out ones.
+            batch_size: Number of examples in a batch.
+            generator: A `torch.Generator` for shuffling, or ``None`` for PyTorch's own, which is seeded as well.
+        """
+        examples = getattr(self.data, split)
+        y = examples.y if self.task == "classification" else examples.y.astype("float32")
+        tensors: Any = (
+            Pictures(examples.x, torch.from_numpy(y))
+            if isinstance(examples.x, LazyExamples)
+            else torch.utils.data.TensorDataset(torch.from_numpy(examples.x.astype("float32")), torch.from_numpy(y))
+        )
+        drop_last = False
+        # The default loop handles this itself, for every loader.
+        if split == "train" and type(self).fit is not TorchTrainer.fit and len(y) % (batch_size or 1) == 1:
+            drop_last = _single_rows.is_refused(
+                self.model, self.__in_own_type(tensors[0][0][None].to(self.device, copy=True))
+            )
+        loader: Iterable[Any] = torch.utils.data.DataLoader(
+            tensors, batch_size, shuffle=split == "train", generator=generator, drop_last=drop_last
+        )
+        return loader
+
+    def forward(self, batch: Any) -> tuple[Any, Any]:
+        """Return the outputs of `model` for a batch, and the targets. By default a batch is ``x, y``."""
+        x, y = batch
+        return self.model(self.__in_own_type(x)), y
+
+    def count(self, batch: Any) -> int:
+        """Return the number of examples in a batch, by default the length of its first tensor.
+
+        The default is compared with the loader, and a batch that contradicts it is refused.
+        """
+        return default_count(batch)
+
+    def loss(self, outputs: Any, targets: Any) -> Any:
+        """Return the mean loss of a batch: cross-entropy, or the mean squared error for regression."""
+        if self.task == "classification":
+            return default_loss(outputs, targets)
+        return torch.nn.functional.mse_loss(outputs.float().reshape(targets.shape), targets)
+
+    def metrics(self, outputs: Any, targets: Any) -> Mapping[str, Any]:
+        """Return other mean metrics of a batch by name: the accuracy, if the outputs have an axis of classes.
+
+        Return tensors rather than numbers: they are read at the end of the epoch, so that the GPU does not wait.
+        """
+        if self.task == "classification":
+            return default_metrics(outputs, targets, has_own_loss=self._fedjob_has_own("loss"))
+        return {}
+
+    def outputs(self, inputs: Any) -> Any:
+        """Return the predictions for a tensor of inputs: class probabilities, or values."""
+        values = self.model(inputs).float()
+        if self.task != "classification":
+            return values
+        has_own_loss = self._fedjob_has_own("loss", "forward", "fit", "train")  # each may move the axis of classes
+        return default_probabilities(values, len(inputs), has_own_loss=has_own_loss)
+
+    def make_up_examples(self) -> Sequence[Any]:
+        """Return at least three invented items like those of the loader's dataset, for differential privacy.
+
+        The client checks the gradients on them. By default, the client generates such items from small numbers.
+        """
+        return ()
+
+    def make_optimizer(self, parameters: Iterable[Any], config: TrainConfig) -> Any:
+        """Create the manifest's optimizer for the parameters that are not frozen."""
+        settings = config.optimizer
+        make = {"SGD": torch.optim.SGD, "Adam": torch.optim.Adam, "AdamW": torch.optim.AdamW}.get(settings.name)
+        if make is None:
+            raise SettingsError(
+                f"training.optimizer.name: {settings.name!r} is not known; known: SGD, Adam, AdamW; or override "
+                "make_optimizer"
+            )
+        given = dict(settings.parameters)
+        options: dict[str, Any] = {to: given.pop(name) for name, to in _PLAIN.items() if name in given}
+        if settings.name != "SGD" and ("beta1" in given or "beta2" in given):
+            options["betas"] = (given.pop("beta1", 0.9), given.pop("beta2", 0.999))
+        if given:
+            raise SettingsError(f"training.optimizer.parameters: {settings.name} has no {', '.join(sorted(given))}")
+        try:
+            return make(parameters, lr=config.learning_rate, **options)
+        except (TypeError, ValueError) as error:
+            raise SettingsError(f"training.optimizer.parameters: {settings.name}: {error}") from error
+
+    def fit(self, config: TrainConfig) -> tuple[int, Mapping[str, Any]]:
+        """Train `model`, which holds the round's model, on `device`. Override it for your own training loop.
+
+        The random number generators of PyTorch, NumPy and Python are seeded. Before each optimizer step, FedProx's term
+        is added to the gradient, and a cancelled training stops. Call ``config.on_epoch(epoch, metrics)`` to report
+        progress.
+
+        Returns:
+            The number of training examples, which is the weight of the update, and metrics by name.
+        """
+        loader = self.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
+        parameters = [item for item in self.model.parameters() if item.requires_grad]
+        size = self._fedjob_epoch_size(loader) if config.local_steps else None
+        loader = in_whole_batches(with_checked_counts(loader, self, config.batch_size))
+        stepper = Stepper(self.__new_optimizer(parameters, config), parameters, self.device, config)
+        sums, skipped = Means(), 0
+        with self.__default_loop(stepper, config) as loop:
+            for epoch in range(1, (config.local_steps or config.epochs) + 1):  # each has a step, or more
+                batches = chain(loader)  # the loop and _count_rest share one iteration
+                before, (sums, skipped) = sums.count, loop.epoch(batches)
+                if before and not sums.count:
+                    raise DataError(
+                        f"training: epoch {epoch} has no examples; make_loader has to return batches that repeat"
+                    )
+                config.on_epoch(epoch, sums.means())
+                if config.local_steps and size is None:
+                    size = sums.count + skipped + self._fedjob_count_rest(batches, config)
+                if config.local_steps and (stepper.is_done or not sums.count):
+                    break
+        return (size or sums.count + skipped) if sums.count else 0, sums.means()
+
+    # For the client
+
+    def init(self, seed: int) -> Params:
+        """Return the initial model: new weights from the seed, unless the constructor has set or loaded some."""
+        self._fedjob_ensure_constructed()
+        if self._fedjob_initial is not None:
+            return {name: array.copy() for name, array in self._fedjob_initial.items()}
+        with self.__drawn(seed):
+            params = _arrays(self._fedjob_tensors())
+            constants = fates.constants_of(self.model, self._fedjob_fates)
+        own_seed = self.context.seed
+        if seed == own_seed or self.__draw_constants(own_seed) == constants:
+            return params
+        with reproducible():  # fills torch.empty, whose values differ without being random
+            are_random = self.__draw_constants(seed) != self.__draw_constants(own_seed)
+        if not are_random:
+            return params
+        # All clients need the same constants. If they are random, the weights that fit them are those of the same seed.
+        params.clear()
+        with self.__drawn(own_seed):
+            return _arrays(self._fedjob_tensors())
+
+    def train(self, params: Params, config: TrainConfig) -> Update:
+        """Call `fit`, and return the change of the model, computed in the module's dtypes."""
+        return self.train_with(self.fit, params, config)
+
+    def train_with(self, fit: Fit, params: Params, config: TrainConfig) -> Update:
+        """Do the same as `train` with another training loop, such as the loop for differential privacy."""
+        with named("training on the GPU"), reproducible():
+            self._fedjob_ensure_constructed()
+            drop_gradients(self)
+            self.load(params)
+            tensors = self._fedjob_tensors()
+            start = Start(tensors, params)
+            seed_training(config.seed)
+            self.model.train()
+            constants = fates.constants_of(self.model, self._fedjob_fates)
+            count, metrics, sizes = self.__hooked_fit(self._fedjob_scratch_buffers.watched(self, fit), config, tensors)
+            changed = fates.changed_constants(self.model, self._fedjob_fates, constants)
+            if self._fedjob_only_reads_params("train"):  # no code of a subclass follows
+                torch.nn.Module.zero_grad(self.model)  # the difference takes their memory
+            delta, lost = start.changes(self._fedjob_tensors())
+            if changed and len(self._fedjob_rank_devices()) > 1:  # no other process could be watched for reading them
+                raise fates.lost_error(changed)
+            self._fedjob_scratch_buffers.admit(self, changed, params, config)
+        if lost:
+            self.lacks_tensors = True
+            _log.info("the job's model lacks %s, which the training changes", shortened(lost, 10))
+        return Update(delta=delta, num_examples=count, metrics=metrics, step_sizes=sizes)
+
+    def _fedjob_group(self, params: Params, config: TrainConfig) -> "Group":
+        """Return the group for ``training.vectorize``; raise `SettingsError` if only the loop can train this."""
+        from fedjob_client._vectorize.torch.group import TorchGroup  # noqa: PLC0415 - it imports this module
+
+        return TorchGroup(self, params, config)
+
+    def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
+        """Return loss and metrics over the held-out examples."""
+        sums = Means()
+        with named("evaluating on the GPU"), torch.no_grad(), reproducible():
+            self.load(params)
+            self.model.eval()
+            loader = self.make_loader("test", config.batch_size, torch.Generator())
+            for batch in in_whole_batches(with_checked_counts(loader, self, config.batch_size)):
+                outputs, targets = self.forward(on_device(self.device, batch))
+                sums.add({"loss": self.loss(outputs, targets), **self.metrics(outputs, targets)}, self.count(batch))
+            if sums.count == 0:
+                raise DataError("evaluation: there are no held-out examples")
+            self.num_test_examples = sums.count
+            return sums.means()
+
+    def predict(self, params: Params, inputs: Array) -> Array:
+        """Return one output per row of ``inputs``."""
+        with named("predicting on the GPU"), torch.no_grad():
+            self.load(params)
+            self.model.eval()
+            found: Array = self.outputs(self.__in_own_type(torch.as_tensor(inputs).to(self.device))).cpu().numpy()
+        return found
+
+    @contextmanager
+    def module_in_evaluation(self) -> Iterator[None]:
+        """Keep `model` in evaluation mode within the block. The client wraps `evaluate` in it, even an override."""
+        self._fedjob_reset_module()
+        with in_mode(self.model, training=False), self.__counting_test_loaders():
+            yield
+
+    def tensor_fates(self) -> dict[str, str]:
+        """Return for each parameter and buffer whether it is shared, local, constant or unread."""
+        return {entry.name: entry.fate.value for entry in self._fedjob_fates}
+
+    def describe_tensors(self) -> ModelDescription:
+        """Describe the job's model. An external client omits its constant tensors, since they may hold its data."""
+        is_partial, is_member = self.shared == "trainable", self.context.is_member
+        return state_dict.describe(self.model, self._fedjob_fates, is_partial=is_partial, with_constants=not is_member)
+
+    def convert_state_dict(self, saved: Params) -> Params:
+        """Return the tensors of the job's model, selected from the file that ``model.initFrom`` names."""
+        return state_dict.converted(self.model, self._fedjob_fates, saved)
+
+    @cached_property
+    def data(self) -> Dataset:
+        """The client's part of the manifest's dataset."""
+        return self.context.load_data()
+
+    @contextmanager
+    def __counting_test_loaders(self) -> Iterator[None]:
+        """Note the size of the test loader that an own `evaluate` asks for."""
+        make_loader, self._fedjob_test_loader_examples = self.make_loader, None
+        if "make_loader" in vars(self):  # an attribute of the user's
+            yield
+            return
+
+        def counting(*arguments: Any, **named: Any) -> Iterable[Any]:
+            loader: Any = make_loader(*arguments, **named)
+            is_test = (arguments[0] if arguments else named.get("split")) == "test"
+            if is_test and isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size:
+                self._fedjob_test_loader_examples = len(loader.sampler) if isinstance(loader.sampler, Sized) else None
+            return cast("Iterable[Any]", loader)
+
+        vars(self)["make_loader"] = counting
+        try:
+            yield
+        finally:
+            del vars(self)["make_loader"]
+
+    @property
+    def _fedjob_learned_tensors(self) -> list[str]:
+        return [name for name, value in self._fedjob_tensors().items() if value.requires_grad]
+
+    def __in_own_type(self, x: Any) -> Any:
+        """Convert floating-point inputs to the type of the parameters; integers are indices of embeddings."""
+        kind = next((item.dtype for item in self.model.parameters() if item.is_floating_point()), torch.float32)
+        return x.to(kind) if x.is_floating_point() else x
+
+    def _fedjob_epoch_size(self, loader: Any) -> int | None:
+        """Return the weight that a whole epoch would give, if the loader tells it."""
+        is_usual = (
+            isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size and not self._fedjob_has_own("count")
+        )
+        if not (is_usual and isinstance(loader.sampler, Sized)):
+            return None
+        return len(loader.sampler) - (len(loader.sampler) % loader.batch_size if loader.drop_last else 0)
+
+    def _fedjob_count_rest(self, batches: Iterable[Any], config: TrainConfig) -> int:
+        """Count the examples that ``training.localSteps`` has not reached, since they belong to the weight."""
+        total = 0
+        for batch in batches:
+            config.check_cancelled()
+            total += self.count(batch)
+        return total
+
+    def __new_optimizer(self, parameters: Sequence[Any], config: TrainConfig) -> Any:
+        is_own = getattr(self.make_optimizer, "__func__", None) is not TorchTrainer.make_optimizer
+        is_plain = not is_own and config.optimizer.name == "SGD" and not config.optimizer.parameters
+        is_plain &= config.mixed_precision is not Precision.FLOAT16  # its scaler needs a real optimizer
+        if is_plain and PlainSgd.fits(parameters):  # which it does not with the hook on gradients
+            return PlainSgd(parameters, config.learning_rate, config.check_cancelled)
+        return self.make_optimizer(parameters, config)
+
+    def __default_loop(self, stepper: Stepper, config: TrainConfig) -> AbstractContextManager[Loop]:
+        if len(devices := self._fedjob_rank_devices()) < 2:
+            return nullcontext(Loop(self, stepper))
+        from fedjob_client.torch._ranks.leader import on_ranks  # noqa: PLC0415 - not every build has torch.distributed
+
+        return on_ranks(self, stepper, devices, config)
+
+    def _fedjob_rank_devices(self) -> list[Any]:
+        return rank_devices(self.device) if self.splits_batches else [self.device]
+
+    def _fedjob_has_own(self, *methods: str) -> bool:
+        return any(getattr(type(self), name) is not getattr(TorchTrainer, name) for name in methods)
+
+    def _fedjob_is_placed_by_us(self) -> bool:
+        """Return whether the trainer computes where `device` says, as far as its source tells."""
+        has_own_loop = self._fedjob_has_own("fit", "train")
+        return (self.splits_batches and not has_own_loop) or not chooses_gpus(type(self), has_own_loop=has_own_loop)
+
+    def __slot(self) -> int | None:
+        return gpu_slot() if self._fedjob_is_placed_by_us() else None
+
+    def __select_device(self) -> None:
+        """Let ``"cuda"`` mean the trainer's GPU. Each thread has its own current one."""
+        if (
+            gpu_slot() is not None
+            and getattr(self.device, "index", None) is not None
+            and self._fedjob_is_placed_by_us()
+        ):
+            torch.cuda.set_device(self.device)
+
+    def _fedjob_idle_gpus(self) -> str | None:
+        """Say which share of several requested GPUs it uses, and the remedy; ``None`` if it may use them all."""
+        usable, used = usable_gpus(self.device), self._fedjob_gpus_seen
+        if usable < 2:
+            return None
+        if self.context.role != "Trainer":
+            is_known = not self._fedjob_has_own("evaluate") and self._fedjob_is_placed_by_us()
+            return f"uses 1 of {usable} GPUs; set evaluation.gpus: 1" if is_known else None
+        has_own_loop = self._fedjob_has_own("fit", "train")
+        if used is None and not (self.splits_batches or has_own_loop) and self._fedjob_is_placed_by_us():
+            used = 1
+        if not used or used >= usable:
+            return None
+        remedy = "use the default fit with splits_batches = True" if has_own_loop else "set splits_batches = True"
+        return f"uses {used} of {usable} GPUs; {remedy} in {type(self).__name__}, or set gpus: {used}"
+
+    def load(self, params: Params) -> None:
+        """Copy the job's model into `model`. Use it in your own `evaluate`."""
+        self._fedjob_ensure_constructed()
+        with torch.no_grad():
+            absent = {entry.name for entry in self._fedjob_fates if not entry.is_required} - params.keys()
+            state = {name: value for name, value in self._fedjob_tensors().items() if name not in absent}
+            shapes = {name: stored_view(value) for name, value in state.items()}
+            check_shapes(params, shapes, "the job's model does not fit the module")
+            for item, value in self._fedjob_buffers:
+                item.copy_(value)
+            for name, value in state.items():
+                value.copy_(_borrowed(params[name], value))
+            if extra := {name: value for name, value in state.items() if name.endswith("_extra_state")}:
+                self.model.load_state_dict(extra, strict=False)  # get_extra_state may have returned a copy
+
+    @cached_property
+    def _fedjob_fates(self) -> list[fates.Entry]:
+        exclude = self.context.model.exclude
+        return fates.assign(self.model, shared=self.shared, also_shared=self.also_shared, exclude=exclude)
+
+    @cached_property
+    def _fedjob_scratch_buffers(self) -> ScratchBuffers:
+        return self.context.once(("scratch buffers", type(self)), ScratchBuffers)
+
+    def _fedjob_is_loaded_whole(self) -> bool:
+        """Return whether the job's model replaces every tensor of the module."""
+        return all(entry.fate is fates.Fate.SHARED and entry.is_required for entry in self._fedjob_fates)
+
+    def _fedjob_tensors(self) -> dict[str, Any]:
+        """Return the shared and local tensors, by their names in the job."""
+        tensors = tensors_of(self.model)
+        return {entry.name: tensors[entry.key] for entry in self._fedjob_fates if entry.is_trained}
+
+    def _fedjob_end_construction(self) -> None:
+        """Note the module as the constructors of all subclasses have left it."""
+        vars(self).pop("_fedjob_fates", None)
+        is_partial = self.shared != "all"
+        is_given = is_partial or write_marks(self.model) != self._fedjob_write_marks
+        self._fedjob_initial = _arrays(self._fedjob_tensors()) if is_given else None
+        self._fedjob_buffers = [(item, item.clone()) for item in self.model.buffers()] if is_partial else []
+        self._fedjob_first_modes = {layer: layer.training for layer in self.model.modules()}
+
+    def _fedjob_ensure_constructed(self) -> None:
+        self.__select_device()
+        if self._fedjob_first_modes is None:  # it was created without make_trainer
+            self._fedjob_end_construction()
+
+    def _fedjob_reset_module(self) -> None:
+        """Start a call as a new process would: without gradients, and in the constructor's mode."""
+        self._fedjob_ensure_constructed()
+        drop_gradients(self)
+        modes = self._fedjob_first_modes or {}
+        if any(layer.training != mode for layer, mode in modes.items()):
+            _set_modes(self.model, modes)
+
+    def _fedjob_only_reads_params(self, method: str) -> bool:
+        """Return whether `train` or `evaluate` passes its arrays to no code of the user, so that they need no copy."""
+        names = (method, "load", "train_with")
+        return all(getattr(getattr(self, name), "__func__", None) is getattr(TorchTrainer, name) for name in names)
+
+    def __draw_constants(self, seed: int) -> Mapping[str, object]:
+        with self.__drawn(seed):
+            return fates.constants_of(self.model, self._fedjob_fates)
+
+    @contextmanager
+    def __drawn(self, seed: int) -> Iterator[None]:
+        """Replace `model` with a new module for a while."""
+        seed_everything(seed)
+        with attributes_restored(self):
+            self.model = self.make_model()
+            vars(self).pop("_fedjob_fates", None)
+            yield
+
+    def __hooked_fit(
+        self, fit: Fit, config: TrainConfig, tensors: Mapping[str, Any]
+    ) -> tuple[int, dict[str, Any], dict[str, float] | None]:
+        """Call a loop with the hook on gradients; return its examples, metrics and step sizes."""
+        shared = {entry.name: tensors[entry.name] for entry in self._fedjob_fates if entry.fate is fates.Fate.SHARED}
+        needs_term = config.proximal_mu and not self.adds_proximal_term
+        watched = config if isinstance(config, WatchedConfig) else WatchedConfig.of(config, set())
+        with each_step(watched, self.model.parameters() if needs_term else (), shared) as term:
+            reads_of(watched).discard("proximal_mu")  # only the loop's own reading counts
+            count, metrics = self.__checked_fit(fit, watched)
+        if needs_term and count:
+            check_term(was_added=term.was_added, was_read=watched.has_told_mu)
+            reads_of(watched).add("proximal_mu")
+        return count, metrics, term.corrected.sizes() if term.corrected and count else None
+
+    def __observed_fit(self, fit: Fit, config: TrainConfig) -> tuple[int, Mapping[str, Any]]:
+        """Call `fit`, and note if it leaves the GPU idle."""
+        with devices_of_steps(self.model) as devices:
+            answer = fit(config)
+        self._fedjob_stepped_on_cpu = devices == {"cpu"}
+        is_seen = "cuda" in devices and ELSEWHERE not in devices and usable_gpus(self.device) > 1
+        self._fedjob_gpus_seen = gpus_with_memory() if is_seen else None
+        self.device_problem = "fit moves the module to the CPU: keep it on self.device" if devices == {"cpu"} else None
+        return answer
+
+    def __checked_fit(self, fit: Fit, config: TrainConfig) -> tuple[int, dict[str, Any]]:
+        try:
+            answer = self.__observed_fit(fit, config) if self.device.type == "cuda" else fit(config)
+        except ValueError as error:
+            if not str(error).endswith(_NOTHING_TO_SHUFFLE) or self.num_examples:
+                raise
+            return 0, {}
+        if not isinstance(answer, tuple) or len(answer) != 2 or not isinstance(answer[1], Mapping):
+            raise TrainerError(f"fit returned {type(answer).__name__}, expected (number of examples, metrics)")
+        return answer[0], {
+            name: value.item() if torch.is_tensor(value) and value.numel() == 1 else value
+            for name, value in answer[1].items()
+        }
+
+
+_NOTHING_TO_SHUFFLE: Final = "num_samples=0"
+"""End of the error of a DataLoader that is to shuffle an empty data set."""
+_PLAIN: Final = {
+    "momentum": "momentum",
+    "dampening": "dampening",
+    "nesterov": "nesterov",
+    "weightDecay": "weight_decay",
+    "epsilon": "eps",
+}
+"""Names of optimizer parameters in the manifest, and in PyTorch."""
+
+
+def _arrays(tensors: Mapping[str, Any]) -> Params:
+    return {name: to_array(value) for name, value in tensors.items()}

@@ -1,0 +1,241 @@
+"""HTTP calls to aggregators and clients."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import KW_ONLY, dataclass
+from functools import cached_property
+from http import HTTPStatus
+from typing import Any, Final
+
+import aiohttp
+from pydantic import BaseModel, ValidationError
+
+from fedjob_operator._api.problems import path_of
+from fedjob_operator._compat.clients import RELEASED_ROUTES, released_task, step_view
+from fedjob_operator._core.state import actions
+from fedjob_operator._core.state.actions import AnyCall, Call
+from fedjob_operator._ports import CallError
+from fedjob_protocol._codes import routes
+from fedjob_protocol._codes.errors import ErrorCode, ProblemDetails, Refusal
+from fedjob_protocol._codes.routes import check_protocol
+from fedjob_protocol._messages.client_api import ClientInfo, EvaluationView, SurveyView, TaskView
+from fedjob_protocol._messages.host_api import Counts
+from fedjob_protocol._messages.party_api import (
+    PartyView,
+    RevealTask,
+    RosterTask,
+)
+from fedjob_protocol._privacy.certificates import Authority
+from fedjob_protocol._privacy.credentials import credential
+from fedjob_protocol._privacy.tls import verified
+from fedjob_protocol._steps.api import StepTask, StepView
+from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, RoundLog, RoundView
+from fedjob_protocol.wire import Message, printable
+
+WATCH_SECONDS: Final = 5
+"""Duration of one long poll of an open round, and so the interval of progress updates."""
+PAGE_ROUNDS: Final = 200
+EVALUATE_WAIT_SECONDS: Final = 25
+APPOINT_SECONDS: Final = 20
+"""Additional time for an aggregator to change its role, since it may be writing a checkpoint."""
+LOAD_SECONDS: Final = 60
+"""Additional time for a client to load a job's data and trainer, or its final model."""
+CONNECT_SECONDS: Final = 3.0
+ANSWER_SECONDS: Final = 10.0
+"""Time limit of a call, in addition to the time that the called program is asked to wait."""
+MAX_ANSWER_BYTES: Final = 8 << 20
+"""Size limit of an aggregator's answer; a round with 10,000 contributors takes half of it."""
+MAX_CLIENT_BYTES: Final = 1 << 20
+_OF_CLIENTS: Final = (ClientInfo, StepView, TaskView, EvaluationView, SurveyView, PartyView)
+_STEP_ROUTES: Final[Mapping[type[Message], tuple[str, type[Message]]]] = {
+    StepTask: (routes.STEP_PATH, StepView),
+    RosterTask: (routes.ROSTER_PATH, PartyView),
+    RevealTask: (routes.REVEAL_PATH, PartyView),
+    **RELEASED_ROUTES,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class _HttpCall:
+    method: str
+    path: str
+    answer: type[Message]
+    body: BaseModel | None = None
+    wait: float = 0.0
+    """Seconds that the answer may take in addition to `ANSWER_SECONDS`."""
+
+
+@dataclass(eq=False)
+class HttpPrograms:
+    """`fedjob_operator._ports.Programs` over HTTP."""
+
+    session: aiohttp.ClientSession
+    """Session for all calls; closed by its owner."""
+    _: KW_ONLY
+    job_key: str
+    """Key from which the credential of each call is derived."""
+    via: Callable[[str], str] | None = None
+    """Maps the URL of a pod to one that reaches it from here; may raise `CallError`."""
+
+    async def perform(self, action: AnyCall) -> Message:
+        """Make the call of an action."""
+        request = _request(action)
+        status, raw, headers = await self._send(action, request)
+        where = f"{request.method} {action.pod.url}{request.path}"
+        if status >= HTTPStatus.MULTIPLE_CHOICES:
+            raise _error(where, status, raw)
+        try:
+            check_protocol(headers.get(routes.PROTOCOL_HEADER))
+            answer = request.answer.model_validate_json(raw)
+        except Refusal as error:
+            raise CallError(f"{error.detail} ({where})", code=error.code) from error
+        except ValidationError as error:
+            first = error.errors()[0]
+            problem = f"{path_of(first['loc'])}: {first['msg']}"
+            message = f"{where}: the answer is not a valid {request.answer.__name__}: {problem}"
+            release = headers.get(routes.VERSION_HEADER, "0.1.0 or older")[:40]
+            if release == routes.__version__ or routes.PROTOCOL_HEADER not in headers:
+                raise CallError(message) from error
+            versions = f"the peer is fedjob {printable(release)}, this program is {routes.__version__}"
+            raise CallError(f"{versions}; {message}", code=ErrorCode.UNSUPPORTED_PROTOCOL) from error
+        if isinstance(action, actions.AskClients) and action.api is not actions.ClientApi.STEPS:
+            return step_view(action.task, answer)
+        return answer
+
+    async def _send(self, action: Call, request: _HttpCall) -> tuple[int, bytes, Mapping[str, str]]:
+        """Return status, body and headers of the answer."""
+        url = f"{action.pod.url}{request.path}"
+        # Not compressed: a small answer could unpack to a large one.
+        headers = {
+            "Accept-Encoding": "identity",
+            routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
+            routes.TOKEN_HEADER: credential(self.job_key, action.holder),
+        }
+        data = None
+        if request.body is not None:
+            data = request.body.model_dump_json(by_alias=True).encode()
+            headers["Content-Type"] = "application/json"
+        # Not aiohttp's own total limit: it swallows a cancellation in the same iteration of the loop.
+        timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
+        most = (
+            MAX_CLIENT_BYTES
+            if request.answer in _OF_CLIENTS and not _is_for_several(request.body)
+            else MAX_ANSWER_BYTES
+        )
+        try:
+            # No redirects: they would carry the credential elsewhere.
+            async with (
+                asyncio.timeout(request.wait + ANSWER_SECONDS),
+                self.session.request(
+                    request.method,
+                    **self._target(url),
+                    data=data,
+                    headers=headers,
+                    timeout=timeout,
+                    allow_redirects=False,
+                ) as response,
+            ):
+                return response.status, await _read(response, most), response.headers
+        except (aiohttp.ClientError, TimeoutError, OSError) as error:
+            raise CallError(f"{request.method} {url}: {type(error).__name__}: {error}") from error
+
+    def _target(self, url: str) -> dict[str, Any]:
+        """Return the arguments of a request that decide who may answer it."""
+        if self.via:
+            return {"url": self.via(url)}
+        return verified(url, self._authority if url.startswith("https://") else None)
+
+    @cached_property
+    def _authority(self) -> str:
+        # The job has one of the two, and nobody can derive the other without its key.
+        return Authority(self.job_key).certificate() + Authority(self.job_key, is_ed25519=True).certificate()
+
+
+def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case per action
+    match action:
+        case actions.ReadState():
+            return _HttpCall("GET", routes.STATE_PATH, AggregatorState)
+        case actions.ReadRounds():
+            return _HttpCall("GET", f"{routes.ROUNDS_PATH}?since={action.since}&limit={PAGE_ROUNDS}", RoundLog)
+        case actions.ListReplaced():
+            method = "GET" if action.groups is None else "POST"
+            return _HttpCall(method, routes.CLIENTS_PATH, ReplacedClients, action.groups)
+        case actions.Appoint():
+            return _HttpCall("PUT", routes.LEADERSHIP_PATH, AggregatorState, action.leadership, wait=APPOINT_SECONDS)
+        case actions.OpenRound():
+            return _HttpCall("PUT", routes.ROUND_PATH.format(round_number=action.round), RoundView, action.spec)
+        case actions.WatchRound():
+            settled = "" if action.settled is None else f"&settled={action.settled}"
+            path = f"{routes.ROUND_PATH.format(round_number=action.round)}?wait={WATCH_SECONDS}{settled}"
+            path += f"&phase={action.phase}" if action.phase else ""
+            return _HttpCall("GET", path, RoundView, wait=WATCH_SECONDS)
+        case actions.ReportFailure():
+            path = routes.FAILURE_PATH.format(round_number=action.round, client=action.client)
+            return _HttpCall("PUT", path, RoundView, action.report)
+        case actions.RecordEvaluation():
+            path = routes.EVALUATION_PATH.format(round_number=action.round)
+            return _HttpCall("PUT", path, RoundView, action.evaluation)
+        case actions.FetchInfo():
+            return _HttpCall("GET", routes.INFO_PATH, ClientInfo)
+        case actions.ConfigureClient():
+            return _HttpCall("PUT", routes.JOB_PATH, ClientInfo, action.config, wait=LOAD_SECONDS)
+        case actions.Dismiss():
+            return _HttpCall("POST", routes.DISMISSAL_PATH, ClientInfo, action.notice, wait=LOAD_SECONDS)
+        case actions.StartTask() | actions.AskClients():
+            return _step_request(action)
+        case actions.AskParty():
+            return _to_host(*_STEP_ROUTES[type(action.task)], action.task)
+        case actions.SendSeeds():
+            return _HttpCall("PUT", routes.SEEDS_PATH.format(round_number=action.round), RoundView, action.seeds)
+        case actions.CountExamples():
+            return _to_host(routes.HOST_COUNTS_PATH, Counts, action.request)
+
+
+def _step_request(action: actions.StartTask | actions.AskClients) -> _HttpCall:
+    is_host = action.api is actions.ClientApi.RELEASED_HOST
+    body = action.task if action.api is actions.ClientApi.STEPS else released_task(action.task, is_host=is_host)
+    path, answer = _STEP_ROUTES[type(body)]
+    if isinstance(action, actions.StartTask):
+        return _HttpCall("POST", path.format(round_number=action.round), answer, body)
+    if _is_for_several(body):
+        return _to_host(path, answer, body)
+    # The released survey has no poll.
+    wait = EVALUATE_WAIT_SECONDS if answer in (StepView, EvaluationView) else LOAD_SECONDS
+    return _HttpCall("POST", f"{path}?wait={EVALUATE_WAIT_SECONDS}", answer, body, wait=wait)
+
+
+def _is_for_several(body: BaseModel | None) -> bool:
+    return len(getattr(body, "clients", ())) > 1
+
+
+def _to_host(path: str, answer: type[Message], body: BaseModel) -> _HttpCall:
+    """Return a call that a host or a party answers with what it gets to within a long poll."""
+    return _HttpCall("POST", f"{path}?wait={WATCH_SECONDS}", answer, body, wait=WATCH_SECONDS + LOAD_SECONDS)
+
+
+async def _read(response: aiohttp.ClientResponse, most: int) -> bytes:
+    """Read a body of limited size."""
+    encoding = response.headers.get("Content-Encoding", "identity")
+    if encoding != "identity":
+        raise _unusable(response, f"is encoded as {encoding!r}, which was not requested")
+    length = response.content_length
+    if length is not None and length > most:
+        raise _unusable(response, f"has {length} bytes, more than {most}")
+    body = bytearray()
+    async for chunk in response.content.iter_any():
+        body += chunk
+        if len(body) > most:
+            raise _unusable(response, f"has more than {most} bytes")
+    return bytes(body)
+
+
+def _unusable(response: aiohttp.ClientResponse, problem: str) -> CallError:
+    return CallError(f"{response.method} {response.url}: the answer {problem}")
+
+
+def _error(where: str, status: int, raw: bytes) -> CallError:
+    try:
+        problem = ProblemDetails.model_validate_json(raw)
+    except ValidationError:
+        return CallError(f"{where}: status {status}")
+    return CallError(f"{problem.detail} ({where}: {problem.code})", code=problem.code)

@@ -1,0 +1,217 @@
+"""HTTP calls to the hub of a job's federation."""
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass
+from functools import partial
+from http import HTTPStatus
+from io import BytesIO
+from typing import Final, TypeVar
+from urllib.parse import urlencode
+
+import aiohttp
+from pydantic import ValidationError
+
+from fedjob_operator._adapters.http import ANSWER_SECONDS, CONNECT_SECONDS, MAX_ANSWER_BYTES, _error, _read
+from fedjob_operator._api.resolve import federation_of
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.key_ids import has_ed25519
+from fedjob_operator._core.state.actions import Announce, HubCall, ListSites, ShareCode, ShareReport
+from fedjob_operator._core.state.observed import SharedReport
+from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._ports import Answer, CallError
+from fedjob_operator._report.sharing import result_files
+from fedjob_protocol._codes import routes
+from fedjob_protocol._federation.admin_api import Announcement, FederationView, HubAccess, JobView, Upstream
+from fedjob_protocol._federation.jobs import JobFile, JobState
+from fedjob_protocol._federation.routes import FEDERATION_PATH, FILE_PATH, JOB_PATH
+from fedjob_protocol._messages.client_api import ModelOrigin
+from fedjob_protocol._privacy.certificates import Authority
+from fedjob_protocol._privacy.credentials import READER, aggregator_key, credential, model_holder, site_token
+from fedjob_protocol._privacy.tls import TlsError, verified
+from fedjob_protocol.wire import Message
+
+__all__ = ["CallError", "HttpHub", "call_peer", "parse_view"]
+
+log = logging.getLogger(__name__)
+View = TypeVar("View", bound=Message)
+
+POLL_SECONDS: Final = 20
+FILE_SECONDS: Final = 60
+FAREWELL_SECONDS: Final = 2.0
+"""Time limit of a call that the end of the lease can replace."""
+REPORT_ATTEMPTS: Final = 8
+"""Refusals and failed reads with one aggregator, after which the sites get the model without a report."""
+MAX_READ_BYTES: Final = 64 << 20
+
+
+@dataclass(eq=False)
+class HttpHub:
+    """`fedjob_operator._ports.Hub` over HTTP, for one job."""
+
+    session: aiohttp.ClientSession
+    _: KW_ONLY
+    job_key: str
+    access: Callable[[str], Awaitable[HubAccess]]
+    """Finds the hub of a federation. Raises `CallError`, with the code ``FederationNotFound`` if there is none."""
+    code: Callable[[FederatedJob], Awaitable[bytes]]
+    """Returns the archive for the sites."""
+    via: Callable[[str], str] | None = None
+    """Maps the URL of a pod to one that reaches it from here."""
+    code_digest: str | None = None
+    init_digest: str | None = None
+
+    def __post_init__(self) -> None:
+        self._access: HubAccess | None = None
+        self._send = partial(call_peer, self.session, via=self.via)
+        self._announced: Announce | None = None
+        self._report_failures = Counter[str]()
+
+    async def perform(self, job: FederatedJob, action: HubCall) -> Answer:
+        """Make the calls of an action."""
+        match action:
+            case ListSites():
+                self._access = None  # a pending job may have been edited to name another federation
+                return parse_view(FederationView, await self._call(job, "GET", FEDERATION_PATH))
+            case Announce():
+                return await self._announce(job, action)
+            case ShareCode():
+                await self._put(job, JobFile.CODE, await self.code(job))
+                return None
+            case ShareReport():
+                return await self._share_report(job, action)
+
+    async def pause(self, job: FederatedJob) -> None:
+        """Free the sites of an interrupted run before its lease ends, if the hub answers."""
+        if (last := self._announced) and last.state is JobState.ACTIVE:
+            with suppress(CallError, TimeoutError):
+                async with asyncio.timeout(FAREWELL_SECONDS):
+                    await self._announce(job, Announce(term=last.term, analysis=last.analysis, state=JobState.PAUSED))
+
+    async def forget(self, job: FederatedJob) -> None:
+        """End a deleted job before its lease does, if the hub answers. Absent sites still get a finished one's end."""
+        known = job.status.federation
+        if known and known.analysis and not known.is_published:
+            with suppress(CallError, TimeoutError):
+                async with asyncio.timeout(FAREWELL_SECONDS):
+                    await self._call(job, "DELETE", JOB_PATH.format(job=job.metadata.uid))
+
+    async def _announce(self, job: FederatedJob, action: Announce) -> JobView:
+        self._announced, wait = action, POLL_SECONDS if action.seen else 0
+        query = "?" + urlencode({"wait": wait, "seen": action.seen}) if wait else ""
+        body = self._announcement(job, action).model_dump_json(by_alias=True)
+        return parse_view(
+            JobView, await self._call(job, "PUT", JOB_PATH.format(job=job.metadata.uid) + query, body, wait)
+        )
+
+    def _announcement(self, job: FederatedJob, action: Announce) -> Announcement:
+        key, url, last = aggregator_key(self.job_key), action.aggregator, resulting_model(job)
+        upstream = model = None
+        if url and action.state is JobState.ACTIVE:
+            tokens = {site: site_token(key, site) for site in action.analysis.sites}
+            upstream = Upstream(url=url, authority=self._authority(job, url), tokens=tokens)
+        if url and last and action.state is JobState.COMPLETE:
+            model = ModelOrigin(
+                round=last.round,
+                digest=last.digest,
+                model_url=url + routes.model_path(last.round),
+                token=credential(key, model_holder(last.round)),
+                authority=self._authority(job, url),
+                max_model_bytes=job.spec.model.max_bytes,
+            )
+        return Announcement(
+            term=action.term,
+            analysis=action.analysis,
+            state=action.state,
+            message=action.message,
+            aggregator=upstream,
+            model=model,
+        )
+
+    def _authority(self, job: FederatedJob, url: str) -> str | None:
+        return Authority(self.job_key, is_ed25519=has_ed25519(job)).certificate() if url.startswith("https") else None
+
+    async def _share_report(self, job: FederatedJob, action: ShareReport) -> SharedReport:
+        url, files = action.aggregator.url or "", None
+        token = credential(aggregator_key(self.job_key), READER)
+        aggregator = HubAccess(url=url, token=token, authority=self._authority(job, url))
+        try:
+            files = await result_files(job, partial(self._send, aggregator, "GET", most=MAX_READ_BYTES))
+            for name, content in files.items():
+                await self._put(job, name, content)
+        except CallError as error:
+            is_hub_absent = files is not None and error.code is None
+            self._report_failures[action.key] += not is_hub_absent
+            if self._report_failures[action.key] < REPORT_ATTEMPTS:
+                raise
+            return SharedReport(problem=str(error))
+        except ValueError as error:
+            return SharedReport(problem=str(error) or repr(error))
+        except Exception as error:  # the sites still get the model
+            log.exception("failed to build the report of job %s for its sites", job.metadata.name)
+            return SharedReport(problem=f"{type(error).__name__}: {error}")
+        return SharedReport()
+
+    async def _put(self, job: FederatedJob, name: JobFile, content: bytes) -> None:
+        await self._call(job, "PUT", FILE_PATH.format(job=job.metadata.uid, file=name), content, FILE_SECONDS)
+
+    async def _call(
+        self, job: FederatedJob, method: str, path: str, body: str | bytes | None = None, wait: float = 0
+    ) -> bytes:
+        self._access = access = self._access or await self.access(federation_of(job.spec) or "")
+        try:
+            return await self._send(access, method, path, body=body, wait=wait)
+        except CallError:
+            self._access = None  # a hub that starts again has another port or pod
+            raise
+
+
+async def call_peer(
+    session: aiohttp.ClientSession,
+    peer: HubAccess,
+    method: str,
+    path: str,
+    *,
+    via: Callable[[str], str] | None = None,
+    body: str | bytes | None = None,
+    wait: float = 0,
+    most: int = MAX_ANSWER_BYTES,
+) -> bytes:
+    """Make a request, whose body is JSON if it is text."""
+    url = peer.url + path
+    where = f"{method} {url.partition('?')[0]}"
+    headers = {
+        "Accept-Encoding": "identity",
+        "Content-Type": "application/json" if isinstance(body, str) else "application/octet-stream",
+        routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
+        routes.TOKEN_HEADER: peer.token,
+    }
+    try:
+        async with (
+            asyncio.timeout(wait + ANSWER_SECONDS),
+            session.request(
+                method,
+                **(verified(via(url)) if via else verified(url, peer.authority)),
+                data=body.encode() if isinstance(body, str) else body and BytesIO(body),
+                headers=headers,
+                timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS),
+                allow_redirects=False,
+            ) as response,
+        ):
+            raw = await _read(response, most)
+    except (aiohttp.ClientError, OSError, TlsError) as error:
+        raise CallError(f"{where}: {type(error).__name__}: {error}") from error
+    if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+        raise _error(where, response.status, raw)
+    return raw
+
+
+def parse_view(kind: type[View], raw: bytes) -> View:
+    """Parse an answer of a hub, or raise `CallError`."""
+    try:
+        return kind.model_validate_json(raw)
+    except ValidationError as error:
+        raise CallError(f"the hub's answer is not a valid {kind.__name__}; use one version of fedjob") from error

@@ -1,0 +1,157 @@
+"""Kubernetes Events about jobs, shown by ``kubectl describe``; written after the status they report, best effort."""
+
+import asyncio
+import hashlib
+import logging
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from fedjob_operator._adapters import metrics
+from fedjob_operator._adapters.kube.client import KubeClient
+from fedjob_operator._adapters.kube.documents import EVENTS
+from fedjob_operator._adapters.kube.errors import ApiError
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.types import ConditionType, Document, Phase
+from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
+from fedjob_operator._build.names import MANAGER
+from fedjob_operator._core.lifecycle.spec_record import EDIT_IGNORED, edit_warning
+from fedjob_operator._core.scheduling.disruptions import stop_message
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import HEALTHY, UNREADY, Reason
+
+log = logging.getLogger(__name__)
+
+MAX_MESSAGE: Final = 1000
+"""Longest message of an Event, in characters; the API server takes 1,024 bytes of ASCII."""
+MAX_WAITING: Final = 200
+BURST: Final = 20
+WINDOW_SECONDS: Final = 600.0
+
+EXPECTED: Final = HEALTHY | UNREADY
+"""Harmless reasons: reported only together with a change of phase."""
+_TROUBLED: Final = frozenset({Phase.FAILED, Phase.WAITING_FOR_CLIENTS})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Change:
+    """A reportable change of a job."""
+
+    reason: str
+    message: str
+    is_warning: bool = False
+
+
+def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Change, ...]:
+    """Return the reportable changes between two statuses of a job, at most one of each kind. Pure."""
+    found: list[Change] = []
+    reason, message = after.reason or after.phase.value, after.message or ""
+    if after.phase != before.phase:
+        text = f"{before.phase} -> {after.phase}" + (f": {message}" if message else "")
+        found.append(Change(reason=reason, message=text, is_warning=after.phase in _TROUBLED))
+    elif after.reason != before.reason and reason not in EXPECTED:
+        found.append(Change(reason=reason, message=message, is_warning=True))
+    stops = {stop.reason: stop for stop in after.stopped_pods or () if stop not in (before.stopped_pods or ())}
+    found += [Change(reason=stop.reason, message=stop_message(stop), is_warning=True) for stop in stops.values()]
+    lost = sorted(set(after.clients.lost_indices) - set(before.clients.lost_indices))
+    if lost:
+        text = f"lost clients: {shortened(lost, 20)}"
+        found.append(Change(reason=Reason.CLIENT_LOST, message=text, is_warning=True))
+    now, then = after.current_round, before.current_round
+    if now and then and now.number == then.number and (now.attempt, now.resample) > (then.attempt, then.resample):
+        text = f"retrying round {now.number}: attempt {now.attempt}, resample {now.resample}"
+        found.append(Change(reason="RoundRetried", message=text, is_warning=True))
+    use, earlier = (status.condition(ConditionType.GPUS_USED) for status in (after, before))
+    if use and use.reason == Reason.GPU_UNUSED and (earlier is None or earlier.reason != use.reason):
+        found.append(Change(reason=use.reason, message=use.message, is_warning=True))
+    ignored_edit = edit_warning(after)
+    if ignored_edit and ignored_edit != edit_warning(before):
+        found.append(Change(reason=EDIT_IGNORED, message=ignored_edit, is_warning=True))
+    return tuple(found)
+
+
+@dataclass(eq=False)
+class EventWriter:
+    """Writes Events in the background, and drops them if there are too many."""
+
+    api: KubeClient
+    instance: str
+    """Name of this operator."""
+    clock: Callable[[], datetime]
+
+    def __post_init__(self) -> None:
+        self._writing: set[asyncio.Task[None]] = set()
+        self._turn = asyncio.Lock()
+        self._recent: deque[tuple[datetime, str]] = deque()
+        """Times of the Events of the last minutes, and the unique ids of their jobs."""
+
+    def report(self, job: FederatedJob, before: FederatedJobStatus) -> None:
+        """Begin to write Events about the changes of a job's status; never waits, never raises."""
+        for change in changes(job.status, before):
+            now = self.clock()
+            if len(self._writing) >= MAX_WAITING or not self._has_room(job.metadata.uid, now):
+                metrics.EVENTS.labels("dropped").inc()
+                continue
+            document = event(job, change, self.instance, now)
+            task = asyncio.get_running_loop().create_task(self._write(document), name="events")
+            self._writing.add(task)
+            task.add_done_callback(self._writing.discard)
+
+    async def close(self, seconds: float) -> None:
+        """Wait until all Events are written, at most this many seconds."""
+        if self._writing:
+            _, left = await asyncio.wait(self._writing, timeout=seconds)
+            for task in left:
+                task.cancel()
+
+    async def _write(self, document: Document) -> None:
+        try:
+            async with self._turn:  # keeps their order
+                await self.api.create(EVENTS, document["metadata"]["namespace"], document)
+        except ApiError as error:
+            log.debug("failed to write an Event: %s", error)
+            metrics.EVENTS.labels("dropped").inc()
+        else:
+            metrics.EVENTS.labels("written").inc()
+
+    def _has_room(self, job_uid: str, now: datetime) -> bool:
+        while self._recent and (now - self._recent[0][0]).total_seconds() >= WINDOW_SECONDS:
+            self._recent.popleft()
+        if sum(uid == job_uid for _, uid in self._recent) >= BURST:
+            return False
+        self._recent.append((now, job_uid))
+        return True
+
+
+def event(job: FederatedJob, change: Change, instance: str, now: datetime) -> Document:
+    """Return an Event; its name is derived from its content, so that it is not written twice. Pure."""
+    meta = job.metadata
+    identity = f"{meta.uid}/{meta.resource_version}/{change.reason}/{change.message}"
+    when = now.strftime("%Y-%m-%dT%H:%M:%SZ")
+    return {
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": {
+            "name": f"{meta.name}.{hashlib.sha256(identity.encode()).hexdigest()[:16]}",
+            "namespace": meta.namespace,
+        },
+        "involvedObject": {
+            "apiVersion": API_VERSION,
+            "kind": KIND,
+            "name": meta.name,
+            "namespace": meta.namespace,
+            "uid": meta.uid,
+            "resourceVersion": meta.resource_version,
+        },
+        "reason": change.reason,
+        "message": change.message[:MAX_MESSAGE],
+        "type": "Warning" if change.is_warning else "Normal",
+        "count": 1,
+        "firstTimestamp": when,
+        "lastTimestamp": when,
+        "source": {"component": MANAGER},
+        "reportingComponent": MANAGER,
+        "reportingInstance": instance,
+    }

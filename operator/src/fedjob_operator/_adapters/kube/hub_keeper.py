@@ -1,0 +1,232 @@
+"""One pass over a Federation: observe its hub, write the status, and take the next step."""
+
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import Final
+
+from pydantic import ValidationError
+
+from fedjob_operator._adapters.hub import call_peer, parse_view
+from fedjob_operator._adapters.kube.documents import (
+    CLAIMS,
+    FEDERATIONS,
+    PODS,
+    POLICIES,
+    SECRETS,
+    SERVICES,
+    JobKey,
+    Kind,
+    label,
+    meta,
+    name_of,
+    uid_of,
+    version_of,
+)
+from fedjob_operator._adapters.kube.errors import ApiRefusedError
+from fedjob_operator._adapters.kube.hold_ups import PATIENCE, PAUSE_SECONDS, explain
+from fedjob_operator._adapters.kube.hubs import Hubs, is_owned
+from fedjob_operator._adapters.kube.limit_ranges import settings_in
+from fedjob_operator._adapters.kube.pod_view import hub_held_up, hub_view
+from fedjob_operator._adapters.kube.pods import _is_quota
+from fedjob_operator._adapters.kube.store import MAX_PROBLEMS, _check_size
+from fedjob_operator._api.federation_resource import FEDERATION_LABEL, Federation, FederationStatus, HubReason
+from fedjob_operator._api.problems import problems_of
+from fedjob_operator._api.settings import JobSettings
+from fedjob_operator._api.types import Document, dump
+from fedjob_operator._build.hub import HubObjects, revision_of, updated
+from fedjob_operator._build.names import MANAGED_BY_LABEL, MANAGER
+from fedjob_operator._build.pod_parts import GRACE_SECONDS
+from fedjob_operator._core.federation.hub import (
+    HubObservation,
+    HubStep,
+    Obstacle,
+    next_step,
+    status_of,
+    with_conditions,
+)
+from fedjob_operator._core.state.observed import PodView
+from fedjob_operator._ports import CallError, UnreadableJobError
+from fedjob_protocol._codes.errors import FedJobError, shortened
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._federation.admin_api import FederationView, HubAccess, Members
+from fedjob_protocol._federation.routes import FEDERATION_PATH, SITES_PATH
+
+log = logging.getLogger(__name__)
+LOOK_SECONDS: Final = 5.0
+"""Interval at which a hub is asked for its sites and jobs."""
+RECHECK: Final = timedelta(minutes=1)
+"""Interval at which a deleted Service, Secret or policy is created again."""
+
+
+class _RefusedError(FedJobError):
+    """An object of the hub cannot be made."""
+
+    def __init__(self, reason: str, message: str) -> None:
+        super().__init__(message)
+        self.obstacle = Obstacle(reason, message)
+
+
+@dataclass(eq=False, kw_only=True)
+class HubKeeper:
+    """Keeps the hub of one Federation. Every step may be repeated, also by the next operator."""
+
+    key: JobKey
+    hubs: Hubs
+    settings: JobSettings
+    key_id: str
+    clock: Callable[[], datetime]
+
+    def __post_init__(self) -> None:
+        self._api, self._namespace = self.hubs.api, self.key.namespace
+        self._checked: tuple[int, datetime] | None = None
+        """Generation and time for which the objects beside the pod were in place."""
+
+    async def reconcile(self) -> float | None:
+        """Return the seconds until the next pass, or ``None`` if the Federation is gone; may raise `ApiError`."""
+        document = await self._api.get(FEDERATIONS, self._namespace, self.key.name)
+        if document is None or uid_of(document) != self.key.uid or meta(document).get("deletionTimestamp"):
+            return None
+        try:
+            _check_size(document)
+            federation = Federation.from_document(document)
+        except (ValidationError, UnreadableJobError) as error:
+            await self._report_invalid(document, error)
+            return RECHECK.total_seconds()
+        key = self.hubs.key_of(self.key.uid)
+        seen = await self._advance(
+            HubObjects(federation=federation, settings=self.settings, key=key, key_id=self.key_id)
+        )
+        await self._write(document, status_of(federation, seen, self.clock()))
+        return PAUSE_SECONDS if seen.pod and seen.pod.waiting else LOOK_SECONDS
+
+    async def _advance(self, objects: HubObjects) -> HubObservation:
+        """Observe the hub and take the steps that follow."""
+        federation = objects.federation
+        pod = await self._api.get(PODS, self._namespace, objects.names.pod)
+        seen = HubObservation(names=objects.names, pod=await self._explained(pod) if pod else None)
+        if pod and (access := self.hubs.access(federation, pod)):
+            seen = await self._call(seen, access)
+            if next_step(federation, seen, self.clock()) is HubStep.SET_MEMBERS:
+                seen = await self._call(seen, access, Members(names=federation.spec.members or ()))
+        try:
+            wanted = _pod_of(objects)
+            seen = replace(seen, is_outdated=pod is not None and revision_of(pod) != revision_of(wanted))
+            self._check_ours(PODS, pod)
+            await self._prepare(objects, is_urgent=seen.view is None)
+            await self._change_pod(next_step(federation, seen, self.clock()), pod, objects)
+        except _RefusedError as error:
+            return replace(seen, refusal=error.obstacle)
+        except ApiRefusedError as error:
+            if error.is_conflict:
+                raise
+            reason = Reason.QUOTA_EXCEEDED if _is_quota(error) else HubReason.OBJECT_REFUSED
+            return replace(seen, refusal=Obstacle(reason, str(error)))
+        return seen
+
+    async def _explained(self, pod: Document) -> PodView:
+        view, held = hub_view(pod), hub_held_up(pod)
+        if held is None or self.clock() - held.since < PATIENCE:
+            return view
+        return replace(view, waiting=await explain(self._api, self._namespace, held) or view.waiting)
+
+    async def _call(self, seen: HubObservation, access: HubAccess, members: Members | None = None) -> HubObservation:
+        """Add the hub's view, after setting its members if any are given."""
+        method, path = ("PUT", SITES_PATH) if members else ("GET", FEDERATION_PATH)
+        body = members.model_dump_json(by_alias=True) if members else None
+        try:
+            raw = await call_peer(self.hubs.session, access, method, path, body=body)
+            return replace(seen, view=parse_view(FederationView, raw))
+        except CallError as error:
+            return replace(seen, view=None, call_error=str(error))
+
+    async def _change_pod(self, step: HubStep | None, pod: Document | None, objects: HubObjects) -> None:
+        if step not in (HubStep.CREATE_POD, HubStep.DELETE_POD):
+            return
+        wanted = objects.pod_with(await settings_in(self._api, self._namespace, self.settings))
+        try:
+            await self._api.create(PODS, self._namespace, wanted, dry_run=True)
+        except ApiRefusedError as error:
+            if not (error.is_conflict or _is_quota(error)):  # the present pod holds the name and its share
+                raise _RefusedError(Reason.INVALID_POD_TEMPLATE, str(error)) from error
+        log.info("%s the hub of federation %s", "replacing" if pod else "starting", self.key)
+        if pod:  # never by force: it may still write to the volume
+            await self._api.delete(PODS, self._namespace, name_of(pod), uid=uid_of(pod), grace_seconds=GRACE_SECONDS)
+        else:
+            await self._api.create(PODS, self._namespace, wanted)
+
+    async def _prepare(self, objects: HubObjects, *, is_urgent: bool) -> None:
+        """Put the objects beside the pod in place."""
+        federation, now, checked = objects.federation, self.clock(), self._checked
+        if checked and checked[0] == federation.metadata.generation and now - checked[1] < RECHECK and not is_urgent:
+            return
+        self._checked = None
+        await self._keep_claim(objects)
+        try:
+            await self._api.create(SECRETS, self._namespace, objects.secret())  # there is no permission to read it
+        except ApiRefusedError as error:
+            # A full quota also refuses a Secret that exists. If it does not, the pod names it.
+            if not (error.is_conflict or _is_quota(error)):
+                raise
+        if self.settings.network is not None:
+            await self._keep(POLICIES, objects.policy(self.settings.network), federation)
+        await self._keep(SERVICES, objects.service(), federation)
+        self._checked = federation.metadata.generation, now
+
+    async def _keep_claim(self, objects: HubObjects) -> None:
+        name, known = objects.names.claim, objects.federation.status.hub
+        is_given = objects.federation.spec.storage.claim_name is not None
+        found = await self._api.get(CLAIMS, self._namespace, name)
+        if found and meta(found).get("deletionTimestamp"):
+            raise _RefusedError(
+                Reason.VOLUME_UNAVAILABLE, f"claim {name} is being deleted, with the hub's key and sites"
+            )
+        if found and not is_given:
+            self._check_ours(CLAIMS, found)
+        if found:
+            return
+        if known and known.id:  # an empty volume would silently begin another federation
+            remedy = "restore it, or create the Federation anew and invite all sites again"
+            raise _RefusedError(Reason.VOLUME_UNAVAILABLE, f"claim {name} with the hub's key is gone; {remedy}")
+        if is_given:
+            raise _RefusedError(Reason.VOLUME_UNAVAILABLE, f"there is no claim {name}; create it")
+        await self._api.create(CLAIMS, self._namespace, objects.claim())
+
+    async def _keep(self, kind: Kind, wanted: Document, federation: Federation) -> None:
+        found = await self._api.get(kind, self._namespace, name_of(wanted))
+        self._check_ours(kind, found)
+        if found and is_owned(found, federation):
+            if revision_of(found) != revision_of(wanted):
+                await self._api.replace(kind, self._namespace, updated(found, wanted))
+            return
+        if found:  # of an earlier Federation of this name, or from a backup
+            await self._api.delete(kind, self._namespace, name_of(found), uid=uid_of(found))
+        await self._api.create(kind, self._namespace, wanted)
+
+    def _check_ours(self, kind: Kind, found: Document | None) -> None:
+        if found and (label(found, MANAGED_BY_LABEL), label(found, FEDERATION_LABEL)) != (MANAGER, self.key.name):
+            remedy = "create the Federation with storage.claimName to use it" if kind is CLAIMS else "delete it"
+            message = f"{kind.plural}/{name_of(found)} was not made for this hub; {remedy}, or choose another name"
+            raise _RefusedError(HubReason.OBJECT_REFUSED, message)
+
+    async def _report_invalid(self, document: Document, error: ValidationError | UnreadableJobError) -> None:
+        problems = problems_of(error, Federation) if isinstance(error, ValidationError) else [error]
+        obstacle = Obstacle(Reason.INVALID_SPEC, shortened([str(each) for each in problems], MAX_PROBLEMS, "; "))
+        before, generation = FederationStatus.model_validate(document.get("status", {})), meta(document)["generation"]
+        await self._write(
+            document, with_conditions(before, obstacle, obstacle, generation=generation, now=self.clock())
+        )
+
+    async def _write(self, document: Document, status: FederationStatus) -> None:
+        if (new := dump(status)) != document.get("status"):
+            await self._api.replace_status(
+                FEDERATIONS, self._namespace, self.key.name, new, version=version_of(document)
+            )
+
+
+def _pod_of(objects: HubObjects) -> Document:
+    try:
+        return objects.pod()
+    except ValueError as error:
+        raise _RefusedError(Reason.INVALID_POD_TEMPLATE, str(error)) from error

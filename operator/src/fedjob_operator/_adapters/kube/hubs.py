@@ -1,0 +1,102 @@
+"""Reach the hub of a Federation, and read the code that a job sends through it."""
+
+from base64 import b64decode
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+import aiohttp
+from pydantic import ValidationError
+
+from fedjob_operator._adapters.hub import HttpHub
+from fedjob_operator._adapters.kube.client import KubeClient
+from fedjob_operator._adapters.kube.documents import CONFIG_MAPS, FEDERATIONS, PODS, meta, name_of, text
+from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
+from fedjob_operator._adapters.kube.pod_view import hub_view
+from fedjob_operator._adapters.kube.pods import KubePods, through_api_server
+from fedjob_operator._api.federation_resource import Federation
+from fedjob_operator._api.types import Document, as_object, entries
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.hub import admin_token, hub_name
+from fedjob_operator._ports import CallError
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._federation.admin_api import HubAccess
+from fedjob_protocol._federation.routes import ADMIN_PORT
+from fedjob_protocol._privacy.certificates import Authority
+from fedjob_protocol._user_code.archive import digest_of
+from fedjob_protocol._user_code.settings import ARCHIVE_KEY
+
+
+def is_owned(document: Document, federation: Federation) -> bool:
+    """Return whether an object belongs to this Federation, rather than to an earlier one of its name."""
+    return any(owner.get("uid") == federation.metadata.uid for owner in entries(meta(document).get("ownerReferences")))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Hubs:
+    """The operator's way to all hubs. Its coroutines raise `CallError`."""
+
+    api: KubeClient
+    session: aiohttp.ClientSession
+    key_of: Callable[[str], str] = field(repr=False)
+    """Returns the key of a Federation from its unique id."""
+    proxy: str | None = None
+    """The API server, if pods are reached through it."""
+
+    def of_job(self, pods: KubePods) -> HttpHub:
+        """Return the adapter of a job. It finds only the Federations of the job's namespace."""
+
+        def via(url: str) -> str:
+            return url if url.startswith(f"{self.proxy}/") else through_api_server(str(self.proxy), pods.cache, url)
+
+        return HttpHub(
+            self.session,
+            job_key=pods.job_key,
+            access=lambda name: self.find(pods.key.namespace, name),
+            code=self.code,
+            via=via if self.proxy else None,
+        )
+
+    async def find(self, namespace: str, name: str) -> HubAccess:
+        """Return the access to a hub, once it has the members of its spec: a job's list of sites stays fixed."""
+        try:
+            document = await self.api.get(FEDERATIONS, namespace, name)
+            if document is None or meta(document).get("deletionTimestamp"):
+                message = f"there is no Federation {name} in namespace {namespace}; apply one there"
+                raise CallError(message, code=Reason.FEDERATION_NOT_FOUND)
+            federation = Federation.from_document(document)
+            pod = None if federation.problem else await self.api.get(PODS, namespace, hub_name(name))
+        except ApiError as error:
+            remedy = "; upgrade the chart with its roles" if isinstance(error, ApiRefusedError) else ""
+            raise CallError(f"cannot read Federation {name}: {error}{remedy}") from error
+        except ValidationError as error:
+            raise CallError(f"Federation {name} is invalid; see `kubectl describe federation {name}`") from error
+        if pod and (access := self.access(federation, pod)):
+            return access
+        raise CallError(f"the hub of Federation {name} is not ready: {federation.problem or 'its pod has stopped'}")
+
+    def access(self, federation: Federation, pod: Document) -> HubAccess | None:
+        """Return the access to a pod; ``None`` unless it is the ready hub of this Federation."""
+        url, key = hub_view(pod).url, self.key_of(federation.metadata.uid)
+        if url is None or not is_owned(pod, federation):
+            return None
+        if self.proxy:
+            path = PODS.path(federation.metadata.namespace, f"https:{name_of(pod)}:{ADMIN_PORT}")
+            return HubAccess(url=f"{self.proxy}{path}/proxy", token=admin_token(key))
+        return HubAccess(url=url, token=admin_token(key), authority=Authority(key).certificate())
+
+    async def code(self, job: FederatedJob) -> bytes:
+        """Return the archive of ``spec.code``. By its digest, a job gets only content that its author knows."""
+        code, remedy = job.spec.code, "submit the job again with `fedjob submit --replace`"
+        if code is None:
+            raise CallError(f"the job has no spec.code; {remedy}")
+        try:
+            found = await self.api.get(CONFIG_MAPS, job.metadata.namespace, code.config_map)
+        except ApiError as error:
+            hint = "; set the chart's value rbac.federationCode" if isinstance(error, ApiRefusedError) else ""
+            raise CallError(f"cannot read the code in ConfigMap {code.config_map}: {error}{hint}") from error
+        if found is None:
+            raise CallError(f"there is no ConfigMap {code.config_map} with the job's code; {remedy}")
+        archive = b64decode(text(as_object(found.get("binaryData")).get(ARCHIVE_KEY)))
+        if digest_of(archive) != code.digest:
+            raise CallError(f"ConfigMap {code.config_map} has no {ARCHIVE_KEY} with the digest {code.digest}; {remedy}")
+        return archive

@@ -1,0 +1,144 @@
+"""Save the end of a pod's log before the pod is deleted.
+
+Ended pods cannot hold the logs: they block the deletion of their claims, and go with their nodes. Secrets can, and only
+those may read them who may also read the job's credentials. The operator may not read Secrets, so it remembers what it
+has written, and its successor begins new ones.
+"""
+
+import asyncio
+import logging
+import secrets
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from datetime import datetime
+from http import HTTPStatus
+from typing import Final
+
+from fedjob_operator._adapters.kube.client import KubeClient
+from fedjob_operator._adapters.kube.documents import SECRETS
+from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
+from fedjob_operator._adapters.kube.pod_logs import LogRefusedError, logged_container
+from fedjob_operator._adapters.kube.pod_view import one_line, pod_uid
+from fedjob_operator._api.saved_logs import PROGRAMS_PER_SECRET, SECRET_TYPE, SavedLog, newest, packed, unpacked
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.names import owned, unique_name
+from fedjob_operator._core.state.clients import pod_name
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.state.observed import PodLog, PodPhase, PodRole, PodView
+from fedjob_operator._ports import CallError
+
+log = logging.getLogger(__name__)
+
+READS_AT_ONCE: Final = 16
+READ_SECONDS: Final = 5.0
+"""Limit for one log; a node that has vanished never answers."""
+QUEUE_SECONDS: Final = 20.0
+"""Limit for one log, including the wait for those of other pods."""
+WRITE_SECONDS: Final = 10.0
+MAX_PROBLEM: Final = 400
+_WITHOUT_LOG: Final = (HTTPStatus.NO_CONTENT, HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND)
+"""Answers about a container that has never started, or is gone."""
+
+
+@dataclass(eq=False)
+class _Secret:
+    """One Secret with logs, as it is meant to be."""
+
+    suffix: str = field(default_factory=lambda: f"logs-{secrets.token_hex(4)}")
+    data: dict[str, str] = field(default_factory=dict)
+    changes: int = 0
+    stored: int = 0
+    """Number of changes that the API server has."""
+    writing: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+
+@dataclass(eq=False)
+class LogSaver:
+    """Saves the logs of one job's pods."""
+
+    api: KubeClient
+    read: Callable[[PodView], Awaitable[PodLog]]
+    clock: Callable[[], datetime]
+
+    def __post_init__(self) -> None:
+        self._secrets: list[_Secret] = []
+        self._reading = asyncio.Semaphore(READS_AT_ONCE)
+        self._under_way = 0
+        self._is_over = self._was_forbidden = self._has_warned = False
+
+    async def save(self, job: FederatedJob, pod: PodView) -> None:
+        """Save the log of a pod, or why it cannot be read. A failure must not keep the pod, so none is raised."""
+        if pod.role is PodRole.AGGREGATOR and is_finished(job.status):
+            self._is_over = True
+            if job.status.completion_time and pod.since > job.status.completion_time:
+                return  # it only served the model, and would push the log of the rounds out
+        self._under_way += 1
+        try:
+            if found := await self._log(job, pod):
+                async with asyncio.timeout(WRITE_SECONDS):
+                    await self._write(job, self._add(found))
+        except (ApiError, TimeoutError) as error:
+            level, self._has_warned = logging.DEBUG if self._has_warned else logging.WARNING, True
+            log.log(level, "cannot save the logs of deleted pods: %s", str(error) or "the API server is too slow")
+        finally:
+            self._under_way -= 1
+            if self._is_over and not self._under_way:  # finished jobs may stay for years
+                self._secrets = [secret for secret in self._secrets if secret.stored < secret.changes]
+
+    async def _log(self, job: FederatedJob, pod: PodView) -> SavedLog | None:
+        """Return the entry of a pod; ``None`` if there is nothing to tell."""
+        text = problem = ""
+        try:
+            async with asyncio.timeout(QUEUE_SECONDS), self._reading, asyncio.timeout(READ_SECONDS):
+                text = (await self.read(pod)).text
+        except LogRefusedError as error:
+            is_forbidden = error.status == HTTPStatus.FORBIDDEN
+            if error.status in _WITHOUT_LOG or (is_forbidden and self._was_forbidden):
+                return None
+            self._was_forbidden |= is_forbidden
+            problem = "it may not get pods/log; see the chart's value rbac.podLogs" if is_forbidden else str(error)
+        except (CallError, TimeoutError) as error:
+            problem = str(error) or "the pod's node did not answer in time"
+        if not text and not problem:
+            return None
+        return SavedLog(
+            role=pod.role.value,
+            index=pod.index,
+            pod=pod_name(job.metadata.name, pod.role, pod.index, pod.ordinal),
+            uid=pod_uid(pod.incarnation),
+            container=logged_container(pod),
+            at=pod.since if pod.phase is PodPhase.EXITED else self.clock(),
+            text=text,
+            problem=one_line(problem, MAX_PROBLEM),
+        )
+
+    def _add(self, entry: SavedLog) -> _Secret:
+        """Add an entry to the earlier ones of its program; return their Secret."""
+        key = f"{entry.role}-{entry.index}"
+        secret = next((secret for secret in self._secrets if key in secret.data), None)
+        if secret is None:
+            if not self._secrets or len(self._secrets[-1].data) >= PROGRAMS_PER_SECRET:
+                self._secrets.append(_Secret())
+            secret = self._secrets[-1]
+        secret.data[key] = packed(newest([*(unpacked(secret.data[key]) if key in secret.data else ()), entry]))
+        secret.changes += 1
+        return secret
+
+    async def _write(self, job: FederatedJob, secret: _Secret) -> None:
+        """Store a Secret. One request serves all pods that have waited for the previous one."""
+        needed, namespace = secret.changes, job.metadata.namespace
+        async with secret.writing:
+            if secret.stored >= needed:
+                return
+            changes, name = secret.changes, unique_name(job, secret.suffix)
+            document = owned(job, "v1", "Secret", name, type=SECRET_TYPE, data=dict(secret.data))
+            first, second = (
+                (self.api.replace, self.api.create) if secret.stored else (self.api.create, self.api.replace)
+            )
+            try:
+                await first(SECRETS, namespace, document)
+            except ApiRefusedError as error:
+                if not (error.is_absent or error.is_conflict):  # somebody has deleted it, or an answer was lost
+                    raise
+                await second(SECRETS, namespace, document)
+            secret.stored = changes

@@ -1,0 +1,142 @@
+"""Find and merge kubeconfigs, and select a cluster, a user and a namespace."""
+
+import json
+import os
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import yaml
+
+from fedjob_operator._adapters.kube.errors import LoginError
+from fedjob_operator._adapters.kube.login.schema import ClusterEntry, Kubeconfig, NamedEntry, UserEntry
+
+SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+HOST_VARIABLE: Final = "KUBERNETES_SERVICE_HOST"
+PORT_VARIABLE: Final = "KUBERNETES_SERVICE_PORT"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Profile:
+    """A context with its cluster and user, or the ServiceAccount of this pod."""
+
+    cluster: ClusterEntry
+    user: UserEntry
+    namespace: str
+    context: str | None = None
+    """``None`` for the ServiceAccount."""
+    files: str = ""
+    """The kubeconfigs as absolute paths, in the form of ``KUBECONFIG``."""
+    user_name: str = ""
+    user_file: Path = Path()
+
+
+class _TextDatesLoader(yaml.SafeLoader):
+    """A loader for which a name such as 2026-01-31 is text."""
+
+
+_TextDatesLoader.add_constructor("tag:yaml.org,2002:timestamp", lambda _, node: node.value)
+
+
+def read_document(file: Path) -> Any:
+    """Return the first document of a file in JSON or YAML."""
+    try:
+        raw = file.read_bytes()
+        with suppress(ValueError):  # PyYAML refuses JSON with tabs
+            return json.loads(raw) or {}
+        return next(yaml.load_all(raw, _TextDatesLoader), None) or {}
+    except OSError as error:
+        raise LoginError(f"cannot read {file}: {error.strerror}") from error
+    except (yaml.YAMLError, ValueError) as error:  # its message quotes the file, which has credentials
+        mark = getattr(error, "problem_mark", None)
+        raise LoginError(f"{file} is not YAML; correct {f'line {mark.line + 1}' if mark else 'it'}") from None
+
+
+def find_profile(kubeconfig: str | None, context: str | None, account: Path = SERVICE_ACCOUNT) -> Profile:
+    """Return the given or the current context; without one, the ServiceAccount in the folder ``account``.
+
+    Raises:
+        LoginError: If a file is not valid, or there is no such context. There is no default address.
+    """
+    named = kubeconfig or os.environ.get("KUBECONFIG") or "~/.kube/config"
+    files = {file: Kubeconfig.parse(read_document(file), file) for file in _existing(named)}
+    contexts, clusters, users = (_merged(files, kind) for kind in ("contexts", "clusters", "users"))
+    context = context or next((each.current_context for each in files.values() if each.current_context), None)
+    if not (kubeconfig or context) and os.environ.get(HOST_VARIABLE):
+        return service_account(account)
+    if not files:
+        raise LoginError(f"there is no kubeconfig {named}; name yours in KUBECONFIG")
+    if context not in contexts:
+        remedy = f"choose one of {', '.join(sorted(contexts))}" if contexts else "name yours in KUBECONFIG"
+        raise LoginError(
+            f"the kubeconfig {named} has no {f'context {context}' if context else 'current context'}; {remedy}"
+        )
+    chosen, absent = contexts[context][1].context, (Path(), NamedEntry())
+    cluster = clusters.get(chosen.cluster, absent)[1].cluster
+    if not cluster.server:
+        raise LoginError(
+            f"the kubeconfig {named} has no server for cluster {chosen.cluster!r} of context {context}; add it"
+        )
+    if chosen.user and chosen.user not in users and cluster.server.startswith("https:"):
+        raise LoginError(f"the kubeconfig {named} lacks user {chosen.user!r} of context {context}; add it")
+    user_file, entry = users.get(chosen.user, absent)
+    return Profile(
+        cluster=cluster,
+        user=entry.user,
+        namespace=chosen.namespace or _default_namespace(account),
+        context=context,
+        files=os.pathsep.join(map(str, files)),
+        user_name=chosen.user,
+        user_file=user_file,
+    )
+
+
+def service_account(folder: Path = SERVICE_ACCOUNT) -> Profile:
+    """Return the profile of this pod."""
+    host, port = os.environ[HOST_VARIABLE], os.environ.get(PORT_VARIABLE)
+    if not port:
+        raise LoginError(f"cannot log in as the pod's ServiceAccount: {PORT_VARIABLE} is not set")
+    server = f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
+    return Profile(
+        cluster=ClusterEntry.model_construct(server=server, certificate_authority=folder / "ca.crt"),
+        user=UserEntry.model_construct(token_file=folder / "token"),
+        namespace=_default_namespace(folder),
+    )
+
+
+def _existing(named: str) -> list[Path]:
+    """Return the files of a list that exist. kubectl does not expand ``~``, so that is only the last resort."""
+    parts = [named] if os.path.isfile(named) else [*filter(None, named.split(os.pathsep))]  # noqa: PTH113 - never raises
+    found = [*filter(_may_exist, parts)] or filter(_may_exist, map(os.path.expanduser, parts))
+    return [Path(part).absolute() for part in found]
+
+
+def _may_exist(path: str) -> bool:
+    """Count a file without access as present: skipping it could select another cluster."""
+    try:
+        Path(path).stat()
+    except OSError as error:
+        return not isinstance(error, FileNotFoundError)
+    return True
+
+
+def _merged(files: Mapping[Path, Kubeconfig], kind: str) -> dict[str, tuple[Path, NamedEntry]]:
+    """Return the entries of a kind with their files. The first file that has a name gives the whole entry."""
+    merged: dict[str, tuple[Path, NamedEntry]] = {}
+    for file, content in files.items():
+        entries = getattr(content, kind)
+        if repeated := [name for name, count in Counter(entry.name for entry in entries).items() if count > 1]:
+            raise LoginError(f"the kubeconfig {file} has several {kind} named {repeated[0]!r}; keep one")
+        merged = {entry.name: (file, entry) for entry in entries} | merged
+    return merged
+
+
+def _default_namespace(account: Path) -> str:
+    """Return the namespace of this pod, which also applies to a context without one."""
+    with suppress(OSError):
+        if os.environ.get(HOST_VARIABLE) and os.environ.get(PORT_VARIABLE) and (account / "token").is_file():
+            return os.environ.get("POD_NAMESPACE") or (account / "namespace").read_text("utf-8").strip() or "default"
+    return "default"

@@ -1,0 +1,166 @@
+"""Run the login plugin of a kubeconfig."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from base64 import b64encode
+from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from threading import Thread
+from typing import Any, Final, Literal
+
+from pydantic import AwareDatetime, Field
+
+from fedjob_operator._adapters.kube.errors import LoginError
+from fedjob_operator._adapters.kube.login.kubeconfig import Profile, read_document
+from fedjob_operator._adapters.kube.login.schema import CamelSection, ClusterEntry, Plugin
+
+GROUP: Final = "client.authentication.k8s.io"
+PLUGIN_SECONDS: Final = 900
+"""Timeout of a plugin, which may wait for a login in the browser."""
+
+
+class Issued(CamelSection):
+    """The credentials from a plugin."""
+
+    token: str = Field("", repr=False)
+    client_certificate_data: bytes = b""
+    client_key_data: bytes = Field(b"", repr=False)
+    expiration_timestamp: AwareDatetime | None = None
+
+
+class _ExecCredential(CamelSection):
+    api_version: str
+    status: Issued
+
+
+class _Kuberc(CamelSection):
+    credential_plugin_policy: Literal["AllowAll", "DenyAll", "Allowlist"] = "AllowAll"
+    credential_plugin_allowlist: tuple[dict[str, str], ...] = ()
+
+
+def run_plugin(plugin: Plugin, profile: Profile, authority: bytes | None) -> Issued:
+    """Return a token, a certificate with its key, or both.
+
+    Raises:
+        LoginError: If the plugin may not run, fails, or prints something else.
+    """
+    try:
+        if plugin.api_version not in {f"{GROUP}/v1", f"{GROUP}/v1beta1"}:
+            raise LoginError(f"expected apiVersion {GROUP}/v1 or v1beta1, found {plugin.api_version!r}")  # noqa: TRY301 - adds the name
+        spec: dict[str, Any] = {"interactive": _is_interactive(plugin)}
+        if plugin.provide_cluster_info:
+            spec["cluster"] = _cluster_info(profile.cluster, authority)
+        return _issued(_output(plugin, profile.user_file.parent, spec), plugin.api_version)
+    except (LoginError, OSError, ValueError) as error:
+        message = f"{plugin.command}, which the kubeconfig names, failed: {error}"
+        raise LoginError(message, remedy=plugin.install_hint) from error
+
+
+def _is_interactive(plugin: Plugin) -> bool:
+    mode = plugin.interactive_mode
+    if mode not in {"Never", "IfAvailable", "Always"}:
+        raise LoginError(f"expected interactiveMode Never, IfAvailable or Always, found {mode!r}")
+    if mode == "Always" and not os.isatty(0):
+        raise LoginError("its interactiveMode is Always, so run the command in a terminal")
+    return mode != "Never" and os.isatty(0)
+
+
+def _cluster_info(cluster: ClusterEntry, authority: bytes | None) -> dict[str, Any]:
+    info = cluster.model_dump(by_alias=True, exclude_defaults=True, exclude={"certificate_authority", "extensions"})
+    if authority:
+        info["certificate-authority-data"] = b64encode(authority).decode()
+    return info | {
+        "config": next((each.extension for each in cluster.extensions if each.name == f"{GROUP}/exec"), None)
+    }
+
+
+def _output(plugin: Plugin, home: Path, spec: dict[str, Any]) -> bytes:
+    has_folder = "/" in plugin.command or os.sep in plugin.command
+    program = shutil.which(str(home / plugin.command) if has_folder else plugin.command)
+    if program is None:
+        raise LoginError("there is no such program; install it")
+    _check_allowed(program)
+    request = json.dumps({"kind": "ExecCredential", "apiVersion": plugin.api_version, "spec": spec})
+    with _relayed_errors() as (errors, last_lines):
+        try:
+            done = subprocess.run(  # noqa: S603 - the user's own plugin
+                [Path(program).absolute(), *plugin.args],
+                env={**os.environ, **{each.name: each.value for each in plugin.env}, "KUBERNETES_EXEC_INFO": request},
+                cwd=_working_folder(plugin, home),
+                stdin=None if spec["interactive"] else subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                timeout=PLUGIN_SECONDS,
+                check=False,
+            )
+        except subprocess.TimeoutExpired:  # its message has the arguments, which may be secret
+            raise LoginError(f"it did not finish in {PLUGIN_SECONDS} s") from None
+    if done.returncode:
+        raise LoginError(f"exit code {done.returncode}; {''.join(last_lines).strip() or 'see its output'}")
+    return done.stdout
+
+
+def _working_folder(plugin: Plugin, home: Path) -> Path | None:
+    """Stay in the current folder, as kubectl does, unless the arguments name files only beside the kubeconfig.
+
+    Release 0.2.0 ran every plugin there.
+    """
+    words = [word for word in " ".join(plugin.args).replace("=", " ").split() if not Path(word).is_absolute()]
+    here, there = (any(map(os.path.isfile, (folder / word for word in words))) for folder in (Path(), home))
+    return home if there and not here else None
+
+
+@contextmanager
+def _relayed_errors() -> Iterator[tuple[int | None, deque[str]]]:
+    """Yield the plugin's standard error and its last lines. A login link must show at once, also in a notebook."""
+    lines = deque[str](maxlen=5)
+    if sys.stderr is None or sys.stderr.isatty():
+        yield None, lines
+        return
+    reading, writing = os.pipe()
+
+    def relay() -> None:
+        with os.fdopen(reading, encoding="utf-8", errors="replace") as pipe:
+            for line in pipe:
+                lines.append(line)
+                sys.stderr.write(line)
+
+    thread = Thread(target=relay, name="login plugin", daemon=True)
+    thread.start()
+    try:
+        yield writing, lines
+    finally:
+        os.close(writing)
+        thread.join(1)  # a browser that the plugin started keeps the pipe open
+
+
+def _check_allowed(program: str) -> None:
+    """Apply the policy for plugins in kubectl's preferences."""
+    file = os.environ.get("KUBERC") or os.path.expanduser("~/.kube/kuberc")  # noqa: PTH111 - works without a home
+    if file == "off" or os.environ.get("KUBECTL_KUBERC") == "false" or not os.path.isfile(file):  # noqa: PTH113 - never raises
+        return
+    settings = _Kuberc.parse(read_document(Path(file)), file)
+    policy, entries = settings.credential_plugin_policy, settings.credential_plugin_allowlist
+    allowed = {shutil.which(entry.get("command") or entry.get("name", "")) for entry in entries}
+    if policy == "DenyAll" or (policy == "Allowlist" and program not in allowed):
+        raise LoginError(f"credentialPluginPolicy in {file} does not allow it")
+
+
+def _issued(output: bytes, version: str) -> Issued:
+    try:
+        answer = _ExecCredential.parse(json.loads(output), "its output")
+    except ValueError:
+        raise LoginError("its output is not JSON") from None
+    issued = answer.status
+    if answer.api_version != version:
+        raise LoginError(f"it answers in {answer.api_version}, but the kubeconfig has {version}; update one of them")
+    if bool(issued.client_certificate_data) != bool(issued.client_key_data) or not (
+        issued.token or issued.client_key_data
+    ):
+        raise LoginError("expected a token, or a certificate with its key")
+    return issued

@@ -1,0 +1,154 @@
+"""The known pods of a job.
+
+The cache is fed by the watch, by answers to our own requests, and by lists. A watch may lose deletions, and its events
+may be older than the answer to a request. So a deleted pod stays deleted, by its unique id; and a list removes the pods
+that it lacks, unless there was news of them since it was requested.
+"""
+
+import asyncio
+import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from typing import Final
+
+from fedjob_operator._adapters.kube.documents import (
+    JobKey,
+    job_of,
+    uid_of,
+)
+from fedjob_operator._adapters.kube.pod_view import WITHOUT_CAUSE, HeldUp, held_up, view
+from fedjob_operator._api.types import Document
+from fedjob_operator._core.state.observed import Cause, PodPhase, PodView
+
+_ROOM: Final = re.compile(r"Insufficient (cpu|memory|ephemeral-storage)|Too many pods")
+"""The scheduler's message if other pods occupy the needed resources."""
+MAX_GONE: Final = 4096
+"""Maximum number of deleted pods that are remembered for a job."""
+
+
+@dataclass(slots=True)
+class _Entry:
+    seen: PodView
+    """View of its document."""
+    heard: int
+    """Time of the last update, on the cache's own clock, which ticks with every document."""
+    held_up: HeldUp | None
+    why: Cause | None
+    """Cause of a hold-up from other sources."""
+    verdict: Cause | None = None
+    """Cause of a stop that the document does not explain, once the Events have been read."""
+
+    @property
+    def is_unexplained(self) -> bool:
+        """True if the pod was stopped for good, and only its Events can tell why."""
+        is_stopped = self.seen.exit is not None and self.seen.exit in WITHOUT_CAUSE
+        return is_stopped and self.seen.phase is PodPhase.EXITED and not self.seen.awaits_verdict
+
+    @property
+    def view(self) -> PodView:
+        """View of the pod, with the cause of a hold-up or a stop."""
+        if self.is_unexplained:
+            return replace(self.seen, exit=self.verdict or self.seen.exit, awaits_verdict=self.verdict is None)
+        return replace(self.seen, waiting=self.why) if self.why else self.seen
+
+
+@dataclass(eq=False)
+class PodCache:
+    """The pods of one job."""
+
+    key: JobKey
+    changed: Callable[[], None]
+    """Called whenever a pod changes."""
+    without_room: set[str]
+    """Unique ids of the pods of all jobs that wait for CPU, memory or pod capacity that other pods occupy."""
+
+    def __post_init__(self) -> None:
+        self._entries: dict[str, _Entry] = {}
+        """By unique id."""
+        self._gone: dict[str, None] = {}
+        """Unique ids of deleted pods, oldest first."""
+        self._ticks = 0
+        self.listed = asyncio.Event()
+        """Set once the pods have been listed, so that a missing pod does not exist."""
+        self.stopped = asyncio.Event()
+        """Set when a pod was stopped whose Events have to be read."""
+
+    def pods(self) -> tuple[PodView, ...]:
+        """Return the pods; may be called from another thread."""
+        return tuple(entry.view for entry in tuple(self._entries.values()))
+
+    def held_up(self) -> list[HeldUp]:
+        """Return the pods that wait for volumes, and whose status does not say why."""
+        return [entry.held_up for entry in self._entries.values() if entry.held_up]
+
+    def explain(self, pod_uid: str, why: Cause | None) -> None:
+        """Record why a pod is held up, for as long as it is."""
+        entry = self._entries.get(pod_uid)
+        if entry is not None and entry.held_up and entry.why != why:
+            entry.why = why
+            self.changed()
+
+    def unexplained(self) -> list[str]:
+        """Return the unique ids of the stopped pods whose Events have to be read."""
+        return [uid for uid, entry in self._entries.items() if entry.is_unexplained and entry.verdict is None]
+
+    def explain_stop(self, pod_uid: str, why: Cause | None) -> None:
+        """Record why a pod was stopped; ``None`` if its Events do not tell either."""
+        if entry := self._entries.get(pod_uid):
+            entry.verdict = why or entry.seen.exit
+            self.changed()
+
+    def mark(self) -> int:
+        """Return the time on the cache's clock, to be passed along with the answer to a later request."""
+        return self._ticks
+
+    def put(self, document: Document) -> None:
+        """Record a pod from the watch."""
+        self._ticks += 1
+        uid, seen = uid_of(document), view(document)
+        if seen is None or job_of(document) != self.key or uid in self._gone:
+            return
+        before = self._entries.get(uid)
+        if seen.waiting is not None and _ROOM.search(seen.waiting.message):
+            self.without_room.add(uid)
+        else:
+            self.without_room.discard(uid)
+        waits = held_up(document)
+        why = before.why if before and waits else None
+        now = self._entries[uid] = _Entry(seen, self._ticks, waits, why, before.verdict if before else None)
+        if now.is_unexplained and now.verdict is None:
+            self.stopped.set()
+        if before is None or before.view != now.view:
+            self.changed()
+
+    def answered(self, document: Document, *, mark: int) -> None:
+        """Record a pod from the answer to a request, unless the watch reported it since the request's ``mark``."""
+        entry = self._entries.get(uid_of(document))
+        if entry is None or entry.heard <= mark:
+            self.put(document)
+
+    def remove(self, pod_uid: str) -> None:
+        """Record that a pod does not exist any more."""
+        if pod_uid in self._gone:
+            return
+        self._ticks += 1
+        self._entries.pop(pod_uid, None)
+        self.without_room.discard(pod_uid)
+        self._gone[pod_uid] = None
+        if len(self._gone) > MAX_GONE:
+            del self._gone[next(iter(self._gone))]
+        self.changed()
+
+    def replace(self, documents: Iterable[Document], *, mark: int) -> None:
+        """Record the complete list of pods, requested at ``mark``."""
+        self.listed.set()
+        listed = {uid_of(document): document for document in documents}
+        lost = [uid for uid, entry in self._entries.items() if uid not in listed and entry.heard <= mark]
+        for uid in lost:
+            self.remove(uid)
+        for document in listed.values():
+            self.answered(document, mark=mark)
+
+    def close(self) -> None:
+        """Remove the pods from the shared set."""
+        self.without_room.difference_update(self._entries)

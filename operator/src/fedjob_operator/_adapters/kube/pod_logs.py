@@ -1,0 +1,53 @@
+"""Read the end of a pod's log."""
+
+import asyncio
+from http import HTTPStatus
+from typing import Final
+
+import aiohttp
+
+from fedjob_operator._adapters.kube.client import TRY_SECONDS, Login
+from fedjob_operator._adapters.kube.documents import PODS, JobKey
+from fedjob_operator._adapters.kube.pod_view import one_line
+from fedjob_operator._api.status import MAX_LOG
+from fedjob_operator._build.names import AGGREGATOR_CONTAINER, CLIENT_CONTAINER
+from fedjob_operator._core.state.clients import pod_name
+from fedjob_operator._core.state.observed import PodLog, PodRole, PodView
+from fedjob_operator._ports import CallError
+from fedjob_protocol.wire import printable_lines
+
+LIMITS: Final = {"tailLines": "200", "limitBytes": str(8 << 20)}
+"""The limit of bytes cuts off the end, so it only guards against endless lines."""
+
+
+class LogRefusedError(CallError):
+    """The API server has answered without a log."""
+
+    def __init__(self, status: int, text: str) -> None:
+        super().__init__(f"status {status}: {one_line(text)}")
+        self.status = status
+
+
+def logged_container(pod: PodView) -> str:
+    """Return the container that ended a pod, or else ours."""
+    return pod.failed_sidecar or (AGGREGATOR_CONTAINER if pod.role is PodRole.AGGREGATOR else CLIENT_CONTAINER)
+
+
+async def read_log(login: Login, job: JobKey, pod: PodView) -> PodLog:
+    """Return the last lines of a pod's `logged_container`; raise `CallError` if they cannot be read."""
+    url = f"{login.server}{PODS.path(job.namespace, pod_name(job.name, pod.role, pod.index, pod.ordinal))}/log"
+    query, tail = {"container": logged_container(pod), **LIMITS}, b""
+    try:
+        async with (
+            asyncio.timeout(TRY_SECONDS),
+            login.open_session() as session,
+            session.get(url, params=query, allow_redirects=False) as response,
+        ):
+            async for block in response.content.iter_any():
+                tail = (tail + block)[-MAX_LOG:]
+    except (aiohttp.ClientError, OSError) as error:
+        raise CallError(f"{type(error).__name__}: {error}") from error
+    text = tail.decode(errors="replace")
+    if response.status != HTTPStatus.OK:
+        raise LogRefusedError(response.status, text)
+    return PodLog(text=printable_lines(text))

@@ -1,0 +1,446 @@
+"""Turn the document of a pod into the view that decisions use. Pure.
+
+A program's termination message comes from a peer: its length and its possible reasons are limited.
+"""
+
+import ipaddress
+import re
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from signal import SIGTERM
+from types import MappingProxyType
+from typing import Final
+
+from fedjob_operator._adapters.kube.documents import integer, job_of, label, meta, text, time, uid_of
+from fedjob_operator._adapters.kube.stops import LOST_CONTAINER, disruption_of, is_refusal, stop_of
+from fedjob_operator._api.types import Document, as_object, entries
+from fedjob_operator._api.v1alpha1 import INDEX_LABEL, ROLE_LABEL, TLS_LABEL
+from fedjob_operator._build.names import (
+    AGGREGATOR_CONTAINER,
+    CLIENT_CONTAINER,
+    KEY_LABEL,
+    ORDINAL_LABEL,
+    POD_GROUP_LABEL,
+)
+from fedjob_operator._core.state.gpus import gpus_of, names_gpu
+from fedjob_operator._core.state.observed import MAX_MESSAGE, Cause, PodPhase, PodRole, PodView
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT
+from fedjob_protocol._federation.routes import ADMIN_PORT
+from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION
+from fedjob_protocol._runtime.process import EXIT_USAGE
+from fedjob_protocol.wire import printable
+
+MAX_INDEX: Final = 1_000_000
+MAX_POD_GROUP: Final = 10**11
+"""In seconds since 1970."""
+MAX_PULL_CAUSE: Final = 200
+EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+UNBOUND: Final = "unbound immediate PersistentVolumeClaims"
+"""The scheduler's message about a pod whose claims have no volumes."""
+_SIGNALLED: Final = frozenset({0, 137, 128 + SIGTERM})  # 137 is SIGKILL, which Windows lacks
+"""Exit codes of a container that a kubelet has stopped."""
+_ASKED_TO_STOP: Final = MappingProxyType(
+    {
+        code: Cause(reason=Reason.TERMINATED, message=f"the program {how}, and its pod names no cause")
+        for code, how in ((0, "was stopped, or ended without an error"), (128 + SIGTERM, "was stopped by SIGTERM"))
+    }
+)
+WITHOUT_CAUSE: Final = frozenset(_ASKED_TO_STOP.values())
+"""Ends of a pod that its Events may explain."""
+_INSUFFICIENT: Final = re.compile(r"Insufficient (\S+)")
+_MISSING_CLAIM: Final = re.compile(r'persistentvolumeclaim "[^"]*" (not found|is being deleted)|' + UNBOUND)
+_NOT_STARTED: Final = frozenset({"ContainerCreating", "PodInitializing"})
+_NO_PROGRAM: Final = MappingProxyType(
+    {126: "the program cannot be executed", 127: "the program is not in the image", 128: "the program was not started"}
+)
+"""Meanings of exit codes of shells and container runtimes."""
+_CANNOT_PULL: Final = re.compile(
+    r"^(ErrImage\w+|ImagePullBackOff|InvalidImageName|ImageInspectError|RegistryUnavailable|SignatureValidationFailed)$"
+)
+_CANNOT_START: Final = re.compile(r"^((Create|Run)Container\w*Error|StartError|ContainerCannotRun|P\w+HookError)$")
+"""Reasons of a kubelet for a container that cannot start."""
+_NO_CONFIG: Final = re.compile(r"""(secret|configmap)s? "[^"]*" not found|couldn't find key """)
+_TOO_OLD: Final = Cause(
+    reason=Reason.PROTOCOL_MISMATCH,
+    message="the client in this image cannot unpack submitted code; rebuild the image on the current client image, or "
+    "submit with --no-code",
+)
+_WITHOUT_TLS: Final = Cause(
+    reason=Reason.PROTOCOL_MISMATCH,
+    message="the program in this image is too old for privacy.tls; use the current image, or rebuild yours on it",
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HeldUp:
+    """A pod that has not started, and whose status does not say why."""
+
+    uid: str
+    role: PodRole
+    index: int
+    since: datetime
+    """When it was scheduled; before that, when it was created."""
+    claims: tuple[str, ...] = ()
+    """Names of its volume claims until it is scheduled; one of them may have no volume."""
+
+
+class _Pod:
+    """Parts of a pod's document; missing ones are empty."""
+
+    def __init__(self, document: Document, role: PodRole) -> None:
+        self.meta = meta(document)
+        self.spec = as_object(document.get("spec"))
+        self.status = as_object(document.get("status"))
+        self.is_over = self.status.get("phase") in ("Failed", "Succeeded")
+        self.main = AGGREGATOR_CONTAINER if role is PodRole.AGGREGATOR else CLIENT_CONTAINER
+        self.container = _first(self.status.get("containerStatuses"), "name", self.main)
+        self.state = as_object(self.container.get("state"))
+        self.terminated = as_object(self.state.get("terminated"))
+        self.last_terminated = _last_terminated(self.container)
+        self.restarts = self.spec.get("restartPolicy") == "Always"
+        self.sidecars = [item for item in entries(self.status.get("containerStatuses")) if item is not self.container]
+        """Statuses of the other regular containers."""
+
+    def is_init(self, container: Document) -> bool:
+        """Return whether a status is that of an init container that runs to its end, unlike a native sidecar."""
+        declared = _first(self.spec.get("initContainers"), "name", text(container.get("name")))
+        is_listed = container in entries(self.status.get("initContainerStatuses"))
+        return is_listed and declared.get("restartPolicy") != "Always"
+
+    def ended_sidecar(self) -> Document:
+        """Return the status of a sidecar that ended for good before the program: the pod is never ready again."""
+        ended = () if self.restarts or self.terminated else filter(_terminated, self.sidecars)
+        return next(iter(ended), {})
+
+    def lingers(self) -> bool:
+        """Return whether a container keeps the pod from ending. The kubelet stops native sidecars by itself."""
+        return not self.is_over and not all(map(_terminated, (self.container, *self.sidecars)))
+
+    def has_ended(self) -> bool:
+        """Return whether no container runs, or will run again."""
+        return self.is_over or not (self.restarts or self.lingers())
+
+    def condition(self, kind: str) -> Document:
+        """Return a condition of the pod."""
+        return _first(self.status.get("conditions"), "type", kind)
+
+
+def _first(items: object, key: str, value: str) -> Document:
+    return next((item for item in entries(items) if item.get(key) == value), {})
+
+
+def _terminated(container: Document) -> Document:
+    return as_object(as_object(container.get("state")).get("terminated"))
+
+
+def _last_terminated(container: Document) -> Document:
+    return as_object(as_object(container.get("lastState")).get("terminated"))
+
+
+def view(document: Document) -> PodView | None:
+    """Return the view of a pod; ``None`` if no job controls it, whatever its labels say."""
+    role, index, ordinal = _slot(document)
+    if role is None or index is None or ordinal is None or not uid_of(document) or job_of(document) is None:
+        return None
+    return _view(document, role, index, ordinal)
+
+
+def hub_view(document: Document) -> PodView:
+    """Return the view of a hub's pod, which runs like an aggregator's. Its URL is that of the coordinator's port."""
+    found = _view(document, PodRole.AGGREGATOR, 0, 0)
+    return replace(found, url=found.url and f"https://{PodRole.AGGREGATOR}-0@{_host(document)}:{ADMIN_PORT}")
+
+
+def _view(document: Document, role: PodRole, index: int, ordinal: int) -> PodView:
+    pod, uid = _Pod(document, role), uid_of(document)
+    phase, end = _phase(pod)
+    # A pod holds its GPUs from scheduling to its end, also while it is being deleted.
+    holds_gpus = bool(pod.spec.get("nodeName")) and not pod.is_over
+    return PodView(
+        role=role,
+        index=index,
+        ordinal=ordinal,
+        incarnation=f"{uid}/{integer(pod.container.get('restartCount')) or 0}",
+        phase=phase,
+        since=_since(pod, phase),
+        url=_url(document, role, index) if phase is PodPhase.READY else None,
+        exit=end,
+        waiting=_waiting(pod) if phase is PodPhase.STARTING and end is None else None,
+        silent_since=_silent_since(pod) if phase is PodPhase.STOPPING else None,
+        is_kept=phase is PodPhase.STOPPING and pod.is_over and bool(pod.meta.get("finalizers")),
+        has_ended=phase is PodPhase.STOPPING and pod.has_ended(),
+        was_refused=phase is PodPhase.EXITED and is_refusal(pod.status) and not pod.container,
+        awaits_verdict=end is not None and phase is PodPhase.EXITED and _awaits_verdict(pod, end),
+        lingers=phase is PodPhase.EXITED and role is not PodRole.AGGREGATOR and pod.lingers(),
+        failed_sidecar=text(pod.ended_sidecar().get("name")) or None,
+        pod_group=_number(label(document, POD_GROUP_LABEL), most=MAX_POD_GROUP),
+        key_id=label(document, KEY_LABEL) or None,
+        gpus_held=gpus_of(document) if holds_gpus else 0,
+    )
+
+
+def held_up(document: Document) -> HeldUp | None:
+    """Return a pod that waits for volumes, if its status does not say why."""
+    role, index, _ = _slot(document)
+    return None if role is None or index is None else _held_up(document, role, index)
+
+
+def hub_held_up(document: Document) -> HeldUp | None:
+    """Return the same for a hub's pod."""
+    return _held_up(document, PodRole.AGGREGATOR, 0)
+
+
+def _held_up(document: Document, role: PodRole, index: int) -> HeldUp | None:
+    pod = _Pod(document, role)
+    volumes = entries(pod.spec.get("volumes"))
+    names = (text(as_object(volume.get("persistentVolumeClaim")).get("claimName")) for volume in volumes)
+    claims = tuple(name for name in names if name)
+    since = _held_up_since(pod, has_claims=bool(claims))
+    if since is None:
+        return None
+    claims = () if pod.spec.get("nodeName") else claims
+    return HeldUp(uid=uid_of(document), role=role, index=index, since=since, claims=claims)
+
+
+def _held_up_since(pod: _Pod, *, has_claims: bool) -> datetime | None:
+    if pod.meta.get("deletionTimestamp") or pod.status.get("phase") != "Pending":
+        return None
+    scheduled = pod.condition("PodScheduled")
+    if scheduled.get("status") != "True":
+        # While a volume is provisioned for the chosen node, the scheduler reports nothing.
+        is_unbound = not scheduled or UNBOUND in text(scheduled.get("message"))
+        return time(pod.meta.get("creationTimestamp")) if is_unbound and has_claims else None
+    # Volumes are mounted before the sandbox exists, images are pulled after that: a slow pull is not a hold-up.
+    has_sandbox = pod.condition("PodReadyToStartContainers").get("status") == "True"
+    if has_sandbox or _waiting_reason(pod.state) not in _NOT_STARTED:
+        return None
+    return time(scheduled.get("lastTransitionTime"))
+
+
+def pod_uid(incarnation: str) -> str:
+    """Return a pod's unique id from the identity of the program that runs in it."""
+    return incarnation.partition("/")[0]
+
+
+def one_line(value: str, most: int = MAX_MESSAGE) -> str:
+    """Return a peer's text as one printable line of limited length."""
+    line = " ".join(printable(value[: most * 4]).split())
+    return line if len(line) <= most else line[: most - 3] + "..."
+
+
+def _slot(document: Document) -> tuple[PodRole | None, int | None, int | None]:
+    """Return role, index and ordinal of a pod."""
+    try:
+        role = PodRole(label(document, ROLE_LABEL))
+    except ValueError:
+        role = None
+    return role, _number(label(document, INDEX_LABEL)), _number(label(document, ORDINAL_LABEL))
+
+
+def _number(value: str, *, most: int = MAX_INDEX) -> int | None:
+    if not (value.isascii() and value.isdigit() and len(value) <= len(str(most))):
+        return None
+    return int(value) if int(value) <= most else None
+
+
+def _phase(pod: _Pod) -> tuple[PodPhase, Cause | None]:
+    """Return the pod's phase, and why the program ended, for good or the last time."""
+    if pod.meta.get("deletionTimestamp"):
+        return PodPhase.STOPPING, _shown(disruption_of(pod.status))
+    if pod.is_over or (pod.terminated and not pod.restarts) or pod.ended_sidecar():
+        return PodPhase.EXITED, _end(pod)
+    if pod.state.get("running") and pod.condition("Ready").get("status") == "True":
+        return PodPhase.READY, None
+    last = pod.terminated or pod.last_terminated
+    return PodPhase.STARTING, _exit(pod, last) if last else None
+
+
+def _awaits_verdict(pod: _Pod, end: Cause) -> bool:
+    """Return whether the kubelet may have stopped a pod: it reports the containers first, and its reason at the end."""
+    code = integer((pod.terminated or _terminated(pod.ended_sidecar())).get("exitCode")) or 0
+    is_open = end.reason in (Reason.CRASHED, Reason.TERMINATED, Reason.SIDECAR_FAILED) and code in _SIGNALLED
+    return is_open and not pod.is_over
+
+
+def _shown(cause: Cause | None) -> Cause | None:
+    return cause and replace(cause, message=one_line(cause.message))
+
+
+def _since(pod: _Pod, phase: PodPhase) -> datetime:
+    """Return when the pod entered its phase, as exactly as the document says."""
+    created = time(pod.meta.get("creationTimestamp")) or EPOCH
+    readiness = time(pod.condition("Ready").get("lastTransitionTime"))
+    match phase:
+        case PodPhase.STOPPING:
+            end = time(pod.meta.get("deletionTimestamp")) or created
+            return end - timedelta(seconds=integer(pod.meta.get("deletionGracePeriodSeconds")) or 0)
+        case PodPhase.EXITED:
+            return time((pod.terminated or _terminated(pod.ended_sidecar())).get("finishedAt")) or readiness or created
+        case PodPhase.READY:
+            return readiness or created
+        case PodPhase.STARTING:
+            return time((pod.terminated or pod.last_terminated).get("finishedAt")) or created
+
+
+def _host(document: Document) -> str | None:
+    try:
+        address = ipaddress.ip_address(text(as_object(document.get("status")).get("podIP")))
+    except ValueError:
+        return None
+    return f"[{address}]" if address.version == 6 else str(address)
+
+
+def _url(document: Document, role: PodRole, index: int) -> str | None:
+    """Return the URL of a pod; with TLS it has the name that callers verify."""
+    if (host := _host(document)) is None:
+        return None
+    port = AGGREGATOR_PORT if role is PodRole.AGGREGATOR else CLIENT_PORT
+    return f"https://{role}-{index}@{host}:{port}" if label(document, TLS_LABEL) == "true" else f"http://{host}:{port}"
+
+
+def _silent_since(pod: _Pod) -> datetime | None:
+    """Return when a deleted pod should have ended, unless its kubelet reports it ready.
+
+    A live kubelet reports the end of the containers, and then removes the pod. A node may vanish before either.
+    """
+    is_ready = pod.condition("Ready").get("status") == "True"
+    if is_ready or not pod.spec.get("nodeName"):
+        return None
+    return time(pod.meta.get("deletionTimestamp"))
+
+
+def _waiting(pod: _Pod) -> Cause | None:
+    """Return why a pod is not ready."""
+    if _lost_node(pod):
+        node = one_line(text(pod.spec.get("nodeName")), 253)
+        return Cause(reason=Reason.NODE_UNREACHABLE, message=f"node {node} is unreachable")
+    scheduled = pod.condition("PodScheduled")
+    if scheduled.get("status") == "False":
+        return _unscheduled(one_line(text(scheduled.get("message")) or text(scheduled.get("reason"))))
+    containers = (*entries(pod.status.get("initContainerStatuses")), *entries(pod.status.get("containerStatuses")))
+    causes = (check(pod, container) for check in (_container_waiting, _awaited) for container in containers)
+    return next(filter(None, causes), None)
+
+
+def _awaited(pod: _Pod, container: Document) -> Cause | None:
+    """Return the cause if the pod waits for an added container that runs."""
+    if container is pod.container or not as_object(container.get("state")).get("running"):
+        return None
+    name = one_line(text(container.get("name")), 63)
+    if pod.is_init(container):
+        return Cause(reason=Reason.WAITING_FOR_CONTAINER, message=f"init container {name} has not finished")
+    if container.get("ready"):
+        return None
+    return Cause(reason=Reason.WAITING_FOR_CONTAINER, message=f"sidecar {name} is not ready")
+
+
+def _lost_node(pod: _Pod) -> bool:
+    """Return whether the node controller set the pod to not ready; a kubelet sets the containers, too."""
+    if pod.spec.get("readinessGates") or not pod.state.get("running"):
+        return False
+    ready = tuple(pod.condition(kind).get("status") for kind in ("Ready", "ContainersReady"))
+    return text(pod.status.get("reason")) == "NodeLost" or ready == ("False", "True")
+
+
+def _unscheduled(message: str) -> Cause:
+    reason = Reason.UNSCHEDULABLE
+    if any(names_gpu(found) for found in _INSUFFICIENT.findall(message)):
+        reason = Reason.GPU_UNAVAILABLE
+    elif _MISSING_CLAIM.search(message):
+        reason = Reason.VOLUME_UNAVAILABLE
+    return Cause(reason=reason, message=message)
+
+
+def _waiting_reason(state: Document) -> str:
+    return text(as_object(state.get("waiting")).get("reason"))
+
+
+def _container_waiting(pod: _Pod, container: Document) -> Cause | None:
+    """Return why a container does not start."""
+    state = as_object(container.get("state"))
+    reason, message = _waiting_reason(state), text(as_object(state.get("waiting")).get("message"))
+    last = _terminated(container) or _last_terminated(container)
+    is_done = pod.is_init(container) and not integer(last.get("exitCode"))
+    if last and reason in ("", "CrashLoopBackOff") and not is_done and not container.get("ready"):
+        return _added_exit(pod, container, last)
+    if _CANNOT_PULL.match(reason):
+        # The kubelet gives the same reasons for a failed pull and for the back-off. The image is in quotes.
+        cause = one_line(message.rpartition('": ')[2], MAX_PULL_CAUSE) or reason
+        if secrets := ", ".join(text(item.get("name")) for item in entries(pod.spec.get("imagePullSecrets"))):
+            cause += f" (pull secrets: {secrets})"
+        message = one_line(f"cannot pull {text(container.get('image'))}: {cause}")
+        return Cause(reason=Reason.IMAGE_PULL_FAILED, message=message)
+    prefix = "" if container is pod.container else f"container {text(container.get('name'))}: "
+    if reason == "CreateContainerConfigError" and _NO_CONFIG.search(message):
+        return Cause(reason=Reason.CONFIG_MISSING, message=one_line(prefix + message))
+    if _CANNOT_START.match(reason):
+        return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
+    return None
+
+
+def _end(pod: _Pod) -> Cause:
+    """Return why a pod ended for good."""
+    reason, message = text(pod.status.get("reason")), text(pod.status.get("message"))
+    if stop := _shown(stop_of(pod.status)):
+        return stop
+    for container in entries(pod.status.get("initContainerStatuses")):
+        if pod.is_init(container) and integer(_terminated(container).get("exitCode")):
+            return _added_exit(pod, container, _terminated(container))
+    if sidecar := pod.ended_sidecar():
+        return _added_exit(pod, sidecar, _terminated(sidecar))
+    if pod.terminated:
+        return _exit(pod, pod.terminated)
+    if text(pod.last_terminated.get("reason")) in LOST_CONTAINER:
+        return _exit(pod, pod.last_terminated)
+    return Cause(
+        reason=Reason.CRASHED, message=one_line(f"{reason}: {message}" if reason else message or "the pod ended")
+    )
+
+
+def _added_exit(pod: _Pod, container: Document, terminated: Document) -> Cause:
+    """Return why an init container or a sidecar ended."""
+    cause = _exit_of(terminated, container=text(container.get("name")))
+    reason = Reason.INIT_CONTAINER_FAILED if pod.is_init(container) else Reason.SIDECAR_FAILED
+    return cause if cause.reason is Reason.OOM_KILLED or cause.is_disruption else replace(cause, reason=reason)
+
+
+def _exit(pod: _Pod, terminated: Document) -> Cause:
+    """Return why the program ended."""
+    limits = as_object(as_object(_first(pod.spec.get("containers"), "name", pod.main).get("resources")).get("limits"))
+    return _exit_of(terminated, memory=str(limits.get("memory") or ""))
+
+
+def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> Cause:
+    """Return why a container ended; ``container`` is its name, or empty for our program."""
+    reason, code = text(terminated.get("reason")), integer(terminated.get("exitCode")) or 0
+    prefix = f"container {one_line(container, 63)}: " if container else ""
+    message = text(terminated.get("message"))
+    if reason in LOST_CONTAINER:
+        cause = f"{prefix}its node has lost the container, as in a restart of the node ({reason})"
+        return Cause(reason=Reason.EVICTED, message=cause, is_disruption=True)
+    if reason == "OOMKilled":
+        limit = f" of {one_line(memory, 32)}" if memory else ""
+        cause = f"{prefix}exceeded its memory limit{limit}, exit code {code}"
+        return Cause(reason=Reason.OOM_KILLED, message=cause).during(message)
+    if _CANNOT_START.match(reason):
+        return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
+    if not container and (own := Cause.reported(message)):
+        is_too_old = own.reason is Reason.INVALID_SPEC and "needsCode" in own.message
+        return _TOO_OLD if is_too_old else Cause(reason=own.reason, message=one_line(own.message))
+    end = Cause.with_code(code)
+    if not container and code in _ASKED_TO_STOP:
+        return _ASKED_TO_STOP[code]
+    if code in _NO_PROGRAM:
+        end = Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=f"{_NO_PROGRAM[code]} (exit code {code})")
+    if not container and code == EXIT_USAGE and REQUIRE_TLS_OPTION in message:
+        return _WITHOUT_TLS
+    if (busy := end.during(message)) != end:
+        return busy
+    # Without a termination message this is the end of the log, whose last line is the most useful one.
+    last = one_line(message.strip().rpartition("\n")[2], 256)
+    return Cause(reason=end.reason, message=prefix + _joined(end.message, last))
+
+
+def _joined(first: str, rest: str) -> str:
+    return f"{first}: {rest}" if rest else first

@@ -1,0 +1,323 @@
+"""Create and delete the pods of a job, and the objects that they need.
+
+Pods are created under deterministic names, never changed, and deleted by unique id.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Final
+from urllib.parse import urlsplit
+
+from fedjob_operator._adapters.kube.client import KubeClient
+from fedjob_operator._adapters.kube.documents import (
+    CLAIMS,
+    DEPLOYMENTS,
+    PODS,
+    POLICIES,
+    SECRETS,
+    SERVICES,
+    Kind,
+    job_of,
+    label,
+    meta,
+    name_of,
+    uid_of,
+)
+from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
+from fedjob_operator._adapters.kube.kueue import shape_problem
+from fedjob_operator._adapters.kube.limit_ranges import settings_in
+from fedjob_operator._adapters.kube.pod_cache import PodCache
+from fedjob_operator._adapters.kube.pod_view import pod_uid
+from fedjob_operator._adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
+from fedjob_operator._api.resolve import federation_of
+from fedjob_operator._api.settings import JobSettings
+from fedjob_operator._api.status import FederatedJobStatus, KeptVolume, Serving
+from fedjob_operator._api.types import Document, as_object, entries
+from fedjob_operator._api.v1alpha1 import JOB_UID_LABEL, FederatedJob
+from fedjob_operator._build.access import (
+    READER_SECRET,
+    REGISTRATION_SECRET,
+    network_policy,
+    origin_policy,
+    pod_secret,
+    pod_secret_name,
+    registration_policy,
+    server_policy,
+    token_secret,
+)
+from fedjob_operator._build.claims import aggregator_claim, client_claims
+from fedjob_operator._build.names import KEY_LABEL, MANAGED_BY_LABEL, MANAGER, SERVER_ROLE, service_name
+from fedjob_operator._build.pod_parts import GRACE_SECONDS
+from fedjob_operator._build.pods import build_pod, server_deployment
+from fedjob_operator._build.services import aggregator_service, server_service
+from fedjob_operator._core.state.actions import CreatePod, DeletePod
+from fedjob_operator._core.state.clients import has_external, needs_evaluator, pod_name
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.state.observed import MAX_MESSAGE, PodCheck, PodRole, PodView
+from fedjob_operator._ports import CallError, NameInUseError
+from fedjob_protocol._codes.reasons import Reason
+
+WATCHED: Final = f"{MANAGED_BY_LABEL}={MANAGER},{JOB_UID_LABEL}"
+"""Label selector for the pods of all jobs."""
+
+
+@dataclass(eq=False)
+class KubePods:
+    """`fedjob_operator._ports.Pods` on the API server."""
+
+    api: KubeClient
+    cache: PodCache
+    settings: JobSettings
+    job_key: str
+    """Key from which the job's credentials are derived."""
+    failed: Callable[[], None] = lambda: None
+    """Called after a request without a usable answer: the cache may be out of date."""
+
+    def __post_init__(self) -> None:
+        self.key = self.cache.key
+        self._creating = asyncio.Lock()
+        self._created: set[tuple[Kind, str]] = set()
+        """Kind and name of the objects that pods need."""
+        self._limited: JobSettings | None = None
+        """The settings under the namespace's LimitRanges, as last read."""
+        self._keeps_volumes = False
+        self._volumes = Volumes(self.api, self.key)
+
+    def pods(self) -> tuple[PodView, ...]:
+        """Return the pods of the job as last seen."""
+        return self.cache.pods()
+
+    async def refresh(self, job: FederatedJob | None) -> None:
+        """List the job's pods, since a watch can miss deletions. Create the Service again if it was deleted."""
+        mark = self.cache.mark()
+        documents = await self.api.list(PODS, self.key.namespace, labels=f"{JOB_UID_LABEL}={self.key.uid}")
+        self.cache.replace(documents, mark=mark)
+        self._created.clear()  # created again for the next pod, in case they were deleted
+        self._limited = None
+        if job is not None and documents:
+            service = await self.api.get(SERVICES, self.key.namespace, service_name(job))
+            if service is None:
+                await self._create(SERVICES, aggregator_service(job))
+
+    async def create(self, job: FederatedJob, action: CreatePod) -> None:
+        """Create a pod and the objects that it needs, unless they exist already."""
+        try:
+            pod = build_pod(job, action, await self._settings_here())
+        except ValueError as error:
+            raise CallError(str(error), code=Reason.INVALID_POD_TEMPLATE) from error
+        try:
+            await self._create_needed(job, action, pod)
+            mark = self.cache.mark()
+            self.cache.answered(await self._create(PODS, pod, job.status.volume), mark=mark)
+        except ApiError as error:
+            self.failed()
+            raise _call_error(f"pod {name_of(pod)} cannot be created", error) from error
+
+    async def _settings_here(self) -> JobSettings:
+        async with self._creating:  # one request for all pods that are created together
+            try:
+                self._limited = self._limited or await settings_in(self.api, self.key.namespace, self.settings)
+            except ApiError as error:
+                raise CallError(f"cannot read the LimitRanges of the namespace: {error}") from error
+            return self._limited
+
+    async def _create_needed(self, job: FederatedJob, action: CreatePod, pod: Document) -> None:
+        # With standbys, a volume may be deleted for good: the next pod starts with an empty one.
+        is_replica = action.role is PodRole.AGGREGATOR and job.spec.aggregator.replicas > 1
+        async with self._creating:
+            for kind, document in self._needed(job, action, pod):
+                if (kind, name_of(document)) not in self._created or (is_replica and kind is CLAIMS):
+                    await self._create(kind, document, job.status.volume)
+                    if is_replica and kind is CLAIMS:
+                        self._volumes.recorded = None
+                    self._created.add((kind, name_of(document)))
+
+    async def keep_volumes(self, job: FederatedJob) -> None:
+        """Prepare the aggregators' claims to outlive the job."""
+        try:
+            if not self._volumes.is_kept(job):
+                async with self._creating:
+                    await self._volumes.keep(job)
+                    self._keeps_volumes = True
+        except ApiError as error:
+            message = f"cannot record the job on its volume claim: {error}"
+            raise CallError(message, code=Reason.VOLUME_UNAVAILABLE) from error
+
+    async def serve(self, job: FederatedJob, serving: Serving) -> None:
+        """Create or scale the Deployment that serves the job's model."""
+        try:
+            wanted = server_deployment(job, serving, await self._settings_here())
+        except ValueError as error:
+            raise CallError(str(error), code=Reason.INVALID_POD_TEMPLATE) from error
+        try:
+            await self._create(SECRETS, pod_secret(job, self.job_key, SERVER_ROLE, 0))
+            if self.settings.network is not None:
+                await self._create(POLICIES, server_policy(job))
+            await self._create(SERVICES, server_service(job, serving), job.status.volume)
+            found = await self._create(DEPLOYMENTS, wanted, job.status.volume)
+            spec = as_object(found.get("spec"))
+            template = as_object(spec.get("template"))
+            if label(template, KEY_LABEL) != (job.status.key_id or ""):
+                template = wanted["spec"]["template"]  # the credentials are derived from another key
+            changed = {**spec, "replicas": serving.replicas, "template": template}
+            if changed != spec:
+                await self.api.replace(DEPLOYMENTS, self.key.namespace, {**found, "spec": changed})
+        except ApiError as error:
+            raise _call_error(f"cannot create the model servers of job {job.metadata.name}", error) from error
+
+    async def delete(self, action: DeletePod) -> None:
+        """Delete exactly this pod, unless it is gone already."""
+        uid = pod_uid(action.pod.incarnation)
+        name = pod_name(self.key.name, action.pod.role, action.pod.index, action.pod.ordinal)
+        mark = self.cache.mark()
+        try:
+            left = await self.api.delete(PODS, self.key.namespace, name, uid=uid, grace_seconds=GRACE_SECONDS)
+        except ApiError as error:
+            self.failed()
+            raise CallError(f"pod {name} cannot be deleted: {error}") from error
+        if left is None:
+            self.cache.remove(uid)
+        elif meta(left).get("deletionTimestamp"):
+            self.cache.answered(left, mark=mark)
+
+    async def check(self, job: FederatedJob) -> PodCheck:
+        """Validate one pod of each kind with a dry run. Then take the volume that a new job continues."""
+        self._limited = None
+        settings = await self._settings_here()
+        answers = await asyncio.gather(*(self._check(job, where, action, settings) for where, action in _samples(job)))
+        problem = next((answer for answer in answers if answer), None)
+        problem = problem or await shape_problem(self.api, job, settings)
+        check = PodCheck(generation=job.metadata.generation, problem=problem[:MAX_MESSAGE] if problem else None)
+        if problem or job.status.volume or job.status.start_time:
+            return check
+        try:
+            return replace(check, record=await self._volumes.take(job))
+        except VolumeRefusedError as error:
+            return replace(check, problem=str(error)[:MAX_MESSAGE], reason=error.reason)
+        except ApiError as error:
+            raise CallError(f"cannot look for a kept volume: {error}", code=Reason.VOLUME_UNAVAILABLE) from error
+
+    async def _check(self, job: FederatedJob, where: str, action: CreatePod, settings: JobSettings) -> str | None:
+        try:
+            pod = build_pod(job, action, settings)
+            await self.api.create(PODS, self.key.namespace, pod, dry_run=True)
+        except ValueError as error:
+            return f"{where}: {error}"
+        except ApiRefusedError as error:
+            # The pod is valid if one of that name exists, or if only the quota is exhausted.
+            is_valid = error.is_conflict or _is_quota(error) or _is_ending(error)
+            return None if is_valid else f"{where}: {error}"
+        except ApiError as error:
+            raise CallError(f"{where} cannot be checked: {error}") from error
+        return None
+
+    def _needed(self, job: FederatedJob, action: CreatePod, pod: Document) -> list[tuple[Kind, Document]]:
+        """Return the objects that a pod needs."""
+        documents: list[tuple[Kind, Document]] = [(SERVICES, aggregator_service(job))]
+        if (SECRETS, pod_secret_name(job, action.role, action.index)) not in self._created:  # it has thousands of keys
+            documents.append((SECRETS, pod_secret(job, self.job_key, action.role, action.index)))
+        if self.settings.network is not None:
+            documents.append((POLICIES, network_policy(job, self.settings.network)))
+            if job.status.origin is not None:
+                documents.append((POLICIES, origin_policy(job, job.status.origin)))
+            if has_external(job):
+                documents.append((POLICIES, registration_policy(job)))
+        is_aggregator = action.role is PodRole.AGGREGATOR
+        if is_aggregator:
+            documents.append((SECRETS, token_secret(job, self.job_key, READER_SECRET)))
+            if has_external(job) and not federation_of(job.spec):
+                documents.append((SECRETS, token_secret(job, self.job_key, REGISTRATION_SECRET)))
+        has_rounds = self._keeps_volumes or _has_rounds(job.status)
+        claim = aggregator_claim(job, action.index, has_rounds=has_rounds) if is_aggregator else None
+        if claim is not None and not is_finished(job.status):  # a finished job needs the volume with the model
+            documents.append((CLAIMS, claim))
+        if action.role is PodRole.CLIENT:
+            sources = (as_object(volume.get("persistentVolumeClaim")) for volume in entries(pod["spec"].get("volumes")))
+            used = [source.get("claimName") for source in sources]
+            documents += [
+                (CLAIMS, claim) for claim in client_claims(job, action.index).values() if name_of(claim) in used
+            ]
+        return documents
+
+    async def _create(self, kind: Kind, document: Document, kept: KeptVolume | None = None) -> Document:
+        """Create an object; return the existing one if it belongs to this job, or to the ``kept`` volume."""
+        try:
+            return await self.api.create(kind, self.key.namespace, document)
+        except ApiRefusedError as error:
+            if error.reason != "AlreadyExists":
+                raise
+        name = name_of(document)
+        if kind is SECRETS:
+            return document  # its name contains the job's unique id, and there is no permission to read it
+        found = await self.api.get(kind, self.key.namespace, name)
+        if found is not None and (self._is_ours(found) or (kept and kind is CLAIMS and job_of(found) is None)):
+            if kind is CLAIMS and meta(found).get("deletionTimestamp"):
+                raise CallError(f"the volume claim {name} is still being deleted; trying again")
+            return found
+        owner = job_of(found) if found else self.key
+        if kept and found and is_leftover(found, self.key.name):
+            await self.api.delete(kind, self.key.namespace, name, uid=uid_of(found))
+        elif owner is None or owner.name != self.key.name:
+            raise CallError(f"{kind.plural}/{name} belongs to another owner: delete it, or rename the job")
+        raise NameInUseError(
+            f"{kind.plural}/{name} of the previous job of this name is still being deleted; trying again"
+        )
+
+    def _is_ours(self, document: Document) -> bool:
+        # A claim may have no owner, so that it outlives its job.
+        has_owner = bool(meta(document).get("ownerReferences"))
+        return job_of(document) == self.key or (not has_owner and label(document, JOB_UID_LABEL) == self.key.uid)
+
+
+def _samples(job: FederatedJob) -> list[tuple[str, CreatePod]]:
+    """Return one pod of each kind with the part of the spec that defines it."""
+    samples = [("spec.aggregator.template", CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0))]
+    for entry in job.status.layout:
+        position = next(number for number, group in enumerate(job.spec.client_groups) if group.name == entry.group)
+        if entry.count and job.spec.client_groups[position].external is None:
+            action = CreatePod(role=PodRole.CLIENT, index=entry.first, ordinal=0)
+            samples.append((f"spec.clientGroups[{position}].template", action))
+    if needs_evaluator(job):
+        samples.append(("spec.evaluation.template", CreatePod(role=PodRole.EVALUATOR, index=0, ordinal=0)))
+    return samples
+
+
+def _has_rounds(status: FederatedJobStatus) -> bool:
+    """Return whether round 1 was started."""
+    return status.rounds.committed > 0 or (status.current_round is not None and status.current_round.number > 0)
+
+
+def _is_quota(error: ApiRefusedError) -> bool:
+    return error.status == 403 and "exceeded quota" in str(error)
+
+
+def _is_ending(error: ApiRefusedError) -> bool:
+    """Return whether the namespace is being deleted, and the job with it."""
+    return error.status == 403 and "because it is being terminated" in str(error)
+
+
+def _call_error(what: str, error: ApiError) -> CallError:
+    code: str | None = None
+    if isinstance(error, ApiRefusedError):
+        if _is_quota(error):
+            code = Reason.QUOTA_EXCEEDED
+        elif error.status in (400, 403, 422) and not _is_ending(error):
+            code = Reason.POD_REFUSED
+    return CallError(f"{what}: {error}", code=code)
+
+
+def through_api_server(server: str, cache: PodCache, url: str) -> str:
+    """Map the URL of a pod to the API server's proxy for this pod.
+
+    Only the operator's own calls use the proxy; tasks contain the pods' URLs. The proxy forwards the header with the
+    credential, and removes our ``Authorization``. It encrypts the way to a pod with TLS, but verifies no certificate.
+    """
+    parts, key = urlsplit(url), cache.key
+    pod = next((pod for pod in cache.pods() if pod.url == f"{parts.scheme}://{parts.netloc}"), None)
+    if pod is None:
+        raise CallError(f"{url}: there is no ready pod at this address")
+    name = pod_name(key.name, pod.role, pod.index, pod.ordinal)
+    name = f"https:{name}" if parts.scheme == "https" else name
+    query = f"?{parts.query}" if parts.query else ""
+    return f"{server}/api/v1/namespaces/{key.namespace}/pods/{name}:{parts.port}/proxy{parts.path}{query}"

@@ -1,0 +1,235 @@
+"""FederatedJobs on the API server: read the spec, write the status."""
+
+import asyncio
+import json
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Final
+
+from pydantic import ValidationError
+
+from fedjob_operator._adapters import metrics
+from fedjob_operator._adapters.kube.client import KubeClient
+from fedjob_operator._adapters.kube.documents import JOBS, JobKey, integer, meta, time, uid_of, version_of
+from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
+from fedjob_operator._adapters.kube.nesting import is_nested
+from fedjob_operator._adapters.kube.volumes import Volumes
+from fedjob_operator._api.accepted_spec import spec_in_effect, spec_record
+from fedjob_operator._api.problems import problems_of
+from fedjob_operator._api.resolve import has_tls
+from fedjob_operator._api.status import Condition, FederatedJobStatus
+from fedjob_operator._api.types import ConditionStatus, ConditionType, Document, Phase, as_object, dump, entries
+from fedjob_operator._api.v1alpha1 import FederatedJob, ObjectMeta
+from fedjob_operator._build.key_ids import has_ed25519
+from fedjob_operator._core.scheduling.startup import choose_checkpoint
+from fedjob_operator._core.state.actions import FindOrigin
+from fedjob_operator._core.state.conditions import finish
+from fedjob_operator._core.state.inventory import newest_aggregator
+from fedjob_operator._core.state.observed import MAX_MESSAGE, OriginSeen, PodPhase, PodView, after
+from fedjob_operator._ports import CallError, StatusConflictError, StoreUnavailableError, UnreadableJobError
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._privacy.certificates import Authority
+from fedjob_protocol._privacy.credentials import aggregator_key, credential, model_holder
+
+log = logging.getLogger(__name__)
+MAX_PROBLEMS: Final = 5
+MAX_SPEC_BYTES: Final = 256 << 10
+"""Largest spec, as JSON: parsing takes up to fifty times as much memory."""
+MAX_SPEC_DEPTH: Final = 50
+_DEADLINES: Final = ("startupDeadlineSeconds", "activeDeadlineSeconds")
+
+
+@dataclass(eq=False)
+class KubeJobStore:
+    """`fedjob_operator._ports.JobStore` on the API server."""
+
+    api: KubeClient
+    key: JobKey
+    clock: Callable[[], datetime]
+    refusing: asyncio.Lock
+    """Held while a refusal is written. Shared by all jobs: one of 1 MB costs the API server up to 8 s of processor
+    time, and many at once would keep the operator from renewing its Lease."""
+    job_key: Callable[[str], str]
+    """Returns the key of a job from its unique id."""
+    want_model: Callable[[str], tuple[PodView, ...]]
+    """Called with the unique id of a job whose model is needed; a finished job then starts its aggregator. Returns the
+    job's pods."""
+
+    def __post_init__(self) -> None:
+        self.job: FederatedJob | None = None
+        """The resource as last read or written."""
+
+    async def read(self) -> FederatedJob | None:
+        """Return the resource; ``None`` when it was deleted or is being deleted."""
+        try:
+            document = await self.api.get(JOBS, self.key.namespace, self.key.name)
+        except ApiError as error:
+            raise StoreUnavailableError(f"job {self.key} cannot be read: {error}") from error
+        if document is None or uid_of(document) != self.key.uid or meta(document).get("deletionTimestamp"):
+            return None
+        if self.job is not None and self.job.metadata.resource_version == version_of(document):
+            return self.job
+        try:
+            self.job = await self._parse(document)
+        except UnreadableJobError as error:
+            problem = str(error)
+        else:
+            return self.job
+        # Outside the handler, with little of the spec: the error is kept until the job changes, with all it refers to.
+        metadata = {name: meta(document).get(name) for name in ("resourceVersion", "generation")}
+        spec = {name: as_object(document.get("spec")).get(name) for name in ("suspend", *_DEADLINES)}
+        document = {"metadata": metadata, "spec": spec, "status": document.get("status")}
+        await self._report(document, problem)
+        raise UnreadableJobError(problem)
+
+    async def _parse(self, document: Document) -> FederatedJob:
+        """Parse the resource. If it ran and was edited under an operator before 0.4, its claim has the true spec."""
+        job = parse(document)
+        if job.status.accepted_spec or job.status.start_time is None or job.metadata.generation == 1:
+            return job
+        try:
+            spec = await Volumes(self.api, self.key).spec_of_last_round(job)
+        except ApiError as error:
+            raise StoreUnavailableError(f"the claim of job {self.key} cannot be read: {error}") from error
+        if spec is None:
+            return job
+        # Allowed edits may have followed while the last round was running.
+        spec, ignored_edits = spec_in_effect(spec_record(spec), job.spec, Phase.RUNNING)
+        if not ignored_edits:
+            return job
+        return parse({**document, "status": {**document["status"], "acceptedSpec": spec_record(spec)}})
+
+    async def write_status(self, job: FederatedJob, status: FederatedJobStatus) -> FederatedJob:
+        """Replace the status, if the resource is still the version that was read."""
+        document = await self._replace_status(job.metadata.resource_version, dump(status))
+        # Keep the status that was sent, not the answer: an older CRD drops unknown fields, and the decision would write
+        # them again forever.
+        metadata = ObjectMeta.model_validate(meta(document), by_alias=True, by_name=False)
+        self.job = job.model_copy(update={"metadata": metadata, "status": status})
+        return self.job
+
+    async def delete(self, job: FederatedJob) -> None:
+        """Delete the resource and its dependents."""
+        try:
+            await self.api.delete(JOBS, self.key.namespace, self.key.name, uid=job.metadata.uid)
+        except ApiError as error:
+            raise CallError(f"job {self.key} cannot be deleted: {error}") from error
+
+    async def find_origin(self, action: FindOrigin) -> OriginSeen:
+        """Look for a checkpoint of another job, and for the address that serves it.
+
+        Only the job's own namespace is searched, since users who can create jobs there can already use its Secrets. The
+        only secret that is passed on is a credential for one model.
+        """
+        ask, known = action.ask, action.origin
+        try:
+            document = await self.api.get(JOBS, self.key.namespace, ask.name)
+            other = parse(document) if document is not None else None
+        except (ApiError, UnreadableJobError) as error:
+            raise CallError(f"job {ask.name} cannot be read: {error}") from error
+        if other is None or (known is not None and other.metadata.uid != known.uid):
+            is_final = known is not None
+            message = f"job {ask.name} was deleted" if is_final else f"there is no job {ask.name}"
+            return OriginSeen(attempt=action.attempt, message=message, is_final=is_final)
+        if known is None:
+            found = choose_checkpoint(ask, other, attempt=action.attempt)
+            if found.origin is not None:
+                self.want_model(other.metadata.uid)  # its aggregator starts together with this job's pods
+            return found
+        newest = newest_aggregator(other, self.want_model(known.uid))
+        found = OriginSeen(attempt=action.attempt, origin=known)
+        if newest is None or newest.phase is not PodPhase.READY:
+            return replace(found, message=f"the aggregator of job {ask.name} is not ready to serve it")
+        job_key = self.job_key(known.uid)
+        token = credential(aggregator_key(job_key), model_holder(known.round))
+        authority = Authority(job_key, is_ed25519=has_ed25519(other)).certificate() if has_tls(other.spec) else None
+        return replace(found, url=newest.url, token=token, authority=authority)
+
+    async def _report(self, document: Document, problem: str) -> None:
+        """Record in the status that the resource is invalid; best effort."""
+        status = refused_status(document, problem, self.clock())
+        if status is None:
+            return
+        try:
+            async with self.refusing:
+                await self._replace_status(version_of(document), status)
+        except (StatusConflictError, StoreUnavailableError) as error:
+            log.warning("failed to record in the status of job %s that its spec is invalid: %s", self.key, error)
+
+    async def _replace_status(self, version: str, status: Document) -> Document:
+        try:
+            written = await self.api.replace_status(JOBS, self.key.namespace, self.key.name, status, version=version)
+        except ApiError as error:
+            if isinstance(error, ApiRefusedError) and (error.is_conflict or error.is_absent):
+                metrics.WRITES.labels("conflict").inc()
+                raise StatusConflictError(f"job {self.key} changed since it was read: {error}") from error
+            metrics.WRITES.labels("failed").inc()
+            raise StoreUnavailableError(f"the status of job {self.key} cannot be written: {error}") from error
+        metrics.WRITES.labels("written").inc()
+        return written
+
+
+def parse(document: Document) -> FederatedJob:
+    """Parse a resource, or raise `UnreadableJobError`."""
+    _check_size(document)
+    try:
+        return FederatedJob.from_document(document)
+    except ValidationError as error:
+        problems = [str(problem) for problem in problems_of(error, FederatedJob)]
+        more = f" (and {len(problems) - MAX_PROBLEMS} more)" if len(problems) > MAX_PROBLEMS else ""
+        message = "; ".join(problems[:MAX_PROBLEMS]) or "it is not a FederatedJob"
+        raise UnreadableJobError(message[: MAX_MESSAGE - len(more)] + more) from error
+
+
+def _check_size(document: Document) -> None:
+    spec = json.dumps(document.get("spec"), separators=(",", ":")).encode()
+    if len(spec) > MAX_SPEC_BYTES:
+        raise UnreadableJobError(
+            f"spec: {len(spec)} bytes of JSON, more than {MAX_SPEC_BYTES}; keep large data in a ConfigMap or an image"
+        )
+    if is_nested(spec, MAX_SPEC_DEPTH):
+        raise UnreadableJobError(f"spec: nested more than {MAX_SPEC_DEPTH} levels deep; check the templates")
+
+
+def refused_status(document: Document, problem: str, now: datetime) -> Document | None:
+    """Return the status that reports an invalid resource; ``None`` if the current one is up to date."""
+    status = as_object(document.get("status"))
+    conditions = entries(status.get("conditions"))
+    before = next((item for item in conditions if item.get("type") == ConditionType.ACCEPTED), {})
+    was_refused = before.get("status") == ConditionStatus.FALSE
+    if was_refused and (before.get("reason"), before.get("message")) == (Reason.INVALID_SPEC, problem):
+        return _expired_status(document, before, now)
+    condition = Condition(
+        type=ConditionType.ACCEPTED,
+        status=ConditionStatus.FALSE,
+        reason=Reason.INVALID_SPEC,
+        message=problem,
+        observed_generation=integer(meta(document).get("generation")),
+        last_transition_time=(time(before.get("lastTransitionTime")) if was_refused else None) or now,
+    )
+    others = [item for item in conditions if item.get("type") != ConditionType.ACCEPTED]
+    told = {"conditions": [dump(condition), *others], "reason": Reason.INVALID_SPEC.value, "message": problem}
+    return {"phase": Phase.PENDING.value, **status, **told}
+
+
+def _expired_status(document: Document, refusal: Document, now: datetime) -> Document | None:
+    """Return the status that fails an invalid resource which is still pending at its deadline; else ``None``."""
+    spec = as_object(document.get("spec"))
+    status = as_object(document.get("status"))
+    if status.get("phase") != Phase.PENDING or spec.get("suspend"):
+        return None
+    seconds = min(filter(None, (integer(spec.get(name)) for name in _DEADLINES)), default=None)
+    refused_at = time(refusal.get("lastTransitionTime"))
+    if seconds is None or refused_at is None or now < after(refused_at, seconds):
+        return None
+    message = f"not accepted within {seconds} s: {refusal['message']}"
+    ended = dump(finish(FederatedJobStatus(), failed=True, reason=Reason.INVALID_SPEC, message=message, now=now))
+    return {
+        **status,
+        "phase": Phase.FAILED.value,
+        "message": message,
+        "conditions": [refusal, *ended["conditions"]],
+        "completionTime": ended["completionTime"],
+    }

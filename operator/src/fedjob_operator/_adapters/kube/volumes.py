@@ -1,0 +1,234 @@
+"""Keep the aggregators' claims after their job, and hand them to a job that continues it.
+
+A claim names its holder. Another job replaces that name, by resource version, only when the holder and its aggregators
+are gone. All jobs take the claims of standbys in the same order, so the first claim decides between two of them.
+"""
+
+import logging
+from collections.abc import Iterable
+from functools import partial
+from typing import Final
+
+from fedjob_operator._adapters.kube.client import KubeClient
+from fedjob_operator._adapters.kube.documents import (
+    CLAIMS,
+    JOBS,
+    PODS,
+    SERVICES,
+    JobKey,
+    label,
+    meta,
+    name_of,
+    uid_of,
+)
+from fedjob_operator._adapters.kube.errors import ApiRefusedError
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import KeptVolume, Recovery
+from fedjob_operator._api.types import Document, WhenDeleted, as_object, entries
+from fedjob_operator._api.v1alpha1 import JOB_LABEL, JOB_UID_LABEL, KIND, ROLE_LABEL, FederatedJob
+from fedjob_operator._api.volumes import (
+    CLAIM_ANNOTATION,
+    HOLDER_ANNOTATION,
+    RECORD_ANNOTATION,
+    START_ANEW,
+    VOUCHED_ANNOTATION,
+    VolumeRecord,
+    holder_of,
+    mismatch,
+    record_of,
+    recorded_spec,
+)
+from fedjob_operator._build.names import MANAGED_BY_LABEL, MANAGER, claim_name, owned, service_name
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._codes.errors import FedJobError, shortened
+from fedjob_protocol._codes.reasons import Reason
+
+log = logging.getLogger(__name__)
+RESTORED_LABEL: Final = "velero.io/restore-name"
+
+
+class VolumeRefusedError(FedJobError):
+    """A job cannot have the volume that it has to continue."""
+
+    def __init__(self, reason: Reason, message: str) -> None:
+        super().__init__(message)
+        self.reason = reason
+
+
+def is_leftover(document: Document, job_name: str) -> bool:
+    """Return whether an object was made for a job of this name and has lost its owner, as in a restore."""
+    is_ours = (label(document, MANAGED_BY_LABEL), label(document, JOB_LABEL)) == (MANAGER, job_name)
+    return is_ours and not meta(document).get("ownerReferences")
+
+
+class Volumes:
+    """The claims of one job. Its methods raise `ApiError`."""
+
+    def __init__(self, api: KubeClient, key: JobKey) -> None:
+        self._api, self._key = api, key
+        self.recorded: object = None
+        """The changing parts of the record as they were written last."""
+
+    def is_kept(self, job: FederatedJob) -> bool:
+        """Return whether `keep` has nothing new to write."""
+        return self.recorded == (job.metadata.generation, _recovery(job))
+
+    async def keep(self, job: FederatedJob) -> None:
+        """Record the job on its claims and a claim on the job, and free the claims unless they end with it."""
+        status, recovery = job.status, _recovery(job)
+        names = tuple(claim_name(job, index) for index in range(job.spec.aggregator.replicas))
+        first = status.volume.job if status.volume else self._key.name
+        record = VolumeRecord(
+            volume=KeptVolume(claims=names, job=first, job_uid=job.training_uid, recovery=recovery),
+            namespace=self._key.namespace,
+            spec=recorded_spec(job.spec),
+            layout=status.layout,
+            columns=status.columns,
+            late_indices=status.clients.late_indices,
+        )
+        for claim in await self._existing(names):
+            if label(claim, MANAGED_BY_LABEL) == MANAGER:  # the chart's admission policy protects all others
+                await self._hold(job, claim, record, may_own=True)
+        await self._mark(job, names[0])
+        self.recorded = job.metadata.generation, recovery
+
+    async def _mark(self, job: FederatedJob, claim: str) -> None:
+        annotations, mark = job.metadata.annotations, f"{self._key.name}/{claim}"
+        if annotations.get(CLAIM_ANNOTATION) == mark:
+            return
+        try:
+            await self._api.annotate(JOBS, self._key, CLAIM_ANNOTATION, mark, is_first=not annotations)
+        except ApiRefusedError as error:
+            if error.is_conflict:
+                raise
+            log.warning("cannot annotate the job, so a restore may need storage.continueFrom: %s", error)
+
+    async def spec_of_last_round(self, job: FederatedJob) -> FederatedJobSpec | None:
+        """Return the spec that `keep` has recorded for this very job; it lacks the templates of clients."""
+        claim = await self._api.get(CLAIMS, self._key.namespace, claim_name(job, 0))
+        try:
+            record = record_of(claim) if claim else None
+        except ValueError:
+            return None
+        return record.spec if record and record.volume.job_uid == self._key.uid else None
+
+    async def take(self, job: FederatedJob) -> VolumeRecord | None:
+        """Become the holder of the volume that a new job continues; ``None`` if it starts with an empty one.
+
+        Raises:
+            VolumeRefusedError: It has to continue one, but cannot.
+        """
+        if name := job.spec.aggregator.storage.continue_from:
+            return await self._take(job, name)
+        try:
+            name = await self._restored_claim(job)
+            return await self._take(job, name) if name else None
+        except VolumeRefusedError as error:
+            anew = f"to start at round 0 instead, annotate the job with {CLAIM_ANNOTATION}={START_ANEW}"
+            raise VolumeRefusedError(error.reason, f"this job looks restored: {error}; {anew}") from error
+
+    async def _restored_claim(self, job: FederatedJob) -> str | None:
+        """Return the claim of a job from a backup. A manifest that is only applied again has none."""
+        key, mark = self._key, job.metadata.annotations.get(CLAIM_ANNOTATION, "")
+        if mark == START_ANEW or mark.startswith(f"{key.name}/"):
+            return mark.partition("/")[2] or None
+        listed = await self._api.list(CLAIMS, key.namespace, labels=f"{JOB_LABEL}={key.name}")
+        kept = [claim for claim in listed if is_leftover(claim, key.name) and "-aggregator-" in name_of(claim)]
+        if not kept:
+            return None
+        service = await self._api.get(SERVICES, key.namespace, service_name(job))
+        earlier = label(service, JOB_UID_LABEL) if service and is_leftover(service, key.name) else key.uid
+        if own := [claim for claim in kept if label(claim, JOB_UID_LABEL) in (earlier, key.uid)]:
+            return name_of(own[0])
+        if found := [name_of(claim) for claim in kept if RESTORED_LABEL in job.metadata.labels or _is_restored(claim)]:
+            how = f"annotate the job with {CLAIM_ANNOTATION}={key.name}/{found[0] if len(found) == 1 else 'CLAIM'}"
+            raise VolumeRefusedError(Reason.CANNOT_CONTINUE, f"to continue from {shortened(found, 5, ' or ')}, {how}")
+        return None
+
+    async def _take(self, job: FederatedJob, name: str) -> VolumeRecord:
+        record = await self._record(job, name)
+        claims = await self._existing(record.volume.claims)
+        for holder in {holder_of(claim) for claim in claims} - {(self._key.name, self._key.uid)}:
+            await self._check_gone(job, name, *holder)
+        for claim in claims:
+            await self._hold(job, claim, record, may_own=False)
+        return record
+
+    async def _record(self, job: FederatedJob, name: str) -> VolumeRecord:
+        """Return the record of a claim that fits the job, with a claim for each of its aggregators."""
+        refusal = partial(VolumeRefusedError, Reason.CANNOT_CONTINUE)
+        claim = await self._api.get(CLAIMS, self._key.namespace, name)
+        if claim is None or meta(claim).get("deletionTimestamp"):
+            raise refusal(f"there is no claim {name} in namespace {self._key.namespace}; restore it")
+        try:
+            record = record_of(claim)
+        except ValueError as error:
+            raise refusal(
+                f"the annotation {RECORD_ANNOTATION} of claim {name} is damaged, or of a newer fedjob"
+            ) from error
+        if record is None:
+            labels = f"{MANAGED_BY_LABEL}={MANAGER} {JOB_LABEL}={self._key.name} {JOB_UID_LABEL}=UID"
+            raise refusal(
+                f"claim {name} has no record of a job; if it has the rounds of one with this spec, label it {labels}, "
+                f"with the jobUid in its manifest.json, and annotate it {VOUCHED_ANNOTATION}={self._key.name}"
+            )
+        if problem := mismatch(job, claim, record):
+            raise refusal(problem)
+        count, names = job.spec.aggregator.replicas, record.volume.claims
+        if count == 1 == len(names):
+            names = (name,)  # it may be a copy
+        elif record.spec is None:
+            names = tuple(f"{name[:-1]}{index}" for index in range(count))
+        if name not in names or len(names) != count:
+            raise refusal(f"the job needs an aggregator for each of the claims {', '.join(names)}, under these names")
+        return record.model_copy(update={"volume": record.volume.model_copy(update={"claims": names})})
+
+    async def _check_gone(self, job: FederatedJob, claim: str, name: str, uid: str) -> None:
+        """Refuse while a claim's holder or its aggregators exist. Delete a mere reader, and restored pods."""
+        api, namespace = self._api, self._key.namespace
+        holder = await api.get(JOBS, namespace, name) if name else None
+        if holder is not None and uid_of(holder) == uid:
+            storage = as_object(as_object(holder["spec"].get("aggregator")).get("storage"))
+            if job.spec.aggregator.storage.read_only or not storage.get("readOnly"):
+                raise VolumeRefusedError(Reason.VOLUME_IN_USE, f"claim {claim} belongs to job {name}, which exists")
+            await api.delete(JOBS, namespace, name, uid=uid)
+        pods = await api.list(PODS, namespace, labels=f"{JOB_UID_LABEL}={uid}")
+        for pod in pods:
+            if is_leftover(pod, name) and not meta(pod).get("deletionTimestamp"):
+                await api.delete(PODS, namespace, name_of(pod), uid=uid_of(pod))
+        if writers := [name_of(pod) for pod in pods if label(pod, ROLE_LABEL) == PodRole.AGGREGATOR]:
+            raise VolumeRefusedError(
+                Reason.VOLUME_IN_USE, f"waiting for the end of pod {writers[0]}, which uses {claim}"
+            )
+
+    async def _existing(self, names: Iterable[str]) -> list[Document]:
+        return [claim for name in names if (claim := await self._api.get(CLAIMS, self._key.namespace, name))]
+
+    async def _hold(self, job: FederatedJob, claim: Document, record: VolumeRecord, *, may_own: bool) -> None:
+        """Write holder and record. A job owns a claim only if it trains on it."""
+        key, storage, metadata = self._key, job.spec.aggregator.storage, dict(meta(claim))
+        notes = {HOLDER_ANNOTATION: f"{key.name}/{key.uid}"}
+        if not storage.read_only:
+            notes[RECORD_ANNOTATION] = record.model_copy(update={"claim_uid": uid_of(claim)}).text()
+            own = owned(job, "v1", "PersistentVolumeClaim", name_of(claim))["metadata"]
+            owners = [each for each in entries(metadata.get("ownerReferences")) if each.get("kind") != KIND]
+            if may_own and storage.retention_policy.when_deleted is WhenDeleted.DELETE and not storage.claim_name:
+                owners += own["ownerReferences"]
+            metadata["labels"] = {**metadata["labels"], **own["labels"]}
+            if owners or "ownerReferences" in metadata:
+                metadata["ownerReferences"] = owners
+        metadata["annotations"] = {**as_object(metadata.get("annotations")), **notes}
+        if metadata != meta(claim):
+            await self._api.replace(CLAIMS, key.namespace, {**claim, "metadata": metadata})
+
+
+def _recovery(job: FederatedJob) -> Recovery | None:
+    return job.status.divergence.recovery if job.status.divergence else None
+
+
+def _is_restored(claim: Document) -> bool:
+    try:
+        record = record_of(claim)
+    except ValueError:
+        return False
+    return record.claim_uid != uid_of(claim) if record and record.claim_uid else bool(label(claim, RESTORED_LABEL))

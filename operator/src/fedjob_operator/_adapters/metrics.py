@@ -1,0 +1,123 @@
+"""Prometheus metrics of the operator, served on a separate port.
+
+Only the metrics of unfinished jobs have a job's name as a label, and disappear with its end.
+"""
+
+from collections import Counter as Tally
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from prometheus_client import CollectorRegistry, Counter, Histogram
+from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.registry import Collector
+from typing_extensions import override
+
+from fedjob_operator._api.status import Gpus
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.state.observed import PodPhase, PodRole, PodView
+
+MAX_JOB_METRICS: Final = 10
+"""Maximum number of metrics of one job's model."""
+PASS_BUCKETS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+
+COUNTERS: Final = CollectorRegistry()
+PASS_DURATIONS: Final = Histogram(
+    "fedjob_pass_seconds",
+    "Duration of a reconciliation in seconds, including the status write.",
+    registry=COUNTERS,
+    buckets=PASS_BUCKETS,
+)
+WRITES: Final = Counter("fedjob_status_writes", "Status writes by result.", ["result"], registry=COUNTERS)
+REQUESTS: Final = Counter(
+    "fedjob_api_requests", "Requests to the API server by verb and status.", ["verb", "code"], registry=COUNTERS
+)
+ROUNDS: Final = Counter("fedjob_rounds_committed", "Committed rounds.", registry=COUNTERS)
+EVENTS: Final = Counter("fedjob_events", "Kubernetes Events by result.", ["result"], registry=COUNTERS)
+RESTARTS: Final = Counter(
+    "fedjob_job_tasks_restarted", "Restarts of a job's reconcile loop after an unexpected error.", registry=COUNTERS
+)
+
+
+@dataclass(eq=False, kw_only=True)
+class OperatorMetrics(Collector):
+    """The operator's metrics; the thread that serves them counts jobs and pods at each scrape."""
+
+    pods: Callable[[], Iterable[PodView]]
+    phases: Callable[[], Iterable[tuple[str, Phase]]]
+    """Returns namespace and phase of each job."""
+    jobs: Callable[[], Iterable[FederatedJob]]
+    """Returns the jobs that this operator runs."""
+    is_leading: Callable[[], bool]
+
+    def __post_init__(self) -> None:
+        self.registry = CollectorRegistry()
+        self.registry.register(COUNTERS)
+        self.registry.register(self)
+
+    @override
+    def collect(self) -> Iterator[GaugeMetricFamily]:
+        jobs = GaugeMetricFamily("fedjob_jobs", "Jobs by namespace and phase.", labels=["namespace", "phase"])
+        phases = Tally(self.phases())
+        for namespace in sorted({namespace for namespace, _ in phases}):
+            for phase in Phase:
+                jobs.add_metric([namespace, phase.value], phases[namespace, phase])
+        yield jobs
+        pods = GaugeMetricFamily(
+            "fedjob_pods", "Pods of the jobs that this operator runs, by role and phase.", labels=["role", "phase"]
+        )
+        states = Tally((pod.role, pod.phase) for pod in self.pods())
+        for role in PodRole:
+            for state in PodPhase:
+                pods.add_metric([role.value, state.value], states[role, state])
+        yield pods
+        yield from _by_name(list(self.jobs()))
+        leading = int(self.is_leading())
+        yield GaugeMetricFamily("fedjob_leading", "1 if this operator runs the jobs, otherwise 0.", value=leading)
+
+
+def _by_name(every: list[FederatedJob]) -> Iterator[GaugeMetricFamily]:
+    """Yield the metrics of unfinished jobs, and the GPUs that finished ones still hold."""
+    jobs = [job for job in every if not is_finished(job.status)]
+    labels = ["namespace", "job_name"]  # Prometheus itself uses the label "job"
+    info = GaugeMetricFamily(
+        "fedjob_job_info", "Always 1; phase and reason are labels.", labels=[*labels, "phase", "reason"]
+    )
+    metric = GaugeMetricFamily(
+        "fedjob_job_metric", "Metrics of the newest evaluated model.", labels=[*labels, "metric"]
+    )
+    for job in jobs:
+        meta, status = job.metadata, job.status
+        values = [meta.namespace, meta.name]
+        info.add_metric([*values, status.phase, status.reason or ""], 1)
+        for item in status.metrics[:MAX_JOB_METRICS]:
+            metric.add_metric([*values, item.name], item.value)
+    yield from (info, metric)
+
+    def gauge(name: str, meaning: str, value: Callable[[FederatedJob], float]) -> GaugeMetricFamily:
+        family = GaugeMetricFamily(f"fedjob_job_{name}", meaning, labels=labels)
+        for job in jobs:
+            family.add_metric([job.metadata.namespace, job.metadata.name], value(job))
+        return family
+
+    yield gauge("rounds_committed", "Committed rounds of the job.", lambda job: max(job.status.rounds.committed, 0))
+    yield gauge("rounds", "Rounds in the job's spec.", lambda job: job.spec.rounds)
+    yield gauge("clients_ready", "Clients of the job that are ready to train.", lambda job: job.status.clients.ready)
+    yield gauge("clients", "Clients in the job's spec.", lambda job: job.status.clients.desired)
+    held = gauge("gpus_held", "GPUs of the job's scheduled pods.", lambda job: (job.status.gpus or Gpus()).held)
+    for job in every:
+        if is_finished(job.status) and job.status.gpus and job.status.gpus.held:
+            held.add_metric([job.metadata.namespace, job.metadata.name], job.status.gpus.held)
+    yield held
+    meaning = "GPUs of the job's pods that are not scheduled yet."
+    yield gauge("gpus_waiting", meaning, lambda job: (job.status.gpus or Gpus()).waiting)
+    meaning = "Time of the last committed round; before round 0, the job's creation."
+    yield gauge("last_round_timestamp_seconds", meaning, _last_round_time)
+
+
+def _last_round_time(job: FederatedJob) -> float:
+    last = next((row.committed_at for row in reversed(job.status.recent_rounds)), None)
+    last = last or job.metadata.creation_timestamp
+    return last.timestamp() if last else 0.0

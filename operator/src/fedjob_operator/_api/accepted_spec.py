@@ -1,0 +1,112 @@
+"""Record the spec of an accepted job, and apply only the allowed edits to that record.
+
+The API server cannot refuse every edit: it takes two free-form objects for equal if one key was replaced by another.
+"""
+
+import re
+from dataclasses import dataclass
+from typing import Any, Final
+
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.types import Document, Phase, dump
+
+ALWAYS: Final = re.compile(
+    r"spec\.(?:suspend|rounds|stop|serve|activeDeadlineSeconds|startupDeadlineSeconds|ttlSecondsAfterFinished"
+    r"|roundPolicy\.deadlineSeconds|evaluation\.deadlineSeconds|clientGroups\[\d+\]\.replicas"
+    r"|clientGroups\[\d+\]\.external\.members|clientState)"
+)
+"""Fields that may be changed at any time, within limits."""
+WHILE_SUSPENDED: Final = re.compile(
+    r"spec\.(?:clientGroups\[\d+\]\.(?:gpus|image|template)|evaluation\.(?:gpus|template)|aggregator\.template)"
+)
+"""Fields that describe pods, and may be changed while the job is suspended and has none."""
+_UNTIL_THE_END: Final = re.compile(r"spec\.(?:rounds|stop|clientGroups\[\d+\]\.(?:replicas|external\.members))")
+"""The fields of `ALWAYS` that reports describe. A finished job keeps their last values."""
+_ABSENT: Final = object()
+
+
+def spec_record(spec: FederatedJobSpec) -> str:
+    """Return a spec as the text of ``status.acceptedSpec``.
+
+    As text, it has no fields that the API server would validate and track at each status write.
+    """
+    return spec.model_dump_json(by_alias=True, exclude_none=True)
+
+
+def checked_record(record: str) -> str:
+    """Return the text of ``status.acceptedSpec``; raise `ValueError` if it is not a spec."""
+    try:
+        FederatedJobSpec.model_validate_json(record)
+    except ValueError:
+        raise ValueError("is damaged, or of a newer fedjob; remove it to accept the current spec") from None
+    return record
+
+
+def spec_in_effect(record: str, edited: FederatedJobSpec, phase: Phase) -> tuple[FederatedJobSpec, tuple[str, ...]]:
+    """Return the accepted spec with the allowed edits, and the paths of the fields whose edits are ignored.
+
+    Args:
+        record: The text of ``status.acceptedSpec``.
+        edited: The spec that the resource has now.
+        phase: The phase in the status.
+    """
+    if record == spec_record(edited):
+        return edited, ()
+    accepted = FederatedJobSpec.model_validate_json(record)
+    merge = _Merge(
+        may_change_pods=phase is Phase.SUSPENDED or accepted.suspend or edited.suspend,
+        is_finished=phase in (Phase.COMPLETE, Phase.FAILED),
+        ignored=[],
+    )
+    document = merge.value("spec", dump(accepted), dump(edited))
+    return FederatedJobSpec.model_validate(document), tuple(merge.ignored)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Merge:
+    """Chooses between the accepted and the edited value of each field."""
+
+    may_change_pods: bool
+    is_finished: bool
+    ignored: list[str]
+    """Collects the paths of the edits that are left out."""
+
+    def value(self, path: str, accepted: Any, edited: Any) -> Any:
+        if accepted == edited:
+            return accepted
+        if self._is_allowed(path, accepted, edited):
+            return edited
+        if isinstance(accepted, dict) and isinstance(edited, dict) and not WHILE_SUSPENDED.fullmatch(path):
+            return self._fields(path, accepted, edited)
+        if path == "spec.clientGroups" and _names(accepted) == _names(edited):
+            return [self.value(f"{path}[{index}]", group, edited[index]) for index, group in enumerate(accepted)]
+        self.ignored.append(path)
+        return accepted
+
+    def _is_allowed(self, path: str, accepted: object, edited: object) -> bool:
+        if _UNTIL_THE_END.fullmatch(path):
+            return not self.is_finished
+        if WHILE_SUSPENDED.fullmatch(path):
+            # An edit that the API server can see has passed during a suspension, even if no operator saw that.
+            return self.may_change_pods or not _only_swaps_keys(accepted, edited)
+        return ALWAYS.fullmatch(path) is not None
+
+    def _fields(self, path: str, accepted: Document, edited: Document) -> Document:
+        fields = {}
+        for name in accepted | edited:
+            value = self.value(f"{path}.{name}", accepted.get(name, _ABSENT), edited.get(name, _ABSENT))
+            if value is not _ABSENT:
+                fields[name] = value
+        return fields
+
+
+def _only_swaps_keys(accepted: object, edited: object) -> bool:
+    """Return whether two objects have as many keys, and the same values under the keys that they share."""
+    if not isinstance(accepted, dict) or not isinstance(edited, dict):
+        return False
+    shared = accepted.keys() & edited.keys()
+    return len(accepted) == len(edited) and all(accepted[name] == edited[name] for name in shared)
+
+
+def _names(groups: list[Document]) -> list[str]:
+    return [group["name"] for group in groups]

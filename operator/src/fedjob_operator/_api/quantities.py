@@ -1,0 +1,19 @@
+"""Read Kubernetes' quantities of bytes."""
+
+import re
+from typing import Final
+
+from fedjob_operator._api.types import QUANTITY_PATTERN
+
+_PREFIXES: Final = "KMGTPE"
+
+
+def bytes_of(quantity: object) -> float | None:
+    """Return the bytes of a quantity such as ``1Gi``; ``None`` if it is none."""
+    found = re.fullmatch(QUANTITY_PATTERN, str(quantity))
+    if found is None:
+        return None
+    number, unit = found[1], found[3] or ""
+    if not unit.isalpha():  # none, or an exponent
+        return float(number + unit)
+    return float(number) * float(1024 if unit.endswith("i") else 1000) ** (_PREFIXES.index(unit[0].upper()) + 1)

@@ -1,0 +1,329 @@
+"""Values of a spec that depend on several fields: numbers of clients, their indices, weights, learning rates.
+
+The operator computes the learning rate of each round and sends it with the tasks, so custom trainers have schedules
+too. Here r is the round (the first is 1), R the number of rounds, and L the spec's learningRate:
+
+- Constant: L
+- Step: L · gamma^floor((r - 1) / everyRounds)
+- Exponential: L · gamma^(r - 1)
+- Cosine: m + (L - m) / 2 · (1 + cos(π (r - 1) / R)), m = minLearningRate (Loshchilov, Hutter, "SGDR: Stochastic
+  Gradient Descent with Warm Restarts", arXiv:1608.03983, equation 5, without restarts)
+"""
+
+import math
+from collections.abc import Iterable, Mapping
+from types import MappingProxyType
+from typing import Annotated, Any, Final, TypeAlias
+
+from pydantic import Field
+
+from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, LearningRateSchedule, Strategy
+from fedjob_operator._api.status import LayoutEntry
+from fedjob_operator._api.types import ClientPods, EvaluationMode, NumRounds, count_of
+from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
+from fedjob_protocol._registry.algorithm_traits import study_of, traits_of
+from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._tables.summary import SURVEYED, TABLE, Outcome
+from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings, Weighting
+from fedjob_protocol.algorithms import Traits
+from fedjob_protocol.declaration import ModelTraits
+from fedjob_protocol.wire import Message, Number
+from fedjob_workloads._trees.parameters import BOOSTING
+
+
+def group_size(group: ClientGroup) -> int:
+    """Return the number of clients that a group has now."""
+    external = group.external
+    return max(external.min_clients, len(external.members)) if external is not None else group.replicas or 0
+
+
+def group_capacity(group: ClientGroup) -> int:
+    """Return the number of client indices reserved for a group: the most clients it will ever have."""
+    return group_size(group) if group.external is not None else max(group.max_replicas or 0, group_size(group))
+
+
+def federation_group(spec: FederatedJobSpec) -> ClientGroup | None:
+    """Return the group whose members are the sites of a federation."""
+    return next((group for group in spec.client_groups if group.external and group.external.federation), None)
+
+
+def federation_of(spec: FederatedJobSpec) -> str | None:
+    """Return the name of the job's federation."""
+    group = federation_group(spec)
+    return group.external.federation if group and group.external else None
+
+
+def sites_of(spec: FederatedJobSpec) -> tuple[str, ...]:
+    """Return the job's sites in its federation; none until the spec or the job's status lists them."""
+    group = federation_group(spec)
+    return tuple(group.external.members) if group and group.external else ()
+
+
+def lacks_sites(spec: FederatedJobSpec) -> bool:
+    """Return whether the number of clients is unknown until a hub has listed its sites."""
+    return any(at.external and at.external.federation and not at.external.members for at in spec.client_groups)
+
+
+def layout(spec: FederatedJobSpec) -> tuple[LayoutEntry, ...]:
+    """Assign consecutive client indices to the groups."""
+    entries: list[LayoutEntry] = []
+    first = 0
+    for group in spec.client_groups:
+        count = group_capacity(group)
+        entries.append(LayoutEntry(group=group.name, first=first, count=count))
+        first += count
+    return tuple(entries)
+
+
+def num_clients(spec: FederatedJobSpec) -> int:
+    """Return the number of clients in all groups."""
+    return sum(group_size(group) for group in spec.client_groups)
+
+
+def clients_per_round(spec: FederatedJobSpec) -> int:
+    """Return the number of reports that close a round; by default all clients."""
+    wanted = spec.round_policy.clients_per_round
+    return num_clients(spec) if wanted is None else count_of(wanted, num_clients(spec))
+
+
+def over_select(spec: FederatedJobSpec) -> int:
+    """Return the number of participants beyond `clients_per_round`."""
+    return count_of(spec.round_policy.over_select, clients_per_round(spec))
+
+
+def min_reports(spec: FederatedJobSpec) -> int:
+    """Return the number of reports that commit a round at its deadline; by default `clients_per_round`."""
+    return spec.round_policy.min_reports or clients_per_round(spec)
+
+
+def min_clients(spec: FederatedJobSpec) -> int:
+    """Return the number of clients that must be ready; by default `clients_per_round`."""
+    return spec.min_clients or clients_per_round(spec)
+
+
+def min_sites(spec: FederatedJobSpec) -> int:
+    """Return the fewest sites of its federation with which a job can commit rounds."""
+    others = num_clients(spec) - len(sites_of(spec))
+    return max(min_clients(spec) - others, min_reports(spec) - others, 1)
+
+
+def has_on_demand_pods(spec: FederatedJobSpec) -> bool:
+    """Return whether clients have pods only while they are selected."""
+    return spec.client_pods is ClientPods.PER_ROUND
+
+
+def client_privacy(spec: FederatedJobSpec) -> Privacy | None:
+    """Return the settings of privacy if clients and aggregator need them; TLS alone is not their concern."""
+    return spec.privacy if spec.privacy and spec.privacy.hides_clients else None
+
+
+def has_tls(spec: FederatedJobSpec) -> bool:
+    """Return whether the job's traffic has to be encrypted."""
+    return spec.privacy is not None and spec.privacy.has_tls
+
+
+def is_secure(spec: FederatedJobSpec) -> bool:
+    """Return whether the job has secure sums."""
+    return secure_aggregation(spec.privacy) is not None
+
+
+def algorithm_name(spec: FederatedJobSpec) -> str:
+    """Return the name of the job's algorithm: that which its model brings, or else its strategy."""
+    return built_in_model(spec).algorithm or spec.strategy.name
+
+
+def algorithm_title(spec: FederatedJobSpec) -> str:
+    """Return the job's algorithm for a message, by the name that the manifest has for it."""
+    return f"the model {spec.model.name}" if built_in_model(spec).algorithm else spec.strategy.name
+
+
+def has_trees(spec: FederatedJobSpec) -> bool:
+    """Return whether each round adds trees to the job's model."""
+    return built_in_model(spec).algorithm == BOOSTING
+
+
+def traits(spec: FederatedJobSpec) -> Traits:
+    """Return the traits of the job's algorithm."""
+    return traits_of(algorithm_name(spec), spec.strategy.traits)
+
+
+def strategy_settings(spec: FederatedJobSpec) -> StrategySettings:
+    """Return the job's algorithm, as the programs get it."""
+    if own := built_in_model(spec).algorithm:
+        return StrategySettings(name=own, parameters=dict(spec.model.parameters))
+    return StrategySettings(
+        name=spec.strategy.name, parameters=dict(spec.strategy.parameters), traits=spec.strategy.traits
+    )
+
+
+def runs_own_code(spec: FederatedJobSpec, group: ClientGroup) -> bool:
+    """Return whether the clients of a group import a ``module:Class``: a trainer, or the job's algorithm."""
+    return bool(group.trainer or (module_of(spec.strategy.name) and traits(spec).has_site_code))
+
+
+def built_in_parameter(strategy: Strategy, name: str, default: Any = None) -> Any:
+    """Return a parameter of a built-in strategy. In one of the user's, the name may mean something else."""
+    fields = STRATEGIES[strategy.name].model_fields.values() if strategy.name in STRATEGIES else ()
+    return strategy.parameters.get(name, default) if any(field.alias == name for field in fields) else default
+
+
+def is_newton(spec: FederatedJobSpec) -> bool:
+    """Return whether the job is an exact regression."""
+    return traits(spec).fits_regression
+
+
+def built_in_model(spec: FederatedJobSpec) -> ModelTraits:
+    """Return the traits of the job's model; the defaults if only custom trainers use its name."""
+    return model_traits(spec.model.name if any(group.trainer is None for group in spec.client_groups) else None)
+
+
+def reads_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
+    """Return whether a group reads the data set ``table``. A custom trainer may mean its own data by that name."""
+    return built_in_data(spec, group) == TABLE
+
+
+def is_surveyed(spec: FederatedJobSpec, group: ClientGroup) -> bool:
+    """Return whether a group without a custom trainer reads a table, pictures or texts."""
+    name = built_in_data(spec, group)
+    # A member may offer any file under the names images and texts; only a model that reads them makes them ours.
+    is_ours = group.external is None or built_in_model(spec).data_set == name
+    return name == TABLE or (name in SURVEYED and is_ours)
+
+
+def built_in_data(spec: FederatedJobSpec, group: ClientGroup) -> str | None:
+    """Return the name of a group's data, unless it has a custom trainer."""
+    name = (group.data.name if group.data else None) or (spec.data.name if spec.data else None)
+    return name if group.trainer is None else None
+
+
+def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
+    """Return who evaluates: the clients instead of an evaluator if only they have tables, pictures or texts."""
+    if built_in_model(spec).outcome is Outcome.NONE:
+        return ()
+    has_data = spec.evaluation.data is not None or (spec.data is not None and spec.data.path is not None)
+    if spec.evaluation.modes and not has_data and (not traits(spec).trains or is_surveyed(spec, spec.client_groups[0])):
+        return (EvaluationMode.CLIENTS,)
+    return spec.evaluation.modes
+
+
+def has_formula(spec: FederatedJobSpec) -> bool:
+    """Return whether a job is a study, without parsing its formula."""
+    return issubclass(STRATEGIES.get(spec.strategy.name, object), StudyParameters)
+
+
+def rounds_text(spec: FederatedJobSpec, count: int, total: int | None = None) -> str:
+    """Return a count such as ``3/20``. The limit of a study says nothing about its progress, so it is left out."""
+    return str(count) if has_formula(spec) else f"{count}/{total or spec.rounds}"
+
+
+def study_parameters(spec: FederatedJobSpec) -> StudyParameters | None:
+    """Return the formula and its settings, if a spec without `spec_problems` has one."""
+    return study_of(spec.strategy.name, spec.strategy.parameters)
+
+
+def takes_mean(strategy: Strategy) -> bool:
+    """Return whether a strategy computes a mean of the updates, as custom ones do, and so trusts its clients."""
+    declared = traits_of(strategy.name, strategy.traits)
+    return declared.has_site_code or not declared.reads_each_site
+
+
+def update_weighting(spec: FederatedJobSpec) -> Weighting:
+    """Return how the aggregator weights the updates of a round."""
+    if (
+        built_in_parameter(spec.strategy, "flowerArithmetic")
+        and built_in_parameter(spec.strategy, "byzantine") is not None
+    ):
+        return spec.strategy.weighting  # of the updates that it selects
+    reads_weights = takes_mean(spec.strategy) or spec.strategy.name not in STRATEGIES
+    return spec.strategy.weighting if reads_weights and traits(spec).trains else Weighting.UNIFORM
+
+
+def weight_limit(strategy: Strategy, announced: Iterable[int | None]) -> int | None:
+    """Return the largest number of examples that an update can count with; ``None`` if there is no limit.
+
+    The lower median of the announced numbers is honest as long as most clients are.
+
+    Args:
+        strategy: ``maxWeightRatio`` limits the ratio to the median, ``maxExamples`` the number itself.
+        announced: Numbers of examples that the clients announced. ``None``, for a client that announces none, counts
+            as the largest number, so that the limit never follows from the announcements of a minority.
+    """
+    with_data = (count for count in announced if count != 0)
+    counts = sorted(MAX_EXAMPLES if count is None else min(max(count, 1), MAX_EXAMPLES) for count in with_data)
+    median = counts[(len(counts) - 1) // 2] if counts else MAX_EXAMPLES
+    limit = min(int(strategy.max_weight_ratio * median), strategy.max_examples or MAX_EXAMPLES)
+    return limit if limit < MAX_EXAMPLES else None
+
+
+Factor = Annotated[Number, Field(gt=0, le=1)]
+
+
+class ConstantSchedule(Message):
+    """Keep the learning rate constant."""
+
+
+class StepSchedule(Message):
+    """Multiply the learning rate by gamma after every so many rounds."""
+
+    every_rounds: NumRounds
+    """Rounds between two steps."""
+    gamma: Factor = 0.1
+    """Factor of a step, more than 0 and at most 1. Default 0.1."""
+
+
+class ExponentialSchedule(Message):
+    """Multiply the learning rate by gamma after every round."""
+
+    gamma: Factor
+    """Factor of a round, more than 0 and at most 1."""
+
+
+class CosineSchedule(Message):
+    """Reduce the learning rate to minLearningRate along half a cosine over all rounds."""
+
+    min_learning_rate: Number = Field(default=0.0, ge=0, le=1_000_000)
+    """Learning rate at the end. Default 0."""
+
+
+Schedule: TypeAlias = ConstantSchedule | StepSchedule | ExponentialSchedule | CosineSchedule
+
+SCHEDULES: Final[Mapping[str, type[Schedule]]] = MappingProxyType(
+    {
+        "Constant": ConstantSchedule,
+        "Cosine": CosineSchedule,
+        "Exponential": ExponentialSchedule,
+        "Step": StepSchedule,
+    }
+)
+"""Parameters of every schedule."""
+
+
+def schedule_of(given: LearningRateSchedule | None) -> Schedule:
+    """Return the schedule of a spec without `training_problems`; by default the learning rate is constant."""
+    if given is None:
+        return ConstantSchedule()
+    return SCHEDULES[given.name].model_validate(dict(given.parameters))
+
+
+SMALLEST: Final = 1e-30
+"""Lower bound of all schedules: a learning rate is more than 0."""
+DIGITS: Final = 12
+"""Significant digits of a learning rate. The last bit of a cosine differs between machines, and tasks must not."""
+
+
+def learning_rate(spec: FederatedJobSpec, round_number: int) -> float:
+    """Return the learning rate of a round, from 1."""
+    base, passed = spec.training.learning_rate, round_number - 1
+    match schedule_of(spec.training.learning_rate_schedule):
+        case ConstantSchedule():
+            return base
+        case StepSchedule(every_rounds=every, gamma=gamma):
+            rate = base * gamma ** (passed // every)
+        case ExponentialSchedule(gamma=gamma):
+            rate = base * gamma**passed
+        case CosineSchedule(min_learning_rate=least):
+            rate = least + (base - least) / 2 * (1 + math.cos(math.pi * min(passed / spec.rounds, 1.0)))
+    return float(f"{max(rate, SMALLEST):.{DIGITS}g}")

@@ -1,0 +1,75 @@
+"""Settings of all jobs: the chart's value ``jobs``, which the operator takes as JSON (``--jobs``)."""
+
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from fedjob_operator._api.types import ObjectName, Seconds, SecondsOrZero
+from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol.wire import MAX_SAFE_INTEGER, FreeForm, Message, Whole
+
+
+class ProgramSettings(Message):
+    """Defaults of one program's container."""
+
+    image: Annotated[str, Field(min_length=1)]
+    """Default container image."""
+    resources: FreeForm = Field(default={})
+    """``requests`` and ``limits``, without GPUs."""
+
+
+class ImageSettings(Message):
+    """Another image of a program."""
+
+    image: Annotated[str, Field(min_length=1)]
+
+
+class NetworkSettings(Message):
+    """Peers of NetworkPolicies, besides the job's own pods."""
+
+    operator: FreeForm
+    """The operator's pods."""
+    monitoring: FreeForm
+    """Pods that may read metrics."""
+    egress: tuple[FreeForm, ...] | None = None
+    """Peers that a job's pods may call besides DNS and aggregators; ``None`` allows all."""
+
+
+class OperatorAccount(Message):
+    """A ServiceAccount."""
+
+    namespace: ObjectName
+    name: ObjectName
+
+
+class JobSettings(Message):
+    """Settings of all jobs. A job's own templates are merged over them."""
+
+    client: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/client:{__version__}")
+    """Clients, evaluators and model servers."""
+    client_torch: ImageSettings | None = None
+    """Clients of pretrained models, or whose code imports PyTorch; ``None`` gives them the image of `client`."""
+    aggregator: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/aggregator:{__version__}")
+    """Aggregators."""
+    template: FreeForm = Field(default={})
+    """PodTemplateSpec merged over all pods; a container called ``client`` or ``aggregator`` over that one only."""
+    log_format: Literal["text", "json"] = "text"
+    """Format of the pods' log lines."""
+    fs_group: Annotated[int, Whole(0, MAX_SAFE_INTEGER)] | None = None
+    """Group that owns the volumes; ``None`` leaves it to the cluster."""
+    pod_security: Literal["restricted", "baseline", "privileged"] = "restricted"
+    """Pod Security Standard that pods must meet; ``privileged`` allows everything."""
+    extra_volume_types: frozenset[Annotated[str, Field(pattern=r"^[a-z][A-Za-z]*$")]] = frozenset()
+    """Types of volumes, such as ``nfs``, that pods may have although the standard forbids them."""
+    service_accounts: frozenset[ObjectName] | None = None
+    """ServiceAccounts that a template may name; ``None`` allows all but the operator's, as a batch Job does."""
+    operator_account: OperatorAccount | None = None
+    """The operator's own ServiceAccount, which no pod of a job may use."""
+    active_deadline_seconds: Seconds | None = None
+    """Default of ``activeDeadlineSeconds``."""
+    ttl_seconds_after_finished: SecondsOrZero | None = None
+    """Default of ``ttlSecondsAfterFinished``."""
+    release_after_seconds: SecondsOrZero = 600
+    """Time that a finished job keeps its aggregator."""
+    network: NetworkSettings | None = None
+    """``None`` creates no NetworkPolicies."""

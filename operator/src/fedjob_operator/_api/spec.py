@@ -1,0 +1,445 @@
+"""The spec of a FederatedJob, section by section in the order of a manifest.
+
+The docstring of a field is its description in the reference and in the CRD. Rules between fields are in
+`fedjob_operator._validation.rules`, defaults that depend on other fields in `fedjob_operator._api.resolve`.
+"""
+
+from typing import Annotated, Final
+
+from pydantic import Field, field_serializer
+from typing_extensions import override
+
+from fedjob_operator._api.types import (
+    MAX_GROUPS,
+    Bool,
+    Checkpoint,
+    ClientPods,
+    ControllerName,
+    Counter,
+    CountOrPercent,
+    CountOrPercentOrZero,
+    Digest,
+    EvaluationMode,
+    Label,
+    LateJoiners,
+    MetricName,
+    NumClients,
+    NumRounds,
+    ObjectiveMode,
+    ObjectName,
+    OnQuorumLoss,
+    Quantity,
+    RoundNumber,
+    Seconds,
+    SecondsOrZero,
+    SomeClients,
+    StrategyName,
+    StrategyParameters,
+    Text,
+    TrainerName,
+    WhenDeleted,
+)
+from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, Acknowledgement, Weighting
+from fedjob_protocol.algorithms import Traits
+from fedjob_protocol.config import DataOverride, DataSpec, Device, ModelConfig
+from fedjob_protocol.training import TrainingSettings
+from fedjob_protocol.wire import Amount, FreeForm, Identifier, Message, Number, Path, Whole, is_absent
+
+
+class JobCheckpoint(Message):
+    """A checkpoint of another FederatedJob in the same namespace."""
+
+    name: Label
+    """Name of the other job."""
+    checkpoint: Checkpoint = Checkpoint.FINAL
+    """The checkpoint: Best (by its objective), Final (the newest) or Round. Default Final."""
+    round: RoundNumber | None = None
+    """Number of the round; required for checkpoint Round, and only allowed there."""
+
+
+INIT_FOLDER: Final = "/init"
+"""Mount path of the volume with the initial model."""
+
+
+class ClaimCheckpoint(Message):
+    """A safetensors file on a PersistentVolumeClaim in the same namespace."""
+
+    name: ObjectName
+    """Name of the PersistentVolumeClaim."""
+    path: Path
+    """Path of the file on the volume."""
+
+    @property
+    def mounted_path(self) -> str:
+        """Path of the file in pods."""
+        return f"{INIT_FOLDER}/{self.path.lstrip('/')}"
+
+
+class InitFrom(Message):
+    """Source of the initial model. Set exactly one of the three fields."""
+
+    federated_job: JobCheckpoint | None = None
+    """A checkpoint of another FederatedJob."""
+    claim: ClaimCheckpoint | None = None
+    """A safetensors file on a volume."""
+    file: Path | None = None
+    """A safetensors file in an object store (s3://, gs://, az://), or, with `fedjob run`, a local file."""
+
+
+class ModelSpec(ModelConfig):
+    """The model to train. Immutable."""
+
+    init_from: InitFrom | None = None
+    """Source of the initial model. Default: the ready client with the lowest index creates it from `seed`."""
+    max_bytes: Amount = DEFAULT_MAX_MODEL_BYTES
+    """Maximum size of the model in bytes. Default 8589934592 (8 GiB)."""
+
+
+class LearningRateSchedule(Message):
+    """Schedule of the learning rate over the rounds. The operator computes it, so it works with every trainer."""
+
+    name: Identifier
+    """Constant, Step (times gamma after every everyRounds rounds), Exponential (times gamma after every round) or
+    Cosine (down to minLearningRate over all rounds)."""
+    parameters: FreeForm = Field(default={})
+    """Parameters of the schedule. For Step: everyRounds, gamma (default 0.1). For Exponential: gamma. For Cosine:
+    minLearningRate (default 0)."""
+
+
+class Training(TrainingSettings):
+    """Local training of a client in one round. Immutable."""
+
+    learning_rate_schedule: LearningRateSchedule | None = None
+    """Schedule of the learning rate over the rounds. Default: constant."""
+
+
+class Strategy(Message):
+    """Aggregation of a round's updates to the next model. Immutable."""
+
+    name: StrategyName = Field(
+        default="FedAvg",
+        description=f"A built-in strategy ({', '.join(STRATEGIES)}), your own strategy or algorithm as `module:Class`, "
+        "or an entry point of a package in the images. Default FedAvg, which with the model trees means Boosting.",
+    )
+    weighting: Weighting = Weighting.EXAMPLES
+    """Weight of an update in a mean: Examples (its number of training examples) or Uniform. Strategies without a mean
+    ignore it. Default Examples."""
+    max_weight_ratio: Number = Field(default=10.0, ge=1, le=1_000_000)
+    """With weighting by examples: maximum weight of an update, as a multiple of the median number of examples that the
+    participants announced. Has no effect on training with `clientPods: PerRound`, since the numbers are not known when
+    a round opens; the job warns if a client exceeds it. Default 10."""
+    max_examples: Amount | None = None
+    """With weighting by examples: maximum weight of an update. Default: no further limit."""
+    parameters: StrategyParameters = Field(default={})
+    """Parameters of the strategy. Default: the strategy's defaults."""
+    traits: Traits | None = Field(default=None, exclude_if=is_absent)
+    """The traits of your own algorithm. The operator needs them here, because it never imports your code. `fedjob run`
+    and `fedjob submit` fill them in. Default: the traits of a strategy that takes a mean, such as FedAvg."""
+
+
+class Objective(Message):
+    """The metric to optimize. It determines the best model. Immutable."""
+
+    metric: MetricName
+    """Name of a metric of the evaluation, such as accuracy or loss."""
+    mode: ObjectiveMode
+    """Max if higher values are better, Min if lower ones are."""
+
+
+class Stop(Message):
+    """Conditions to stop before the last round. May be changed."""
+
+    target: Number | None = None
+    """Stop when the objective's metric reaches this value. Default: never."""
+    patience_rounds: NumRounds | None = None
+    """Stop when the metric has not improved for this many rounds. Default: never."""
+    min_delta: Number = Field(default=0.0, ge=0)
+    """Minimum change of the metric that counts as an improvement. Default 0."""
+
+
+class RoundPolicy(Message):
+    """How many clients take part in a round, and how many of them must report (send an update)."""
+
+    clients_per_round: CountOrPercent | None = None
+    """Number of reports (updates from clients) after which a round closes: a count, or a percentage of all clients,
+    rounded up. Immutable. Default: all."""
+    over_select: CountOrPercentOrZero = 0
+    """Participants beyond clientsPerRound, so that a round need not wait for the slowest: a count, or a percentage of
+    clientsPerRound, rounded up. Immutable. Default 0."""
+    min_reports: SomeClients | None = None
+    """Minimum number of reports to commit a round at its deadline. Immutable. Default: clientsPerRound."""
+    deadline_seconds: Seconds = 3600
+    """Time limit of an attempt in seconds, once its participants are ready. May be changed. Default 3600."""
+    max_attempts: Annotated[int, Whole(1, 1000)] = 3
+    """Attempts at a round before onQuorumLoss applies. Each selects new participants, except after an exception in a
+    client: then the same participants try again after 10 s, then 60 s. Immutable. Default 3."""
+    on_quorum_loss: OnQuorumLoss = OnQuorumLoss.WAIT
+    """Action after maxAttempts: Wait (until enough clients are back) or Fail. Immutable. Default Wait."""
+
+
+class SecretRef(Message):
+    """A Secret in the same namespace."""
+
+    name: ObjectName
+    """Name of the Secret."""
+
+
+class _ListedSites(tuple[str, ...]):
+    """Members that come from the status. Readers see them, but they are neither written nor compared."""
+
+    __slots__ = ()
+
+
+class External(Message):
+    """Clients outside the cluster, which register themselves."""
+
+    min_clients: SomeClients = 1
+    """Number of clients of this group. Default 1, or the number of members."""
+    members: tuple[Label, ...] = Field(default=(), max_length=1000)
+    """Names of the clients, each with a token of its own. More can be added at the end, up to minClients. Without
+    names, all clients use one token. With `federation`, the list selects sites of the federation and cannot be changed;
+    by default it is all sites that the federation has when the job is accepted."""
+    token_secret_ref: SecretRef | None = None
+    """Secret with the token of these clients (key `token`), or with a key for each member. Default: the Secret
+    `JOB-UID-KEY-registration` of the job."""
+    federation: Label | None = Field(default=None, exclude_if=is_absent)
+    """Name of a federation, whose sites approve the job and take part through its hub. The job can have no other
+    external group. Default: none."""
+
+    @field_serializer("members")
+    def _as_written(self, members: tuple[str, ...]) -> tuple[str, ...]:
+        return () if isinstance(members, _ListedSites) else members
+
+    @override
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, External) and self.model_dump() == other.model_dump()
+
+    @override
+    def __hash__(self) -> int:
+        return hash(self.model_dump_json())
+
+
+class ClientGroup(Message):
+    """A group of similar clients. Groups and their order are immutable."""
+
+    name: Label
+    """Name of the group, unique in the job. Immutable."""
+    replicas: NumClients | None = None
+    """Number of clients. May be changed, up to maxReplicas. Required unless `external` is set."""
+    max_replicas: SomeClients | None = None
+    """Upper limit for replicas; the data are partitioned for this many clients. Immutable. Default: the initial
+    replicas."""
+    clients_per_pod: SomeClients | None = None
+    """Clients that share a pod, or a process of `fedjob run`, and train there one after the other. Such a pod or
+    process is called a host. The trained model does not depend on this number. Immutable on a cluster. Default 1;
+    `fedjob run` chooses more if the machine is too small for one process per client."""
+    image: Text | None = Field(default=None, min_length=1)
+    """Container image of the clients. May be changed while the job is suspended. Default: the client image that is set
+    in the Helm chart."""
+    trainer: TrainerName | None = None
+    """Your own trainer as `package.module:Class`. Immutable. Default: the built-in one for `spec.model.name`."""
+    device: Device = Device.AUTO
+    """Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable. Default Auto."""
+    gpus: Annotated[int, Whole(0, 64)] = 0
+    """GPUs of each pod, as a limit of nvidia.com/gpu. May be changed while the job is suspended. Default 0."""
+    backoff_limit: Annotated[int, Whole(0, 1000)] = 3
+    """How often a client's failed pod is replaced before the client counts as lost. With clientPods PerRound, the limit
+    applies each time that the client is selected. Pods that are ended by their node or by the cluster do not count, and
+    the count begins anew once a pod has run for 10 minutes and takes part in a round. Immutable. Default 3."""
+    data: DataOverride | None = None
+    """Data of this group. Immutable. Default: `spec.data`."""
+    volume_claim_templates: tuple[FreeForm, ...] = Field(default=(), max_length=8)
+    """PersistentVolumeClaims created for each pod and kept when it restarts. Immutable. Default: none."""
+    template: FreeForm | None = None
+    """PodTemplateSpec, merged strategically over the generated one; the container is called `client`. May be changed
+    while the job is suspended. Default: none."""
+    external: External | None = None
+    """Instead of replicas: clients that the job does not start, but that run elsewhere and register themselves. They
+    are called members. Immutable. Default: none."""
+
+
+class Replication(Message):
+    """Replication of committed checkpoints to the standbys."""
+
+    ack: Acknowledgement = Acknowledgement.MAJORITY
+    """Aggregators that must hold a checkpoint to commit it: Majority, or None (only the leader). Default Majority."""
+
+
+class RetentionPolicy(Message):
+    """Retention of the checkpoints."""
+
+    when_deleted: WhenDeleted = WhenDeleted.RETAIN
+    """Retain or Delete the volume when the job is deleted; before round 1 it is always deleted. Default Retain."""
+
+
+class Storage(Message):
+    """The volume of the checkpoints."""
+
+    size: Quantity = "1Gi"
+    """Size of the volume of each aggregator. Default 1Gi."""
+    storage_class_name: ObjectName | None = None
+    """StorageClass of the volume. Default: the cluster's default StorageClass."""
+    claim_name: ObjectName | None = None
+    """An existing PersistentVolumeClaim, instead of a new one. Default: none."""
+    continue_from: ObjectName | None = None
+    """The kept PersistentVolumeClaim of a deleted job with the same spec; this job continues after its last round. If
+    that job had standbys, name any one of its claims. Default: none."""
+    read_only: Bool | None = None
+    """With continueFrom: do not train, only serve the rounds and models on the volume. Default false."""
+    retention_policy: RetentionPolicy = RetentionPolicy()
+    """Retention of the volume. Default: Retain."""
+
+
+class Aggregator(Message):
+    """The program that aggregates the updates and stores the model. Immutable except for the template."""
+
+    replicas: Annotated[int, Whole(1, 7)] = 1
+    """Number of aggregators: one leads, the others are standbys. Default 1."""
+    replication: Replication = Replication()
+    """Replication of checkpoints to the standbys. Default: a majority of the aggregators must hold each checkpoint."""
+    storage: Storage = Storage()
+    """The volume of the checkpoints. Default: 1Gi, kept when the job is deleted."""
+    template: FreeForm | None = None
+    """PodTemplateSpec, merged strategically over the generated one; the container is called `aggregator`. May be
+    changed while the job is suspended. Default: none."""
+
+
+class Evaluation(Message):
+    """Evaluation of committed models. Immutable except for deadline, GPUs and template."""
+
+    period_rounds: NumRounds = 1
+    """Interval of evaluations in rounds; the last round is always evaluated. Default 1."""
+    modes: tuple[EvaluationMode, ...] = Field(default=(EvaluationMode.EVALUATOR,), max_length=2)
+    """Evaluator (a client program with held-out data that does not train), Clients (each on its own held-out data; the
+    result is the mean weighted by examples), or both: then the clients' metrics have names like `clients/accuracy`. An
+    empty list disables evaluation. Default Evaluator; if only the clients have tables, they evaluate instead."""
+    deadline_seconds: Seconds = 600
+    """Time limit of an evaluation in seconds. After that, training continues unless `stop` needs the result. With
+    clientPods PerRound, clients evaluate in turns, and the time starts again with each turn. May be changed. Default
+    600."""
+    data: DataOverride | None = None
+    """Data of the evaluator. Default: the held-out part of `spec.data`."""
+    gpus: Annotated[int, Whole(0, 64)] = 0
+    """GPUs of the evaluator. May be changed while the job is suspended. Default 0."""
+    template: FreeForm | None = None
+    """PodTemplateSpec, merged strategically over the generated one. May be changed while suspended. Default: none."""
+
+
+class Serve(Message):
+    """Model servers of a complete job. May be changed."""
+
+    replicas: Annotated[int, Whole(0, 100)] = 0
+    """Number of model servers, which answer `/predict`. Default 0."""
+
+
+class CodeSpec(Message):
+    """Files of your trainer and your algorithm, which `fedjob submit` sends along. Immutable."""
+
+    config_map: ObjectName
+    """ConfigMap with the files as an archive, under the key `code.tar.gz`."""
+    digest: Digest
+    """SHA-256 of the archive, as `sha256:HEX`. Pods refuse an archive with another digest."""
+    groups: tuple[Label, ...] = Field(default=(), max_length=MAX_GROUPS)
+    """Groups whose pods get the code. The evaluator and the model servers get the code if the job's first group does;
+    external clients get it only in a federation, if their group is listed. Default: all groups of pods that run a
+    trainer or an algorithm of yours. Aggregators get the code if the strategy is a `module:Class`."""
+    torch: Bool = False
+    """Use the Helm chart's container image with PyTorch for pods that get the code and name no image. Default false."""
+    fallback: Bool = False
+    """Use the code only if the image does not have the trainer, and never for the strategy. Default false."""
+
+
+class ObjectStore(Message):
+    """Access to the object stores that `data.path` and `initFrom.file` name. Immutable."""
+
+    secret_ref: SecretRef
+    """Secret whose keys become environment variables of clients, evaluator and servers, such as AWS_ACCESS_KEY_ID."""
+
+
+class ClientState(Message):
+    """The volumes for the state that clients keep between rounds."""
+
+    persistent: Bool = True
+    """Give each client pod a PersistentVolumeClaim, which is deleted with the job. With false, state is lost with its
+    pod. Default true."""
+    size: Quantity = "1Gi"
+    """Size of each volume. Allow three times the size of the state of all clients in the pod. Default 1Gi."""
+    storage_class_name: ObjectName | None = None
+    """StorageClass of the volumes. Default: the StorageClass in `spec.aggregator.storage`."""
+
+
+class FederatedJobSpec(Message):
+    """Desired state of the job."""
+
+    rounds: NumRounds
+    """Number of rounds. May be changed until the job is complete, but not below the committed rounds."""
+    seed: Counter = 0
+    """Seed of all randomness: initial model, partition, selection, training. Immutable. Default 0."""
+    model: ModelSpec
+    """The model to train. Immutable."""
+    data: DataSpec | None = None
+    """The data that clients train on. Required unless each group has its own data or a custom trainer. Immutable."""
+    training: Training = Training()
+    """Local training of a client in one round. Immutable. Default: one epoch of SGD."""
+    strategy: Strategy = Strategy()
+    """Aggregation of updates to the next model. Immutable. Default FedAvg."""
+    round_policy: RoundPolicy = RoundPolicy()
+    """How many clients take part in a round, and how many of them must report (send an update). Immutable except for
+    the deadline. Default: all clients, and all must report."""
+    min_clients: SomeClients | None = None
+    """Minimum number of ready clients; with fewer, the job does not start, or waits. With clientPods PerRound: minimum
+    number of clients that are not lost. Immutable. Default: clientsPerRound."""
+    join_wait_seconds: SecondsOrZero = 60
+    """How long the job waits for further clients before it starts with at least minClients, in seconds after the first
+    client is ready. Not used with clientPods PerRound. Immutable. Default 60."""
+    late_joiners: LateJoiners = LateJoiners.ACCEPT
+    """Accept or Refuse clients that become ready after the start. Refused clients are never selected, and their pods
+    are deleted. Immutable. Default Accept."""
+    startup_deadline_seconds: Seconds = 900
+    """Time limit for starting the job, in seconds. After that, all pods are deleted, and the next attempt follows after
+    1, 2, 4 … at most 30 minutes. If a running job waits this long for missing clients, it deletes the pods of the other
+    clients, and creates them again after the same time. A job whose spec or templates are refused fails after this
+    time, unless it is corrected. May be changed. Default 900."""
+    client_pods: ClientPods = ClientPods.PER_JOB
+    """Lifetime of client pods. With PerJob, they run for the whole job. With PerRound, a pod exists only while its
+    client trains, evaluates or answers the survey, so that other clients can use its GPUs. Immutable. Default
+    PerJob."""
+    client_groups: tuple[ClientGroup, ...] = Field(min_length=1, max_length=MAX_GROUPS)
+    """Groups of similar clients. Groups and their order are immutable."""
+    client_state: ClientState | None = None
+    """Volumes for the state of clients, such as an optimizer. May be changed; existing pods and PersistentVolumeClaims
+    stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`,
+    `training.localBaseline`, or a strategy with memory such as Scaffold."""
+    code: CodeSpec | None = None
+    """Files of your trainer; set by `fedjob submit`. Immutable. Default: trainers are in the images."""
+    object_store: ObjectStore | None = None
+    """Credentials for object stores. Immutable. Default: the pod's credentials, such as its workload identity."""
+    privacy: Privacy | None = None
+    """TLS between pods, secure aggregation and differential privacy. Immutable. Default: none."""
+    aggregator: Aggregator = Aggregator()
+    """The program that stores the model. Immutable except for its template. Default: one, with 1Gi of storage."""
+    evaluation: Evaluation = Evaluation()
+    """Evaluation of models. Immutable except for deadline, GPUs and template. Default: by an evaluator after every
+    round."""
+    objective: Objective | None = None
+    """The metric to optimize. It determines the best model, from which training restarts once if it diverges.
+    Immutable. Default: the newest model counts, and divergence is not detected."""
+    stop: Stop | None = None
+    """Conditions to stop before the last round; require an objective. May be changed. Default: none."""
+    suspend: Bool = False
+    """Delete all pods until this is false again. A round that is not committed is repeated with the same participants;
+    checkpoints stay on the aggregator's volume. May be changed. Default false."""
+    active_deadline_seconds: Seconds | None = None
+    """Time limit of the job, in seconds after the first round was opened and without the time that it is suspended;
+    then it fails. A limit that is set here also ends a job that is not accepted for this long. May be changed. Default:
+    `jobs.activeDeadlineSeconds` of the Helm chart, which sets no limit unless an administrator changes it."""
+    ttl_seconds_after_finished: SecondsOrZero | None = None
+    """Delete the job this many seconds after it has finished. May be changed. Default: `jobs.ttlSecondsAfterFinished`
+    of the Helm chart, which keeps jobs unless an administrator changes it."""
+    managed_by: ControllerName | None = None
+    """Controller of the job, as in a batch Job: the operator ignores jobs of other controllers, such as
+    kueue.x-k8s.io/multikueue. Immutable. Default: fedjob.dev/operator."""
+    serve: Serve = Serve()
+    """Model servers, which start once the job is complete. May be changed. Default: none."""

@@ -1,0 +1,114 @@
+"""The resource `fedjob.dev/v1alpha1 FederatedJob` as typed, frozen data: the source of the CRD and the reference."""
+
+from collections.abc import Mapping
+from typing import Any, Final, Literal, Self
+
+from pydantic import Field
+from typing_extensions import override
+
+from fedjob_operator._api.accepted_spec import spec_in_effect
+from fedjob_operator._api.spec import FederatedJobSpec, _ListedSites
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.types import Counter, Label, ObjectName, Text, Time
+from fedjob_protocol.wire import Answer, Message
+
+GROUP: Final = "fedjob.dev"
+VERSION: Final = "v1alpha1"
+API_VERSION: Final = "fedjob.dev/v1alpha1"
+KIND: Final = "FederatedJob"
+PLURAL: Final = "federatedjobs"
+SHORT_NAME: Final = "fj"
+JOB_LABEL: Final = f"{GROUP}/job"
+JOB_UID_LABEL: Final = f"{GROUP}/job-uid"
+"""Unique id of the job, so that a recreated job does not adopt the pods of its namesake."""
+ROLE_LABEL: Final = f"{GROUP}/role"
+INDEX_LABEL: Final = f"{GROUP}/index"
+TLS_LABEL: Final = f"{GROUP}/tls"
+"""On pods that serve HTTPS."""
+READER_SECRET_ANNOTATION: Final = f"{GROUP}/reader-secret"
+"""On aggregators: name of the Secret with which users of ``fedjob`` read models and rounds."""
+
+
+class ObjectMeta(Answer):
+    """Metadata of the object; fields that are not listed here are ignored."""
+
+    name: Label
+    """Name of the job: a DNS-1035 label of at most 40 characters. Immutable."""
+    namespace: ObjectName = "default"
+    """Namespace of the job. Immutable. Default: default."""
+    uid: Text = ""
+    """Unique id, set by the API server or by `fedjob run`; empty in a manifest."""
+    generation: Counter = 1
+    """Version of the spec; set by the API server."""
+    resource_version: Text = ""
+    """Version of the whole object; set by the API server."""
+    labels: Mapping[str, str] = Field(default={})
+    """Labels."""
+    annotations: Mapping[str, str] = Field(default={})
+    """Annotations."""
+    creation_timestamp: Time | None = None
+    """Time of creation; set by the API server or by `fedjob run`."""
+    deletion_timestamp: Time | None = None
+    """Time at which the deletion was requested; set by the API server."""
+
+
+class FederatedJob(Message):
+    """A federated training job: an aggregator, its clients, and the rounds they train together."""
+
+    api_version: Literal["fedjob.dev/v1alpha1"] = API_VERSION
+    """fedjob.dev/v1alpha1."""
+    kind: Literal["FederatedJob"] = KIND
+    """FederatedJob."""
+    metadata: ObjectMeta
+    """Name, namespace, labels and what the API server adds."""
+    spec: FederatedJobSpec
+    """Desired state of the job."""
+    status: FederatedJobStatus = FederatedJobStatus()
+    """Observed state of the job, written by the operator."""
+    _ignored_edits: tuple[str, ...] = ()
+
+    @override
+    def model_post_init(self, _context: Any, /) -> None:
+        """Show the sites in the status as the members of a federation's group, unless the spec lists them itself."""
+        for index, group in enumerate(groups := self.spec.client_groups):
+            if (external := group.external) is None or external.federation is None:
+                continue
+            sites = self.status.federation.names if self.status.federation else ()
+            if external.members != sites and (not external.members or isinstance(external.members, _ListedSites)):
+                external = external.model_copy(update={"members": _ListedSites(sites)})
+                listed = (*groups[:index], group.model_copy(update={"external": external}), *groups[index + 1 :])
+                vars(self)["spec"] = self.spec.model_copy(update={"client_groups": listed})
+
+    @override
+    def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
+        """Return a copy, whose members follow its own status."""
+        copy = super().model_copy(update=update, deep=deep)
+        copy.model_post_init(None)
+        return copy
+
+    @property
+    def training_uid(self) -> str:
+        """Unique id by which programs and stored rounds know the job: that of the first job on its volume."""
+        return self.status.volume.job_uid if self.status.volume else self.metadata.uid
+
+    @property
+    def ignored_edits(self) -> tuple[str, ...]:
+        """Paths of the fields that were edited in the parsed document, but keep their accepted values in `spec`."""
+        return self._ignored_edits
+
+    @classmethod
+    def from_document(cls, document: Mapping[str, Any]) -> Self:
+        """Parse an object of a manifest or the API server, with camelCase names only.
+
+        If the status records an accepted spec, the job gets that one, with only the allowed edits. So no reader sees a
+        spec that did not run.
+
+        Raises:
+            pydantic.ValidationError: A field is unknown, missing, of a wrong type or out of bounds.
+        """
+        job = cls.model_validate(document, by_alias=True, by_name=False)
+        if job.status.accepted_spec is None:
+            return job
+        spec, ignored_edits = spec_in_effect(job.status.accepted_spec, job.spec, job.status.phase)
+        job._ignored_edits = ignored_edits  # noqa: SLF001 - of this class
+        return job.model_copy(update={"spec": spec})

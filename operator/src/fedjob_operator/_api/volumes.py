@@ -1,0 +1,124 @@
+"""The annotations that connect a job and its claims. Unlike unique ids and the status, they survive a backup."""
+
+import json
+import re
+from typing import Final
+
+from pydantic import Field
+
+from fedjob_operator._api.resolve import client_privacy, sites_of
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import ColumnsStatus, KeptVolume, LayoutEntry
+from fedjob_operator._api.types import Document, Index, Label, as_object
+from fedjob_operator._api.v1alpha1 import GROUP, JOB_LABEL, JOB_UID_LABEL, FederatedJob
+from fedjob_operator._validation.rules import immutable_changes
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._privacy.secure_api import digest_of
+from fedjob_protocol.wire import Answer, is_absent
+
+CLAIM_ANNOTATION: Final = f"{GROUP}/volume"
+"""On a job with rounds: ``JOB/CLAIM``. A copy under another name ignores it. Users may set it to `START_ANEW`."""
+START_ANEW: Final = "new"
+RECORD_ANNOTATION: Final = f"{GROUP}/record"
+"""On a claim with rounds: its `VolumeRecord`."""
+HOLDER_ANNOTATION: Final = f"{GROUP}/holder"
+"""On a claim: ``NAME/UID`` of the one job that may use it."""
+VOUCHED_ANNOTATION: Final = f"{GROUP}/same-spec"
+"""On a claim without a recorded spec: the name of a job that has this spec, by the user's word."""
+MAX_RECORD_BYTES: Final = 200_000
+"""All annotations of an object have 256 KiB."""
+
+
+class VolumeRecord(Answer):
+    """All that a job needs to continue a volume, besides its content."""
+
+    volume: KeptVolume
+    namespace: str
+    claim_uid: str = ""
+    """A restored claim has another one."""
+    spec: FederatedJobSpec | None = None
+    layout: tuple[LayoutEntry, ...] = ()
+    columns: ColumnsStatus | None = None
+    late_indices: tuple[Index, ...] = ()
+    privacy_digest: str | None = None
+    """Of ``spec.privacy``, if the spec has it and is too large to be recorded."""
+    sites: tuple[Label, ...] | None = Field(
+        default_factory=lambda given: (sites_of(given["spec"]) or None) if given.get("spec") else None,
+        exclude_if=is_absent,
+    )
+    """Of a federation, which may have others by now."""
+
+    def text(self) -> str:
+        """Return the annotation; without the spec, if that makes it too large."""
+        whole = self.model_dump_json(by_alias=True, exclude_none=True)
+        if len(whole.encode()) <= MAX_RECORD_BYTES or self.spec is None:
+            return whole
+        short = self.model_copy(update={"spec": None, "privacy_digest": _privacy_digest(self.spec)})
+        return short.model_dump_json(by_alias=True, exclude_none=True)
+
+
+def _privacy_digest(spec: FederatedJobSpec) -> str | None:
+    return digest_of("privacy", spec.privacy) if spec.privacy else None
+
+
+def annotation(document: Document, name: str) -> str:
+    """Return an annotation of an object, or the empty text."""
+    return str(as_object(document["metadata"].get("annotations")).get(name, ""))
+
+
+def record_of(claim: Document) -> VolumeRecord | None:
+    """Return the record of an aggregator's claim; ``None`` for other claims.
+
+    A claim of release 0.1.0 has only its name and labels.
+
+    Raises:
+        ValueError: The record cannot be read.
+    """
+    if text := annotation(claim, RECORD_ANNOTATION):
+        return VolumeRecord.model_validate(json.loads(text))
+    metadata, labels = claim["metadata"], as_object(claim["metadata"].get("labels"))
+    has_rounds = re.search(r"-aggregator-[0-6]$", metadata["name"]) or annotation(claim, VOUCHED_ANNOTATION)
+    if not has_rounds or not {JOB_LABEL, JOB_UID_LABEL} <= labels.keys():
+        return None
+    volume = KeptVolume(claims=(metadata["name"],), job=labels[JOB_LABEL], job_uid=labels[JOB_UID_LABEL])
+    return VolumeRecord(volume=volume, namespace=metadata["namespace"])
+
+
+def holder_of(claim: Document) -> tuple[str, str]:
+    """Return name and unique id of the job that used a claim last."""
+    name, _, uid = annotation(claim, HOLDER_ANNOTATION).partition("/")
+    labels = as_object(claim["metadata"].get("labels"))
+    return (name, uid) if uid else (labels.get(JOB_LABEL, ""), labels.get(JOB_UID_LABEL, ""))
+
+
+def recorded_spec(spec: FederatedJobSpec) -> FederatedJobSpec:
+    """Return a spec without the templates of clients, which may be large or hold secrets."""
+    groups = tuple(group.model_copy(update={"template": None}) for group in spec.client_groups)
+    return spec.model_copy(
+        update={"client_groups": groups, "evaluation": spec.evaluation.model_copy(update={"template": None})}
+    )
+
+
+def mismatch(job: FederatedJob, claim: Document, record: VolumeRecord) -> str | None:
+    """Return why a job must not continue a claim. It may differ as a suspended job may, and in its storage."""
+    name, spec, old = claim["metadata"]["name"], job.spec, record.spec
+    if record.namespace != job.metadata.namespace:
+        return f"claim {name} is from namespace {record.namespace}; restore it there"
+    is_reader, recorded = spec.aggregator.storage.read_only, _privacy_digest(old) if old else record.privacy_digest
+    # No one's word is enough for this. A reader may claim less protection for the models than they had, but no other.
+    if recorded != _privacy_digest(spec) and (client_privacy(spec) if is_reader else old is None):
+        found = "another spec.privacy" if recorded else "no spec.privacy"
+        return f"claim {name} is from a job with {found}; use the same, or start from its model with model.initFrom"
+    if is_reader:
+        return None
+    if old is None:
+        if annotation(claim, VOUCHED_ANNOTATION) == job.metadata.name:
+            return None
+        command = f"kubectl annotate pvc {name} -n {record.namespace} {VOUCHED_ANNOTATION}={job.metadata.name}"
+        return f"claim {name} does not record its spec; if this job has the same one, run `{command}`"
+    free: dict[str, object] = {"suspend": True, "managed_by": spec.managed_by, "object_store": spec.object_store}
+    free["aggregator"] = old.aggregator.model_copy(update={"storage": spec.aggregator.storage})
+    if old.code and spec.code and old.code.digest == spec.code.digest:
+        free["code"] = spec.code
+    problems = immutable_changes(old.model_copy(update=free), spec, layout=record.layout)
+    return f"claim {name} is from a job with another spec: {shortened(problems, 3, '; ')}" if problems else None

@@ -1,0 +1,188 @@
+"""Access to the pods of a job: Secrets with their credentials, and NetworkPolicies."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from fedjob_operator._api.resolve import federation_of, has_tls, is_secure
+from fedjob_operator._api.settings import NetworkSettings
+from fedjob_operator._api.status import Origin
+from fedjob_operator._api.types import Document
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.key_ids import has_ed25519
+from fedjob_operator._build.peers import DNS_PORTS, NODE_DNS, egress_rules, hub_labels  # noqa: F401 - released
+from fedjob_operator._build.names import (
+    SERVER_ROLE,
+    TOKEN_KEY,
+    owned,
+    secret_name,
+    selecting_labels,
+    service_host,
+    unique_name,
+)
+from fedjob_operator._core.state.clients import client_indices, hosted_clients, pod_index
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._privacy.credentials import (
+    AGGREGATOR_KEY_VARIABLE,
+    IDENTITY_VARIABLE,
+    READER,
+    SHOWN_VARIABLE,
+    TLS_AUTHORITY_VARIABLE,
+    TLS_POD_VARIABLE,
+    TOKEN_VARIABLE,
+    aggregator_key,
+    credential,
+    identity_secret,
+    pod_environment,
+)
+from fedjob_protocol._privacy.certificates import Authority
+
+CLIENTS_PER_SECRET: Final = 1000
+"""A Secret holds at most 1 MiB."""
+AUTHORITY_KEY: Final = "ca.crt"
+"""Key with the certificate of the job's authority, under the name that gateways expect."""
+READER_SECRET: Final = READER
+"""Purpose of the Secret for users of ``fedjob``, which only allows reading models and the round log."""
+REGISTRATION_SECRET: Final = "registration"  # noqa: S105 - the name's end
+"""Purpose of the Secret with which clients outside the cluster register, unless the job names one."""
+
+
+def pod_secret(job: FederatedJob, job_key: str, role: str, index: int) -> Document:
+    """Return the Secret with the credentials of a pod, and of others under other keys, all derived from `job_key`."""
+    part = _part(role, index)
+    clients = client_indices(job.status.layout)[part * CLIENTS_PER_SECRET : (part + 1) * CLIENTS_PER_SECRET]
+    pods = [(PodRole.CLIENT.value, index) for index in clients if pod_index(job, index) == index]
+    if part == 0:
+        pods += [(PodRole.AGGREGATOR.value, index) for index in range(job.spec.aggregator.replicas)]
+        pods += [(PodRole.EVALUATOR.value, 0), (SERVER_ROLE, 0)]
+    data = {
+        _key(variable, role, index): value
+        for role, index in pods
+        for variable, value in pod_environment(job_key, role, index, _hosted(job, role, index)).items()
+    }
+    parties = [index for role, index in pods if role == PodRole.CLIENT] if is_secure(job.spec) else []
+    data |= {_key(IDENTITY_VARIABLE, PodRole.CLIENT, index): identity_secret(job_key, index) for index in parties}
+    if has_tls(job.spec):
+        data |= _certificates(job, _authority(job, job_key), pods)
+    return _secret(job, pod_secret_name(job, role, index), data)
+
+
+def _authority(job: FederatedJob, job_key: str) -> Authority:
+    return Authority(job_key, is_ed25519=has_ed25519(job))
+
+
+def _certificates(job: FederatedJob, authority: Authority, pods: list[tuple[str, int]]) -> dict[str, str]:
+    """Return the entries for TLS. Model servers only call, so they have no key."""
+    hosts: dict[str, list[str]] = {PodRole.AGGREGATOR: [service_host(job)]}
+    issued = {
+        _key(TLS_POD_VARIABLE, role, index): authority.issue(role, index, hosts.get(role, ()))
+        for role, index in pods
+        if role != SERVER_ROLE
+    }
+    return {AUTHORITY_KEY: authority.certificate(), **issued}
+
+
+def token_secret(job: FederatedJob, job_key: str, purpose: str) -> Document:
+    """Return a Secret with one credential, `READER_SECRET` or `REGISTRATION_SECRET`, and the job's authority."""
+    data = {TOKEN_KEY: credential(aggregator_key(job_key), purpose)}
+    data |= {AUTHORITY_KEY: _authority(job, job_key).certificate()} if has_tls(job.spec) else {}
+    return _secret(job, secret_name(job, purpose), data)
+
+
+def pod_secret_name(job: FederatedJob, role: str, index: int) -> str:
+    """Return the name of the Secret with the credentials of a pod."""
+    return secret_name(job, f"pods-{_part(role, index)}")
+
+
+def credential_variables(job: FederatedJob, role: str, index: int) -> list[Document]:
+    """Return the environment variables with the credentials of a pod."""
+    name = pod_secret_name(job, role, index)
+    variables = [TOKEN_VARIABLE, AGGREGATOR_KEY_VARIABLE if role == PodRole.AGGREGATOR else SHOWN_VARIABLE]
+    variables += [IDENTITY_VARIABLE] if role == PodRole.CLIENT and is_secure(job.spec) else []
+    variables += [TLS_POD_VARIABLE] if role != SERVER_ROLE and has_tls(job.spec) else []
+    own = [secret_variable(variable, name, _key(variable, role, index)) for variable in variables]
+    return own + ([secret_variable(TLS_AUTHORITY_VARIABLE, name, AUTHORITY_KEY)] if has_tls(job.spec) else [])
+
+
+def secret_variable(variable: str, secret: str, key: str) -> Document:
+    """Return an environment variable with a value from a Secret."""
+    return {"name": variable, "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}}
+
+
+def _hosted(job: FederatedJob, role: str, index: int) -> range | None:
+    """Return the clients of a host. The layout may have groups that an invalid edit has removed from the spec."""
+    try:
+        return hosted_clients(job, role, index)
+    except LookupError:
+        return None
+
+
+def _part(role: str, index: int) -> int:
+    return index // CLIENTS_PER_SECRET if role == PodRole.CLIENT else 0
+
+
+def _key(variable: str, role: str, index: int) -> str:
+    return f"{role}-{index}_{variable}"
+
+
+def _secret(job: FederatedJob, name: str, data: dict[str, str]) -> Document:
+    return owned(job, "v1", "Secret", name, type="Opaque", immutable=True, stringData=data)
+
+
+# NetworkPolicies. Those for the same pods add up.
+
+
+def network_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
+    """Return the policy that admits the job's own pods and the operator, and monitoring for metrics."""
+    own = pod_selector(job.metadata.uid)
+    ingress: list[Document] = [
+        http_rule(own, dict(settings.operator)),
+        {"ports": [{"port": "metrics", "protocol": "TCP"}], "from": [dict(settings.monitoring)]},
+    ]
+    policy = ingress_policy(job, "pods", own, ingress)
+    if settings.egress is not None:
+        policy["spec"] |= {"policyTypes": ["Ingress", "Egress"], "egress": _egress(job, settings.egress)}
+    return policy
+
+
+def registration_policy(job: FederatedJob) -> Document:
+    """Return the policy that lets members, or only their hub, reach the aggregator, which checks their tokens."""
+    federation = federation_of(job.spec)
+    rule = http_rule({"podSelector": {"matchLabels": hub_labels(federation)}}) if federation else http_rule()
+    return ingress_policy(job, "pods-registration", pod_selector(job.metadata.uid, PodRole.AGGREGATOR), [rule])
+
+
+def origin_policy(job: FederatedJob, origin: Origin) -> Document:
+    """Return the policy that lets the job fetch its initial model from the aggregator of another one.
+
+    Its clients do this, or its aggregator if all clients are members.
+    """
+    has_pods = any(group.external is None for group in job.spec.client_groups)
+    readers = pod_selector(job.metadata.uid, PodRole.CLIENT if has_pods else PodRole.AGGREGATOR)
+    return ingress_policy(job, "origin", pod_selector(origin.uid, PodRole.AGGREGATOR), [http_rule(readers)])
+
+
+def server_policy(job: FederatedJob) -> Document:
+    """Return the policy that lets all pods of the namespace reach the job's model servers."""
+    return ingress_policy(job, "serve", pod_selector(job.metadata.uid, SERVER_ROLE), [http_rule({"podSelector": {}})])
+
+
+def ingress_policy(job: FederatedJob, suffix: str, pods: Document, ingress: list[Document]) -> Document:
+    """Return a policy with rules for incoming connections to the selected pods."""
+    spec = {**pods, "policyTypes": ["Ingress"], "ingress": ingress}
+    return owned(job, "networking.k8s.io/v1", "NetworkPolicy", unique_name(job, suffix), spec=spec)
+
+
+def pod_selector(uid: str, role: str | None = None) -> Document:
+    """Return the selector of a job's pods."""
+    return {"podSelector": {"matchLabels": selecting_labels(uid, role)}}
+
+
+def http_rule(*peers: Document) -> Document:
+    """Return the rule that admits peers, or everyone, to the HTTP port."""
+    return {"ports": [{"port": "http", "protocol": "TCP"}], **({"from": list(peers)} if peers else {})}
+
+
+def _egress(job: FederatedJob, peers: tuple[Mapping[str, Any], ...]) -> list[Document]:
+    """Return rules for DNS, the aggregators of the job and of the one that it begins with, and the given peers."""
+    jobs = [job.metadata.uid, *([job.status.origin.uid] if job.status.origin else [])]
+    return egress_rules([pod_selector(uid, PodRole.AGGREGATOR) for uid in jobs], peers)

@@ -1,0 +1,68 @@
+"""The volume claims of a job."""
+
+from typing import Final
+
+from fedjob_operator._api.quantities import bytes_of
+from fedjob_operator._api.spec import ClientState
+from fedjob_operator._api.types import Document, WhenDeleted, as_object
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.merging import merged
+from fedjob_operator._build.names import (
+    claim_name,
+    client_claim_name,
+    owned,
+)
+from fedjob_operator._core.state.client_state import STATE_VOLUME as STATE_VOLUME  # noqa: PLC0414 - a released name
+from fedjob_operator._core.state.client_state import has_state_claims
+from fedjob_operator._core.state.clients import client_group
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+
+STATE_CLAIM: Final[Document] = {
+    "metadata": {"name": STATE_VOLUME},
+    "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+}
+"""The state folder of a client, which must outlive its pods."""
+
+
+def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = False) -> Document | None:
+    """Return the claim of an aggregator's volume; ``None`` if the job names an existing one.
+
+    With ``retentionPolicy: Retain`` the job owns the claim until round 1 is opened, so that a model outlives the job
+    and an empty volume does not.
+    """
+    storage = job.spec.aggregator.storage
+    if storage.claim_name is not None:
+        return None
+    spec: Document = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": storage.size}}}
+    if storage.storage_class_name is not None:
+        spec["storageClassName"] = storage.storage_class_name
+    claim = owned(job, "v1", "PersistentVolumeClaim", claim_name(job, index), spec=spec)
+    if storage.retention_policy.when_deleted is WhenDeleted.RETAIN and has_rounds:
+        del claim["metadata"]["ownerReferences"]
+    return claim
+
+
+def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
+    """Return the claims of a client, which are deleted with the job, by the name of the volume in pod templates.
+
+    They are defined by the ``volumeClaimTemplates`` of its group, which may replace the one for the state folder. The
+    ledger of differential privacy for records always needs that one.
+    """
+    has_state = has_state_claims(job) or differential(job.spec.privacy, PrivacyUnit.RECORD)
+    claims, own = {}, [_state_template(job)] if has_state else []
+    for position, template in enumerate([*own, *client_group(job, index).volume_claim_templates], -len(own)):
+        metadata = as_object(template.get("metadata"))
+        volume = str(metadata.get("name") or f"volume-{position}")
+        extra = {key: as_object(metadata.get(key)) for key in ("labels", "annotations") if metadata.get(key)}
+        name = client_claim_name(job, volume, index)
+        claim = owned(job, "v1", "PersistentVolumeClaim", name, spec=dict(as_object(template.get("spec"))))
+        claims[volume] = merged({"metadata": extra}, claim)
+    return claims
+
+
+def _state_template(job: FederatedJob) -> Document:
+    state, storage = job.spec.client_state or ClientState(), job.spec.aggregator.storage
+    size, kind = state.size, state.storage_class_name or storage.storage_class_name
+    if job.spec.client_state is None and job.status.keeps_sealed_updates:  # an update grows with the model
+        size = max(size, storage.size, key=lambda each: bytes_of(each) or 0)
+    return merged(STATE_CLAIM, {"spec": {"resources": {"requests": {"storage": size}}, "storageClassName": kind}})

@@ -1,0 +1,45 @@
+"""The parts of a pod that bring it the job's code."""
+
+from typing import Final
+
+from fedjob_operator._api.resolve import runs_own_code
+from fedjob_operator._api.spec import CodeSpec
+from fedjob_operator._api.types import Document
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import client_group
+from fedjob_protocol._registry.references import ALGORITHM_VARIABLE, PATH_VARIABLE, module_of
+from fedjob_protocol._user_code.settings import ARCHIVE_KEY, ARCHIVE_VARIABLE, DIGEST_VARIABLE
+
+CODE_FOLDER: Final = "/fedjob-code"
+"""Mount path of the ConfigMap."""
+VOLUME: Final = "fedjob-code"
+
+
+def code_of(job: FederatedJob, index: int) -> CodeSpec | None:
+    """Return the code of a client, if it gets any. Evaluator and servers have that of client 0."""
+    code, group = job.spec.code, client_group(job, index)
+    return code if code and runs_own_code(job.spec, group) and (not code.groups or group.name in code.groups) else None
+
+
+def algorithm_variables(job: FederatedJob, path: str = "") -> dict[str, str]:
+    """Return the environment that lets an aggregator import the job's ``module:Class``, from ``path`` if given."""
+    name = job.spec.strategy.name
+    return {ALGORITHM_VARIABLE: name, **({PATH_VARIABLE: path} if path else {})} if module_of(name) else {}
+
+
+def aggregator_code(job: FederatedJob) -> CodeSpec | None:
+    """Return the code of the aggregators, if they get any."""
+    code = job.spec.code
+    return code if code and not code.fallback and module_of(job.spec.strategy.name) else None
+
+
+def code_volumes(code: CodeSpec | None, container: Document) -> list[Document]:
+    """Return the volume with the code, and mount it into a container."""
+    if code is None:
+        return []
+    container["env"] += [
+        {"name": ARCHIVE_VARIABLE, "value": f"{CODE_FOLDER}/{ARCHIVE_KEY}"},
+        {"name": DIGEST_VARIABLE, "value": code.digest},
+    ]
+    container["volumeMounts"].append({"name": VOLUME, "mountPath": CODE_FOLDER, "readOnly": True})
+    return [{"name": VOLUME, "configMap": {"name": code.config_map}}]

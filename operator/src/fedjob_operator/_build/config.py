@@ -1,0 +1,154 @@
+"""The configuration that client programs and the aggregator are started with."""
+
+from fedjob_operator._api.resolve import (
+    built_in_parameter,
+    client_privacy,
+    is_secure,
+    is_surveyed,
+    runs_own_code,
+    strategy_settings,
+)
+from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.names import SERVER_ROLE
+from fedjob_operator._core.diagnostics.local_baseline import goal_of
+from fedjob_operator._core.state.clients import client_group, client_indices, client_name, hosted_clients, needs_evaluator
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._core.steps.rounds import training_config
+from fedjob_protocol._records.local_baseline import BaselineConfig
+from fedjob_protocol.config import (
+    NEW_LEDGER_VARIABLE,
+    ClientConfig,
+    DataConfig,
+    DataOverride,
+    DataSpec,
+    ModelConfig,
+    Partition,
+    PartitionConfig,
+    Role,
+)
+from fedjob_protocol._messages.group_data import effective_data, united_parameters
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._tables.summary import TABLE
+from fedjob_protocol.training import TrainingConfig
+
+
+def client_config(
+    job: FederatedJob,
+    *,
+    role: PodRole,
+    index: int,
+    trainer_path: str | None = None,
+    model_file: str | None = None,
+    model_digest: str | None = None,
+    as_host: bool = False,
+) -> ClientConfig:
+    """Return the configuration of a client or the evaluator.
+
+    Args:
+        job: An accepted job.
+        role: Client or evaluator.
+        index: Index of the client; 0 for the evaluator.
+        trainer_path: Folder that a custom trainer or algorithm is imported from.
+        model_file: Checkpoint of the initial model, or of the model that is served.
+        model_digest: Digest of that checkpoint, if known.
+        as_host: Configure the pod with this index, which with ``clientsPerPod`` holds further clients.
+
+    Raises:
+        pydantic.ValidationError: The spec has values that no client accepts.
+    """
+    is_evaluator, group, spec = role is PodRole.EVALUATOR, client_group(job, index), job.spec
+    data = effective_data(spec.data, spec.evaluation.data if is_evaluator else group.data)
+    if is_surveyed(spec, group):
+        data = _table_data(spec, data, spec.evaluation.data if is_evaluator else group.data)
+    partition = None if is_evaluator or data.partition is None else _partition(job, data.partition, group, index)
+    return ClientConfig(
+        job_uid=job.training_uid,
+        job_name=job.metadata.name,
+        role=Role.EVALUATOR if is_evaluator else Role.TRAINER,
+        index=index,
+        name=role.value if is_evaluator else client_name(job, index),
+        group=role.value if is_evaluator else group.name,
+        seed=spec.seed,
+        model=ModelConfig(name=spec.model.name, parameters=spec.model.parameters, exclude=spec.model.exclude),
+        data=DataConfig(**{**dict(data), "partition": partition}),
+        trainer=group.trainer,
+        trainer_path=trainer_path if runs_own_code(spec, group) else None,
+        device=group.device,
+        model_file=model_file,
+        model_digest=model_digest,
+        max_model_bytes=spec.model.max_bytes,
+        epochs=spec.training.epochs if group.external else None,
+        local_steps=spec.training.local_steps if group.external else None,
+        **ClientConfig.naming(strategy_settings(spec)),
+        privacy=None if is_evaluator else client_privacy(spec),
+        baseline=None if is_evaluator else _baseline(spec),
+        training=None if is_evaluator else _doubtful_training(job, has_own_trainer=group.trainer is not None),
+        hosts=len(hosted) if as_host and (hosted := hosted_clients(job, role, index)) else None,
+    )
+
+
+def server_config(job: FederatedJob, *, digest: str, model_url: str | None = None, **local: str | None) -> ClientConfig:
+    """Return the configuration of a job's model server, which only answers ``/predict``.
+
+    In a job without an evaluator, it uses the held-out examples of the first client.
+
+    Args:
+        job: The job.
+        digest: Digest of the model.
+        model_url: Where the server fetches it.
+        **local: Instead of a URL: ``model_file``, and ``trainer_path`` as for `client_config`.
+    """
+    config = client_config(job, role=PodRole.EVALUATOR, index=0, model_digest=digest, as_host=False, **local)
+    data = config.data if needs_evaluator(job) else client_config(job, role=PodRole.CLIENT, index=0).data
+    if data.name == TABLE and data.parameters.get("recode"):  # one site's units are not those of new rows
+        rules = job.spec.data.parameters.get("recode", {}) if job.spec.data else {}
+        data = data.model_copy(update={"parameters": {"recodeInputs": rules, **data.parameters}})
+    update = {"role": Role.SERVER, "name": SERVER_ROLE, "group": SERVER_ROLE, "data": data, "model_url": model_url}
+    columns = job.status.columns.model if job.status.columns else None
+    names = job.status.survey.class_names if job.status.survey else None
+    return config.model_copy(update={**update, "columns": columns, "class_names": names})
+
+
+def _doubtful_training(job: FederatedJob, *, has_own_trainer: bool) -> TrainingConfig | None:
+    """Return the settings of the training, if only the client can tell whether its trainer follows them."""
+    training = job.spec.training
+    if not (training.vectorize or (training.local_steps and has_own_trainer)):
+        return None
+    constant = {"seed": 0, "learning_rate": training.learning_rate}
+    return training_config(job, round_number=1, index=0).model_copy(update=constant)
+
+
+def _baseline(spec: FederatedJobSpec) -> BaselineConfig | None:
+    if not spec.training.local_baseline:
+        return None
+    ridge = built_in_parameter(spec.strategy, "ridge", 0.0)
+    goal = goal_of(spec) if is_secure(spec) else None
+    return BaselineConfig(has_origin=spec.model.init_from is not None, ridge=ridge, goal=goal)
+
+
+def _table_data(spec: FederatedJobSpec, data: DataSpec, override: DataOverride | None) -> DataSpec:
+    """Add the job's parameters to those of a site. All rows of a file that only the evaluator has are held out."""
+    if override is None:
+        return data
+    parameters = united_parameters(spec.data, override)
+    if data.path and all(effective_data(spec.data, group.data).path != data.path for group in spec.client_groups):
+        parameters["testPath"] = (override.parameters or {}).get("testPath", data.path)
+    return data.model_copy(update={"parameters": parameters})
+
+
+def _partition(job: FederatedJob, partition: Partition, group: ClientGroup, index: int) -> PartitionConfig:
+    """Return a client's part: of the job's data among all clients, of a group's own data within the group."""
+    count = len(client_indices(job.status.layout))
+    if group.data is not None and group.data.name is not None:
+        entry = next(entry for entry in job.status.layout if entry.group == group.name)
+        index, count = index - entry.first, entry.count
+    return PartitionConfig(**partition.model_dump(exclude_none=True), index=index, count=count, seed=job.spec.seed)
+
+
+def ledger_variables(job: FederatedJob, *, is_first_pod: bool = False) -> dict[str, str]:
+    """Return the permission to create a ledger, for a client that cannot have trained. Others must find theirs."""
+    current = job.status.current_round
+    has_trained = job.status.rounds.committed > 0 or (current is not None and current.number > 0)
+    is_new = differential(job.spec.privacy, PrivacyUnit.RECORD) and (is_first_pod or not has_trained)
+    return {NEW_LEDGER_VARIABLE: "1"} if is_new else {}

@@ -1,0 +1,66 @@
+"""Keep replicas apart, and limit how many of them a drain may evict."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from fedjob_operator._api.types import ConditionType, Document, as_object, entries
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.names import SERVER_ROLE, owned, selecting_labels, unique_name
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.scheduling.leadership import needed_replicas
+from fedjob_operator._core.state.observed import PodRole
+
+_WEIGHTS: Final = {"kubernetes.io/hostname": 100, "topology.kubernetes.io/zone": 50}
+
+
+def spreading(job: FederatedJob, role: str, *templates: Mapping[str, Any] | None) -> Document:
+    """Return the fields of a pod's spec that prefer other nodes and zones; none if a template spreads the pods.
+
+    These are no `topologySpreadConstraints`, since the scheduler would ignore both on nodes without a zone.
+    """
+    specs = [as_object(as_object(template).get("spec")) for template in templates]
+    if any(
+        "topologySpreadConstraints" in spec or "podAntiAffinity" in as_object(spec.get("affinity")) for spec in specs
+    ):
+        return {}
+    selector = {"matchLabels": selecting_labels(job.metadata.uid, role)}
+    preferred = [
+        {"weight": weight, "podAffinityTerm": {"labelSelector": selector, "topologyKey": key}}
+        for key, weight in _WEIGHTS.items()
+    ]
+    return {"affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}}}
+
+
+def disruption_budgets(job: FederatedJob) -> dict[str, Document]:
+    """Return the PodDisruptionBudgets that a job has now, by role. Each allows an eviction while all pods are ready."""
+    status, needed, limits = job.status, needed_replicas(job.spec), dict[str, Document]()
+    # A finished job runs at most one aggregator, which a budget would never let go.
+    is_training = bool(status.layout) and not is_finished(status) and not status.holds(ConditionType.SUSPENDED)
+    if is_training and needed < job.spec.aggregator.replicas:
+        # A share, or `maxUnavailable`, needs an owner with the subresource `scale`.
+        limits[PodRole.AGGREGATOR.value] = {"minAvailable": needed}
+    if status.serving and status.serving.replicas > 1:
+        limits[SERVER_ROLE] = {"maxUnavailable": 1}
+    return {role: _budget(job, role, limit) for role, limit in limits.items()}
+
+
+def _budget(job: FederatedJob, role: str, limit: Document) -> Document:
+    selector = {"matchLabels": selecting_labels(job.metadata.uid, role)}
+    # A pod that is not ready helps no one, and must not hold its node.
+    spec = {**limit, "selector": selector, "unhealthyPodEvictionPolicy": "AlwaysAllow"}
+    return owned(job, "policy/v1", "PodDisruptionBudget", unique_name(job, role), spec=spec)
+
+
+def covers(budget: Document, labels: Mapping[str, str]) -> bool:
+    """Return whether a PodDisruptionBudget selects a pod with these labels."""
+    selector = as_object(budget.get("spec")).get("selector")
+    if not isinstance(selector, dict):
+        return False
+    has_labels = as_object(selector.get("matchLabels")).items() <= labels.items()
+    return has_labels and all(_holds(rule, labels) for rule in entries(selector.get("matchExpressions")))
+
+
+def _holds(rule: Document, labels: Mapping[str, str]) -> bool:
+    value, operator = labels.get(str(rule.get("key"))), rule.get("operator")
+    is_found = value in (rule.get("values") or ()) if operator in ("In", "NotIn") else value is not None
+    return is_found == (operator in ("In", "Exists"))

@@ -1,0 +1,203 @@
+"""The objects of a Federation: the pod of its hub, and the claim, Secret, Service and NetworkPolicy of that pod."""
+
+import hashlib
+import json
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from fedjob_operator._api.federation_resource import Federation, HubStatus
+from fedjob_operator._api.settings import JobSettings, NetworkSettings
+from fedjob_operator._api.types import Document, as_object
+from fedjob_operator._api.v1alpha1 import GROUP, ROLE_LABEL
+from fedjob_operator._build.peers import HUB_ROLE, egress_rules, hub_labels
+from fedjob_operator._build.pod_parts import annotations_of, http_probe, pod_spec, program_container, templated
+from fedjob_operator._build.access import secret_variable
+from fedjob_operator._build.merging import merged
+from fedjob_operator._build.names import (
+    AGGREGATOR_CONTAINER,
+    COMPONENT_LABEL,
+    MANAGED_BY_LABEL,
+    MANAGER,
+    NAME_LABEL,
+    TOKEN_KEY,
+    UID_CHARACTERS,
+)
+from fedjob_operator._build.pod_security import check_allowed
+from fedjob_operator._build.pods import DATA_FOLDER
+from fedjob_protocol._federation.routes import ADMIN_PORT, PUBLIC_PORT
+from fedjob_protocol.config import LOG_FIELDS_VARIABLE, LOG_FORMAT_VARIABLE
+from fedjob_protocol._privacy.credentials import AGGREGATOR, TLS_AUTHORITY_VARIABLE, TLS_POD_VARIABLE, TOKEN_VARIABLE, credential
+from fedjob_protocol._privacy.certificates import Authority
+from fedjob_protocol._codes.routes import HEALTH_PATH
+
+REVISION_ANNOTATION: Final = f"{GROUP}/revision"
+"""Digest of an object as the operator has built it. The object itself cannot be compared: the cluster adds to it."""
+OWN_ANNOTATIONS: Final = f"{GROUP}/annotations"
+"""On the Service: the names of the annotations from the spec, so that those of others survive a change."""
+TLS_FOLDER: Final = "/tls"
+_SECRET_KEYS: Final = {TOKEN_VARIABLE: TOKEN_KEY, TLS_AUTHORITY_VARIABLE: "authority", TLS_POD_VARIABLE: "pod"}
+
+
+def hub_name(federation: str) -> str:
+    """Return the name of a hub's pod, Service, NetworkPolicy and claim."""
+    return f"{federation}-{HUB_ROLE}"
+
+
+def admin_token(key: str) -> str:
+    """Return the credential of the coordinator's port, from the key of the Federation."""
+    return credential(key, HUB_ROLE)
+
+
+def revision_of(document: Document) -> str | None:
+    """Return the value of `REVISION_ANNOTATION`."""
+    return as_object(document["metadata"].get("annotations")).get(REVISION_ANNOTATION)
+
+
+def updated(found: Document, wanted: Document) -> Document:
+    """Return a Service or policy with the wanted spec. The API server keeps addresses and ports that it has chosen."""
+    annotations = as_object(found["metadata"].get("annotations"))
+    earlier = annotations.get(OWN_ANNOTATIONS, "").split()
+    kept = {name: value for name, value in annotations.items() if name not in earlier}
+    own = wanted["metadata"]
+    metadata = {**found["metadata"], "annotations": kept | own["annotations"]}
+    spec = {**found["spec"], **wanted["spec"]} if wanted["kind"] == "Service" else wanted["spec"]
+    return {**found, "metadata": metadata, "spec": spec}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HubObjects:
+    """Builds the objects of one Federation."""
+
+    federation: Federation
+    settings: JobSettings
+    key: str = field(repr=False)
+    """Derived from the operator's key and the Federation's unique id, like that of a job."""
+    key_id: str
+
+    @property
+    def names(self) -> HubStatus:
+        """Their names. That of the Secret is unique, for the reason that `secret_name` gives."""
+        metadata, name = self.federation.metadata, hub_name(self.federation.metadata.name)
+        secret = f"{metadata.name}-{metadata.uid[:UID_CHARACTERS]}-{self.key_id}-{HUB_ROLE}"
+        return HubStatus(pod=name, secret=secret, claim=self.federation.spec.storage.claim_name or name)
+
+    def claim(self) -> Document:
+        """Return the claim. It has no owner: without it, every site would have to join again."""
+        storage = self.federation.spec.storage
+        spec: Document = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": storage.size}}}
+        spec |= {"storageClassName": storage.storage_class_name} if storage.storage_class_name else {}
+        metadata = {"name": self.names.claim, "labels": self._labels()}
+        return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
+
+    def secret(self) -> Document:
+        """Return the Secret of the coordinator's port."""
+        authority = Authority(self.key)
+        values = {
+            TOKEN_VARIABLE: admin_token(self.key),
+            TLS_AUTHORITY_VARIABLE: authority.certificate(),
+            TLS_POD_VARIABLE: authority.issue(AGGREGATOR, 0),
+        }
+        data = {_SECRET_KEYS[variable]: value for variable, value in values.items()}
+        metadata = self._metadata(self.names.secret)
+        return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "immutable": True, "stringData": data}
+
+    def service(self) -> Document:
+        """Return the Service, which lacks the coordinator's port."""
+        spec, wish = self.federation.spec, self.federation.spec.service
+        protocol = "http" if spec.plain or spec.url.startswith("http://") else "https"
+        port: Document = {"name": "sites", "port": wish.port, "targetPort": "sites", "appProtocol": protocol}
+        port |= {"nodePort": wish.node_port} if wish.node_port else {}
+        body = {"type": wish.type.value, "selector": hub_labels(self.federation.metadata.name), "ports": [port]}
+        annotations = {**wish.annotations, OWN_ANNOTATIONS: " ".join(sorted(wish.annotations))}
+        return self._revised("v1", "Service", body, {"annotations": annotations})
+
+    def policy(self, network: NetworkSettings) -> Document:
+        """Return the policy that admits everyone to the sites' port, and the operator to the coordinator's."""
+        ingress = [
+            {"ports": [{"port": PUBLIC_PORT, "protocol": "TCP"}]},
+            {"ports": [{"port": ADMIN_PORT, "protocol": "TCP"}], "from": [dict(network.operator)]},
+        ]
+        selector = {"matchLabels": hub_labels(self.federation.metadata.name)}
+        spec: Document = {"podSelector": selector, "policyTypes": ["Ingress"], "ingress": ingress}
+        if network.egress is not None:
+            aggregators = {"podSelector": {"matchLabels": {MANAGED_BY_LABEL: MANAGER, ROLE_LABEL: AGGREGATOR}}}
+            spec |= {"policyTypes": ["Ingress", "Egress"], "egress": egress_rules([aggregators], network.egress)}
+        return self._revised("networking.k8s.io/v1", "NetworkPolicy", spec, {})
+
+    def pod(self) -> Document:
+        """Return the pod; raise `ValueError` if a template is invalid or not allowed."""
+        spec, container = self.federation.spec, self._container()
+        volumes: list[Document] = [{"name": "data", "persistentVolumeClaim": {"claimName": self.names.claim}}]
+        container["volumeMounts"].append({"name": "data", "mountPath": DATA_FOLDER})
+        if spec.tls_secret_ref:
+            files = [{"key": name, "path": name} for name in ("tls.crt", "tls.key")]
+            volumes.append({"name": "tls", "secret": {"secretName": spec.tls_secret_ref.name, "items": files}})
+            container["volumeMounts"].append({"name": "tls", "mountPath": TLS_FOLDER, "readOnly": True})
+        template = spec.template or {}
+        if spec.resources is not None:  # as a template, since only defaults give way to other fields
+            own = {"name": AGGREGATOR_CONTAINER, "resources": spec.resources}
+            template = merged({"spec": {"containers": [own]}}, template)
+        pod, _ = templated(pod_spec(container, volumes, self.settings), template, self.settings)
+        check_allowed(pod, self.federation.metadata.namespace, self.settings)
+        return self._revised("v1", "Pod", pod["spec"], as_object(pod.get("metadata")))
+
+    def pod_with(self, settings: JobSettings) -> Document:
+        """Return the pod with the settings of its namespace. A changed LimitRange is no reason to replace a hub."""
+        return {**self.pod(), "spec": replace(self, settings=settings).pod()["spec"]}
+
+    def _container(self) -> Document:
+        spec, program = self.federation.spec, self.settings.aggregator
+        container = program_container(
+            name=AGGREGATOR_CONTAINER,
+            image=program.image,
+            port=PUBLIC_PORT,
+            resources=program.resources if spec.resources is None else {},
+            environment=self._environment(),
+        )
+        flags = {"--behind-proxy": spec.behind_proxy, "--plain": spec.plain, "--insecure": spec.insecure}
+        container["command"] += ["hub", f"--name={self.federation.metadata.name}", f"--url={spec.url}"]
+        container["command"] += [flag for flag, is_set in flags.items() if is_set]
+        container["env"] += [secret_variable(name, self.names.secret, key) for name, key in _SECRET_KEYS.items()]
+        ports = {"sites": PUBLIC_PORT, "admin": ADMIN_PORT}
+        container["ports"] = [{"name": name, "containerPort": port, "protocol": "TCP"} for name, port in ports.items()]
+        container["livenessProbe"] = http_probe(HEALTH_PATH, periodSeconds=10, timeoutSeconds=5, failureThreshold=12)
+        for probe in ("startupProbe", "livenessProbe"):
+            container[probe]["httpGet"] |= {"port": "admin", "scheme": "HTTPS"}
+        return container
+
+    def _environment(self) -> dict[str, str]:
+        values = {"FEDJOB_DIR": DATA_FOLDER, "FEDJOB_ADMIN_PORT": str(ADMIN_PORT)}
+        values["FEDJOB_ADMIN_HOST"] = "0.0.0.0"  # noqa: S104 - a pod of its own
+        if self.federation.spec.tls_secret_ref:
+            values |= {"FEDJOB_TLS_CERT": f"{TLS_FOLDER}/tls.crt", "FEDJOB_TLS_KEY": f"{TLS_FOLDER}/tls.key"}
+        if self.settings.log_format != "text":
+            metadata = self.federation.metadata
+            fields = {"federation": f"{metadata.namespace}/{metadata.name}", "role": HUB_ROLE}
+            values |= {LOG_FORMAT_VARIABLE: self.settings.log_format, LOG_FIELDS_VARIABLE: json.dumps(fields)}
+        return values
+
+    def _labels(self) -> dict[str, str]:
+        common = {MANAGED_BY_LABEL: MANAGER, NAME_LABEL: "fedjob", COMPONENT_LABEL: HUB_ROLE}
+        return common | hub_labels(self.federation.metadata.name)
+
+    def _metadata(self, name: str) -> Document:
+        federation = self.federation
+        owner = {
+            "apiVersion": federation.api_version,
+            "kind": federation.kind,
+            "name": federation.metadata.name,
+            "uid": federation.metadata.uid,
+            "controller": True,
+            "blockOwnerDeletion": False,
+        }
+        return {"name": name, "labels": self._labels(), "ownerReferences": [owner]}
+
+    def _revised(self, api_version: str, kind: str, spec: Document, given: Document) -> Document:
+        """Return an object with its revision, and with the labels and annotations in ``given``."""
+        metadata = self._metadata(self.names.pod)
+        metadata["labels"] = {**as_object(given.get("labels")), **metadata["labels"]}
+        metadata["annotations"] = dict(annotations_of(given))
+        document = {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
+        digest = hashlib.sha256(json.dumps(document, sort_keys=True).encode()).hexdigest()
+        metadata["annotations"][REVISION_ANNOTATION] = digest[:16]
+        return document

@@ -1,0 +1,64 @@
+"""The analysis of a job, which the sites of its federation approve."""
+
+from typing import NamedTuple
+
+from fedjob_operator._api import resolve
+from fedjob_operator._api.types import ConditionType, EvaluationMode
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import client_config
+from fedjob_operator._core.state.sites import changed_sites, site_indices
+from fedjob_operator._core.state.clients import client_indices
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._core.steps.rounds import training_config
+from fedjob_protocol._federation.job_scope import JobScope
+
+
+class Pins(NamedTuple):
+    """The parts of an analysis that do not follow from the spec alone."""
+
+    rounds: int
+    code: str | None
+    init_from: str | None
+
+
+def pins_of(job: FederatedJob, code: str | None = None, init_from: str | None = None) -> Pins | None:
+    """Return the pins of a job, given the digests of local files; ``None`` while some are unknown."""
+    spec, status, known, group = job.spec, job.status, job.status.federation, resolve.federation_group(job.spec)
+    if known is None or group is None or not status.layout or changed_sites(job):
+        return None
+    rounds = max(0 if status.holds(ConditionType.COMPLETE) else spec.rounds, known.approved_rounds or 0)
+    if is_finished(status):  # the results belong to what was approved, whatever the files are now
+        return Pins(rounds, known.code, known.init_from)
+    if code is None and spec.code and status.images and group.name in spec.code.groups:
+        code = spec.code.digest
+    if spec.model.init_from is None or status.volume or status.model:
+        return Pins(rounds, code, known.init_from)
+    init_from = status.origin.digest if status.origin else init_from
+    return Pins(rounds, code, init_from) if init_from else None
+
+
+def analysis_of(job: FederatedJob, pins: Pins) -> JobScope:
+    """Return all that a job may ask of its sites.
+
+    Raises:
+        ValueError, LookupError: The spec is invalid.
+    """
+    spec, sites = job.spec, site_indices(job)
+    first, schedule = min(sites.values()), resolve.schedule_of(spec.training.learning_rate_schedule)
+    # A schedule rounds its rates, so that of round 1 may be above the spec's.
+    highest = max(resolve.learning_rate(spec, 1), spec.training.learning_rate)
+    training = training_config(job, round_number=1, index=first)
+    return JobScope(
+        config=client_config(job, role=PodRole.CLIENT, index=first),
+        sites=tuple(sites),
+        min_sites=resolve.min_sites(spec),
+        is_sampled=resolve.min_reports(spec) < resolve.num_clients(spec),
+        other_clients=len(client_indices(job.status.layout)) - len(sites),
+        training=training.model_copy(update={"seed": 0, "learning_rate": highest}),
+        lowers_learning_rate=spec.objective is not None or not isinstance(schedule, resolve.ConstantSchedule),
+        strategy=resolve.algorithm_name(spec),
+        weighting=resolve.update_weighting(spec),
+        evaluates=EvaluationMode.CLIENTS in resolve.evaluation_modes(spec),
+        **pins._asdict(),
+    )

@@ -1,0 +1,124 @@
+"""Names, labels and metadata of the objects of a job.
+
+A job's name has at most 40 characters, so that every name here fits into the 63 characters of a DNS label.
+"""
+
+from typing import Final
+
+from fedjob_operator._api.types import Document
+from fedjob_operator._api.v1alpha1 import GROUP, INDEX_LABEL, JOB_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
+from fedjob_operator._core.state.clients import client_group
+from fedjob_operator._core.state.observed import PodRole
+
+MANAGED_BY_LABEL: Final = "app.kubernetes.io/managed-by"
+MANAGER: Final = "fedjob-operator"
+"""Value of `MANAGED_BY_LABEL`, which selects the objects that the operator watches."""
+NAME_LABEL: Final = "app.kubernetes.io/name"
+COMPONENT_LABEL: Final = "app.kubernetes.io/component"
+ORDINAL_LABEL: Final = f"{GROUP}/ordinal"
+POD_GROUP_LABEL: Final = f"{GROUP}/cohort"
+"""Group of pods that a queue admits together."""
+KEY_LABEL: Final = f"{GROUP}/key"
+"""Fingerprint of the operator's key that a pod's credentials are derived from."""
+GROUP_LABEL: Final = f"{GROUP}/group"
+SERVER_ROLE: Final = "server"
+"""Value of `ROLE_LABEL` of a complete job's model servers, which belong to a Deployment."""
+CLIENT_CONTAINER: Final = "client"
+"""Name of the container of clients and evaluators; templates refer to it."""
+AGGREGATOR_CONTAINER: Final = "aggregator"
+TOKEN_KEY: Final = "token"  # noqa: S105 - the key's name
+"""Key in Secrets that users read or write."""
+UID_CHARACTERS: Final = 8
+"""Number of characters of a job's unique id in names."""
+
+
+def unique_name(job: FederatedJob, suffix: str) -> str:
+    """Return a name that no other job of the same name ever has."""
+    return f"{job.metadata.name}-{job.metadata.uid[:UID_CHARACTERS]}-{suffix}"
+
+
+def claim_name(job: FederatedJob, index: int = 0) -> str:
+    """Return the name of an aggregator's volume claim.
+
+    The name is unique: a volume may outlive its job, and the next job of that name needs an empty one.
+    """
+    if job.status.volume and index < len(job.status.volume.claims):
+        return job.status.volume.claims[index]
+    return job.spec.aggregator.storage.claim_name or unique_name(job, f"{PodRole.AGGREGATOR}-{index}")
+
+
+def client_claim_name(job: FederatedJob, volume: str, index: int) -> str:
+    """Return the name of a client's claim, under which a restored job finds it again."""
+    first = job.status.volume.job if job.status.volume else job.metadata.name
+    return f"{first}-{job.training_uid[:UID_CHARACTERS]}-{volume}-{index}"
+
+
+def service_name(job: FederatedJob) -> str:
+    """Return the name of the aggregators' headless Service."""
+    return f"{job.metadata.name}-aggregator"
+
+
+def service_host(job: FederatedJob) -> str:
+    """Return the host name of that Service in the cluster."""
+    return f"{service_name(job)}.{job.metadata.namespace}.svc"
+
+
+def secret_name(job: FederatedJob, purpose: str) -> str:
+    """Return the name of one of the job's Secrets, which is unique for the job and the operator's key.
+
+    A kubelet caches an immutable Secret as long as a pod uses one of that name. So with a constant name, the pods of a
+    recreated job could get the credentials of the old one.
+    """
+    return unique_name(job, f"{job.status.key_id}-{purpose}" if job.status.key_id else purpose)
+
+
+def job_labels(job: FederatedJob) -> dict[str, str]:
+    """Return the labels of all objects of a job."""
+    return {
+        MANAGED_BY_LABEL: MANAGER,
+        NAME_LABEL: "fedjob",
+        JOB_LABEL: job.metadata.name,
+        JOB_UID_LABEL: job.metadata.uid,
+    }
+
+
+def key_labels(job: FederatedJob) -> dict[str, str]:
+    """Return the label with the key that a pod's credentials are derived from."""
+    return {KEY_LABEL: job.status.key_id} if job.status.key_id else {}
+
+
+def pod_labels(job: FederatedJob, role: PodRole, index: int, ordinal: int) -> dict[str, str]:
+    """Return the labels of a pod."""
+    labels = {
+        COMPONENT_LABEL: role.value,
+        ROLE_LABEL: role.value,
+        INDEX_LABEL: str(index),
+        ORDINAL_LABEL: str(ordinal),
+    }
+    group = {GROUP_LABEL: client_group(job, index).name} if role is PodRole.CLIENT else {}
+    return job_labels(job) | labels | key_labels(job) | group
+
+
+def selecting_labels(job_uid: str, role: str | None = None) -> dict[str, str]:
+    """Return the labels that select a job's pods, or those of one role."""
+    return {JOB_UID_LABEL: job_uid, **({ROLE_LABEL: str(role)} if role else {})}
+
+
+def owned(job: FederatedJob, api_version: str, kind: str, name: str, **fields: object) -> Document:
+    """Return an object with these fields that is deleted with the job."""
+    owner = {
+        "apiVersion": job.api_version,
+        "kind": job.kind,
+        "name": job.metadata.name,
+        "uid": job.metadata.uid,
+        "controller": True,
+        # The deletion of the job does not wait for its objects, so its name is free again at once.
+        "blockOwnerDeletion": False,
+    }
+    metadata = {
+        "name": name,
+        "namespace": job.metadata.namespace,
+        "labels": job_labels(job),
+        "ownerReferences": [owner],
+    }
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **fields}

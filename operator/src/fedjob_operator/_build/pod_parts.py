@@ -1,0 +1,183 @@
+"""The parts that the pods of jobs and hubs share."""
+
+from collections.abc import Mapping
+from functools import reduce
+from typing import Any, Final
+
+from fedjob_operator._api.settings import JobSettings
+from fedjob_operator._api.types import Document, as_object, entries
+from fedjob_operator._build.conflicts import check_essentials, give_way, keep_https
+from fedjob_operator._build.merging import merged
+from fedjob_operator._build.names import (
+    AGGREGATOR_CONTAINER,
+    CLIENT_CONTAINER,
+)
+from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
+from fedjob_protocol._runtime.long_variables import as_variables
+from fedjob_protocol.config import (
+    ONE_THREAD,
+    POD_IPS_VARIABLE,
+    TERMINATION_LOG_VARIABLE,
+)
+from fedjob_protocol._codes.routes import METRICS_PORT, READY_PATH
+
+TERMINATION_LOG: Final = "/dev/termination-log"
+SCRATCH_SIZE: Final = "1Gi"
+"""Limit of each emptyDir: /tmp, HOME and /dev/shm."""
+GRACE_SECONDS: Final = 5
+"""Time from SIGTERM to SIGKILL. Everything that counts is durable before."""
+VISIBLE_GPUS: Final = "NVIDIA_VISIBLE_DEVICES"
+
+
+def program_container(
+    *, name: str, image: str, port: int, resources: Mapping[str, Any], environment: Mapping[str, str]
+) -> Document:
+    """Return the restricted container of one of our programs."""
+    variables = {
+        "FEDJOB_HOST": "0.0.0.0",  # noqa: S104 - a pod of its own
+        "FEDJOB_PORT": str(port),
+        "FEDJOB_METRICS_PORT": str(METRICS_PORT),
+        TERMINATION_LOG_VARIABLE: TERMINATION_LOG,
+        "HOME": "/home/fedjob",
+        "NUMBA_CACHE_DIR": "/tmp/numba",  # noqa: S108 - a volume of the pod's own
+        **ONE_THREAD,
+        **FIXED_HASH_SEED,
+    }
+    for key, value in environment.items():
+        variables |= as_variables(key, value)
+    return {
+        "name": name,
+        "image": image,
+        # With a command, an image that lacks the program fails with a clear message.
+        "command": [f"fedjob-{name}"],
+        "env": [{"name": key, "value": value} for key, value in variables.items()],
+        "ports": [
+            {"name": "http", "containerPort": port, "protocol": "TCP"},
+            {"name": "metrics", "containerPort": METRICS_PORT, "protocol": "TCP"},
+        ],
+        "resources": dict(resources),
+        # Makes a pod ready once its program serves. A program answers the probe only when it is ready, so a slow start
+        # causes no Warning events. Nor does the end of a pod, unlike with a readiness probe.
+        "startupProbe": http_probe(
+            READY_PATH, initialDelaySeconds=1, periodSeconds=1, timeoutSeconds=600, failureThreshold=3600
+        ),
+        "securityContext": {
+            "allowPrivilegeEscalation": False,
+            "readOnlyRootFilesystem": True,
+            "capabilities": {"drop": ["ALL"]},
+        },
+        "terminationMessagePath": TERMINATION_LOG,
+        # The end of the log replaces the reason of a program that could not write it.
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "volumeMounts": [
+            {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a volume of the pod's own
+            {"name": "home", "mountPath": "/home/fedjob"},
+            {"name": "shm", "mountPath": "/dev/shm"},  # noqa: S108 - a volume of the pod's own
+        ],
+    }
+
+
+def http_probe(path: str, **settings: int) -> Document:
+    """Return a probe of the port ``http``."""
+    return {"httpGet": {"path": path, "port": "http"}, **settings}
+
+
+def pod_spec(container: Document, volumes: list[Document], settings: JobSettings) -> Document:
+    """Return the spec of a restricted pod with scratch space."""
+    security: Document = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
+    if settings.fs_group is not None:
+        security |= {"fsGroup": settings.fs_group, "fsGroupChangePolicy": "OnRootMismatch"}
+    scratch = {"tmp": {}, "home": {}, "shm": {"medium": "Memory"}}
+    claimed = {volume["name"] for volume in volumes}  # by `volumeClaimTemplates`
+    return {
+        "automountServiceAccountToken": False,
+        "enableServiceLinks": False,
+        "restartPolicy": "Always",
+        "terminationGracePeriodSeconds": GRACE_SECONDS,
+        "securityContext": security,
+        "containers": [container],
+        "volumes": [
+            *(
+                {"name": name, "emptyDir": {**kind, "sizeLimit": SCRATCH_SIZE}}
+                for name, kind in scratch.items()
+                if name not in claimed
+            ),
+            *volumes,
+        ],
+    }
+
+
+def templated(spec: Document, template: Mapping[str, Any] | None, settings: JobSettings) -> tuple[Document, Document]:
+    """Return a pod with the chart's template and its own merged over it, and the container of its program.
+
+    Raises:
+        ValueError: The spec or that container is missing or invalid, or the program could not work in the pod.
+    """
+    own, policy = spec["containers"][0], spec["restartPolicy"]
+    own["env"] = [_literal(variable) for variable in own["env"]]  # those of templates may refer to others
+    own["env"].append({"name": POD_IPS_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}})
+    templates = _defaults(own["name"], settings), template or {}
+    give_way(spec, templates)
+    pod: Document = reduce(merged, templates, {"spec": spec})
+    spec = _required(pod.get("spec"), "template.spec")
+    spec["restartPolicy"] = policy
+    container = next((item for item in entries(spec.get("containers")) if item.get("name") == own["name"]), None)
+    if container is None:
+        message = f"the container {own['name']} is missing; add to it instead of removing it"
+        raise ValueError(f"template.spec.containers: {message}")
+    check_essentials(own, spec, container)
+    keep_https(own, container)
+    _hide_gpus(container)
+    return pod, container
+
+
+def annotations_of(metadata: Mapping[str, Any]) -> Document:
+    """Return the annotations of a template; raise `ValueError` if they are no object."""
+    return _required(metadata.get("annotations") or {}, "template.metadata.annotations")
+
+
+def _required(value: object, path: str) -> Document:
+    """Return an object of a template.
+
+    Raises:
+        ValueError: It is something else.
+    """
+    if not isinstance(value, dict):
+        raise ValueError(f"{path} is {type(value).__name__}, not an object")  # noqa: TRY004 - bad input, not a bug
+    return value
+
+
+def _literal(variable: Document) -> Document:
+    """Escape a value, in which the kubelet would replace ``$(NAME)`` by a variable and ``$$`` by ``$``."""
+    return {**variable, "value": variable["value"].replace("$", "$$")} if "value" in variable else variable
+
+
+def _defaults(container: str, settings: JobSettings) -> Document:
+    """Return the template of all jobs, without the container of the other program."""
+    template = dict(settings.template)
+    spec: Any = template.get("spec")
+    if isinstance(spec, dict) and isinstance(spec.get("containers"), list):
+        (other,) = {CLIENT_CONTAINER, AGGREGATOR_CONTAINER} - {container}
+        containers = [item for item in spec["containers"] if as_object(item).get("name") != other]
+        template["spec"] = {**spec, "containers": containers}
+    return template
+
+
+def _hide_gpus(container: Document) -> None:
+    """Hide a node's GPUs from a container that requests no device and does not set the variable itself.
+
+    If NVIDIA's runtime is the default of the node, the container would see all of them.
+    """
+    path = "template.spec.containers"
+    resources = _required(container.get("resources", {}), f"{path}.resources")
+    requested = [
+        name
+        for kind in ("limits", "requests")
+        for name in _required(resources.get(kind, {}), f"{path}.resources.{kind}")
+    ]
+    variables = container.get("env", [])
+    if not isinstance(variables, list):
+        raise ValueError(f"{path}.env is {type(variables).__name__}, not a list")  # noqa: TRY004 - bad input, not a bug
+    is_set = any(as_object(item).get("name") == VISIBLE_GPUS for item in variables)
+    if not is_set and not resources.get("claims") and not any("/" in name for name in requested):
+        container["env"] = [*variables, {"name": VISIBLE_GPUS, "value": "void"}]

@@ -1,0 +1,316 @@
+"""The pods of a job, and the Deployment of its model servers."""
+
+import json
+from collections.abc import Mapping
+from signal import SIGTERM
+from typing import Any, Final
+
+from fedjob_operator._api.resolve import built_in_model, federation_of, has_tls
+from fedjob_operator._api.settings import JobSettings
+from fedjob_operator._api.spec import INIT_FOLDER
+from fedjob_operator._api.status import Images, Serving
+from fedjob_operator._api.types import Document, as_object, entries
+from fedjob_operator._api.v1alpha1 import READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
+from fedjob_operator._build.disruption import spreading
+from fedjob_operator._build.pod_parts import (  # noqa: F401 - the constants are released names of this module
+    GRACE_SECONDS,
+    SCRATCH_SIZE,
+    TERMINATION_LOG,
+    VISIBLE_GPUS,
+    annotations_of,
+    http_probe,
+    pod_spec,
+    program_container,
+    templated,
+)
+from fedjob_workloads._finetuning.base_storage import with_room_for_base
+from fedjob_operator._build.state_volume import with_state_volume
+from fedjob_operator._build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
+from fedjob_operator._build.claims import STATE_VOLUME, client_claims
+from fedjob_operator._build.code import aggregator_code, algorithm_variables, code_of, code_volumes
+from fedjob_operator._build.config import client_config, ledger_variables, server_config
+from fedjob_operator._build.merging import merged
+from fedjob_operator._build.names import (
+    AGGREGATOR_CONTAINER,
+    CLIENT_CONTAINER,
+    COMPONENT_LABEL,
+    SERVER_ROLE,
+    TOKEN_KEY,
+    claim_name,
+    job_labels,
+    key_labels,
+    owned,
+    pod_labels,
+    secret_name,
+    selecting_labels,
+    service_host,
+)
+from fedjob_operator._build.pod_security import check_allowed
+from fedjob_operator._build.queues import queue_metadata
+from fedjob_operator._core.state.client_state import STATE_FOLDER
+from fedjob_operator._core.state.actions import CreatePod
+from fedjob_operator._core.state.clients import client_group, external_groups, pod_name
+from fedjob_operator._core.state.gpus import GPU_RESOURCE, gpu_limits, gpus_of
+from fedjob_operator._core.scheduling.leadership import replica_name
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._runtime.gpus import gpus_variable
+from fedjob_protocol._user_code.settings import ConfigWithCode
+from fedjob_protocol.config import (
+    CONFIG_VARIABLE,
+    LOG_FIELDS_VARIABLE,
+    LOG_FORMAT_VARIABLE,
+    STOPPED_EXIT_CODE_VARIABLE,
+    ClientConfig,
+)
+from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._messages.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
+from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, READY_PATH, model_path
+
+MEMBERS_FOLDER: Final = "/members"
+"""Mount path of the Secrets with the tokens of members."""
+DATA_FOLDER: Final = "/data"
+"""Mount path of the aggregator's volume."""
+
+
+def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Document:
+    """Return the pod that an action creates for an accepted job.
+
+    Raises:
+        ValueError: The spec has values that no client accepts, or a template is invalid or requests something that the
+            settings do not allow.
+    """
+    if action.role is PodRole.AGGREGATOR:
+        body, template = _aggregator(job, action.index, settings), job.spec.aggregator.template
+        annotations = {READER_SECRET_ANNOTATION: secret_name(job, READER_SECRET)}
+    else:
+        section = job.spec.evaluation if action.role is PodRole.EVALUATOR else client_group(job, action.index)
+        _check_gpus(section.gpus, section.template or {})
+        body, template, annotations = _client(job, action, settings, gpus=section.gpus), section.template, {}
+        told = gpus_variable(section.gpus or gpus_of(template))
+        body["containers"][0]["env"] += [{"name": name, "value": value} for name, value in told.items()]
+    # The operator replaces clients itself; an aggregator also serves the model without an operator.
+    body["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
+    pod = _with_templates(job, body, template, settings, role=action.role, index=action.index)
+    if action.role is not PodRole.AGGREGATOR:
+        claim = client_claims(job, action.index).get(STATE_VOLUME) if action.role is PodRole.CLIENT else None
+        pod["spec"] = with_state_volume(pod["spec"], claim["metadata"]["name"] if claim else None)
+    # Templates cannot change the identity and the owner of a pod.
+    given, slot = as_object(pod.get("metadata")), (action.role, action.index, action.ordinal)
+    pod = owned(job, "v1", "Pod", pod_name(job.metadata.name, *slot), spec=pod["spec"])
+    metadata = pod["metadata"]
+    labels, queue_annotations = queue_metadata(job, action)
+    metadata["labels"] = {**labels, **as_object(given.get("labels")), **pod_labels(job, *slot)}
+    metadata["labels"] |= {TLS_LABEL: "true"} if has_tls(job.spec) else {}
+    if given.get("finalizers"):
+        metadata["finalizers"] = given["finalizers"]
+    if annotations := {**queue_annotations, **annotations_of(given), **annotations}:
+        metadata["annotations"] = annotations
+    return pod
+
+
+def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings) -> Document:
+    """Return the Deployment of the job's model servers: program, image, trainer and template of the evaluator.
+
+    They download the model from the job's aggregator, which runs as long as they are requested.
+
+    Raises:
+        ValueError: As `build_pod`.
+    """
+    start = f"https://{PodRole.AGGREGATOR}@" if has_tls(job.spec) else "http://"  # any of them may answer
+    root = f"{start}{service_host(job)}:{AGGREGATOR_PORT}"
+    config = server_config(job, digest=serving.model.digest, model_url=root + model_path(serving.model.round))
+    container = _client_container(job, config, settings.client.resources, settings)
+    container["readinessProbe"] = http_probe(READY_PATH)  # there is a Service in front of them
+    body = _client_spec(job, 0, container, code_volumes(code_of(job, 0), container), settings)
+    body |= spreading(job, SERVER_ROLE, settings.template, job.spec.evaluation.template)
+    pod = _with_templates(job, body, job.spec.evaluation.template, settings, role=SERVER_ROLE, index=0)
+    given, selector = as_object(pod.get("metadata")), selecting_labels(job.metadata.uid, SERVER_ROLE)
+    own = {**job_labels(job), **selector, COMPONENT_LABEL: SERVER_ROLE, **key_labels(job)}
+    metadata = {"labels": {**as_object(given.get("labels")), **own}, "annotations": annotations_of(given)}
+    spec = {
+        "replicas": serving.replicas,
+        "revisionHistoryLimit": 1,
+        "selector": {"matchLabels": selector},
+        "template": {"metadata": metadata, "spec": pod["spec"]},
+    }
+    return owned(job, "apps/v1", "Deployment", serving.service, spec=spec)
+
+
+def _log_variables(job: FederatedJob, role: str, index: int, settings: JobSettings) -> list[Document]:
+    """Return the variables by which a program logs in JSON, with its job, role and index."""
+    if settings.log_format == "text":
+        return []
+    fields = {"job": f"{job.metadata.namespace}/{job.metadata.name}", "role": role, "index": index}
+    values = {LOG_FORMAT_VARIABLE: settings.log_format, LOG_FIELDS_VARIABLE: json.dumps(fields)}
+    return [{"name": name, "value": value} for name, value in values.items()]
+
+
+def _with_templates(
+    job: FederatedJob,
+    spec: Document,
+    template: Mapping[str, Any] | None,
+    settings: JobSettings,
+    *,
+    role: str,
+    index: int,
+) -> Document:
+    """Return a pod with its credentials, and with the templates of all jobs and of this one merged over it.
+
+    Raises:
+        ValueError: The spec or the container of the program is missing, invalid or not allowed.
+    """
+    own = spec["containers"][0]
+    own["env"] += credential_variables(job, role, index) + _log_variables(job, role, index, settings)
+    if has_tls(job.spec):
+        _require_tls(own, serves=role != SERVER_ROLE)
+    pod, container = templated(spec, template, settings)
+    if job.spec.object_store and own["name"] == CLIENT_CONTAINER:  # after the templates, which would replace the list
+        secret = {"secretRef": {"name": job.spec.object_store.secret_ref.name}}
+        container["envFrom"] = [*entries(container.get("envFrom")), secret]
+    check_allowed(pod, job.metadata.namespace, settings)
+    return pod
+
+
+def _require_tls(container: Document, *, serves: bool) -> None:
+    """Let the program start only with TLS; if it ``serves`` HTTPS, so do its probes."""
+    container["command"].append(REQUIRE_TLS_OPTION)  # not in `args`, which a template would replace
+    for probe in ("startupProbe", "livenessProbe"):
+        if serves and probe in container:
+            container[probe]["httpGet"]["scheme"] = "HTTPS"
+
+
+def _check_gpus(gpus: int, template: Mapping[str, Any]) -> None:
+    """Refuse a template that sets other GPUs than ``gpus``.
+
+    Raises:
+        ValueError: It does.
+    """
+    others = {name: value for name, value in gpu_limits(template).items() if (name, value) != (GPU_RESOURCE, str(gpus))}
+    if gpus and others:
+        name, value = next(iter(others.items()))
+        raise ValueError(f"it sets {name}: {value}, but gpus is {gpus}; remove one of them")
+
+
+def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus: int) -> Document:
+    origin = None if job.status.volume else job.spec.model.init_from
+    model_file = None if origin is None else origin.claim.mounted_path if origin.claim else origin.file
+    config = client_config(job, role=action.role, index=action.index, model_file=model_file, as_host=True)
+    resources = settings.client.resources
+    if gpus:  # a request of an extended resource has to equal its limit
+        resources = merged(resources, {kind: {GPU_RESOURCE: str(gpus)} for kind in ("limits", "requests")})
+    container = _client_container(job, config, resources, settings)
+    # The kubelet drops its reason for stopping a pod that exits with 0, and Kueue only accepts replacements for failed
+    # pods.
+    container["env"].append({"name": STOPPED_EXIT_CODE_VARIABLE, "value": str(128 + SIGTERM)})
+    claims = client_claims(job, action.index) if action.role is PodRole.CLIENT else {}
+    has_ledger = differential(job.spec.privacy, PrivacyUnit.RECORD)
+    templates = client_group(job, action.index).volume_claim_templates
+    if not has_ledger and all(as_object(each.get("metadata")).get("name") != STATE_VOLUME for each in templates):
+        claims.pop(STATE_VOLUME, None)  # `with_state_volume` adds it, if the templates leave a need for it
+    volumes = [
+        {"name": volume, "persistentVolumeClaim": {"claimName": claim["metadata"]["name"]}}
+        for volume, claim in claims.items()
+    ]
+    if STATE_VOLUME in claims and has_ledger:
+        container["volumeMounts"].append({"name": STATE_VOLUME, "mountPath": STATE_FOLDER})
+        is_first = action.ordinal == 0 or action.follows_refusals
+        variables = ledger_variables(job, is_first_pod=is_first and job.status.volume is None)
+        container["env"] += [{"name": name, "value": value} for name, value in variables.items()]
+    volumes += _initial_model_volumes(job, container) + code_volumes(code_of(job, action.index), container)
+    return _client_spec(job, action.index, container, volumes, settings)
+
+
+def _client_spec(
+    job: FederatedJob, index: int, container: Document, volumes: list[Document], settings: JobSettings
+) -> Document:
+    spec = pod_spec(container, volumes, settings)
+    return with_room_for_base(spec) if _fine_tunes(job, index) else spec
+
+
+def _fine_tunes(job: FederatedJob, index: int) -> bool:
+    """Return whether a client has the built-in trainer of a pretrained model."""
+    return built_in_model(job.spec).data_set is not None and client_group(job, index).trainer is None
+
+
+def _initial_model_volumes(job: FederatedJob, container: Document) -> list[Document]:
+    """Return the volume with the initial model, if the job has one, and mount it into a container."""
+    claim = job.spec.model.init_from.claim if job.spec.model.init_from else None
+    if claim is None or job.status.volume:
+        return []
+    container["volumeMounts"].append({"name": "init", "mountPath": INIT_FOLDER, "readOnly": True})
+    return [{"name": "init", "persistentVolumeClaim": {"claimName": claim.name, "readOnly": True}}]
+
+
+def _client_container(
+    job: FederatedJob, config: ClientConfig, resources: Mapping[str, Any], settings: JobSettings
+) -> Document:
+    images, code = job.status.images or Images(), code_of(job, config.index)
+    needs_torch = code is not None or _fine_tunes(job, config.index)
+    default = (images.client_torch if needs_torch else None) or images.client or settings.client.image
+    if code and not code.fallback:
+        config = ConfigWithCode(**dict(config), needs_code=True)
+    # There is no liveness probe: a trainer may hold the interpreter for minutes. The round's deadline handles clients
+    # that hang.
+    return program_container(
+        name=CLIENT_CONTAINER,
+        # The evaluator's index is 0, so it has the image of that client's group.
+        image=client_group(job, config.index).image or default,
+        port=CLIENT_PORT,
+        resources=resources,
+        environment={
+            CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True),
+            # Templates can refer to these three, for example in `subPathExpr`; the client also sets them itself.
+            "FEDJOB_CLIENT_INDEX": str(config.index),
+            "FEDJOB_CLIENT_NAME": config.name,
+            "FEDJOB_CLIENT_GROUP": config.group,
+            "FEDJOB_STATE_DIR": STATE_FOLDER,
+        },
+    )
+
+
+def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Document:
+    has_standbys, external, images = job.spec.aggregator.replicas > 1, external_groups(job), job.status.images
+    environment = {"FEDJOB_DIR": DATA_FOLDER, "FEDJOB_JOB_UID": job.training_uid, **algorithm_variables(job)}
+    external = None if job.spec.aggregator.storage.read_only else external
+    environment |= {"FEDJOB_REPLICA": replica_name(index)} if has_standbys else {}
+    environment |= {EXTERNAL_GROUPS_VARIABLE: external.model_dump_json(by_alias=True)} if external else {}
+    container = program_container(
+        name=AGGREGATOR_CONTAINER,
+        image=(images.aggregator if images else None) or settings.aggregator.image,
+        port=AGGREGATOR_PORT,
+        resources=settings.aggregator.resources,
+        environment=environment,
+    )
+    container["livenessProbe"] = http_probe(HEALTH_PATH, periodSeconds=10, timeoutSeconds=5, failureThreshold=12)
+    container["volumeMounts"].append({"name": "data", "mountPath": DATA_FOLDER})
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim_name(job, index)}}]
+    if all(group.external for group in job.spec.client_groups):  # a member gets the initial model here
+        volumes += _initial_model_volumes(job, container)
+    volumes += code_volumes(aggregator_code(job), container)
+    volumes += _registration_tokens(job, container) if external and not federation_of(job.spec) else []
+    spec = pod_spec(container, volumes, settings)
+    if has_standbys:
+        spec |= spreading(job, PodRole.AGGREGATOR, settings.template, job.spec.aggregator.template)
+    return spec
+
+
+def _registration_tokens(job: FederatedJob, container: Document) -> list[Document]:
+    """Pass the tokens of external groups to the aggregator; return the volumes with a token for each member.
+
+    They are in the user's Secrets or the job's own. Only the kubelet reads a Secret that a user names, and it updates
+    the mounted files.
+    """
+    volumes: list[Document] = []
+    external = [group.external for group in job.spec.client_groups if group.external is not None]
+    for position, group in enumerate(external):
+        own = secret_name(job, REGISTRATION_SECRET)
+        secret = group.token_secret_ref.name if group.token_secret_ref else own
+        if not group.members:
+            container["env"].append(secret_variable(registration_variable(position), secret, TOKEN_KEY))
+            continue
+        name, path = f"members-{position}", f"{MEMBERS_FOLDER}/{position}"
+        container["env"].append({"name": members_variable(position), "value": path})
+        container["volumeMounts"].append({"name": name, "mountPath": path, "readOnly": True})
+        volumes.append({"name": name, "secret": {"secretName": secret, "defaultMode": 0o440}})
+    return volumes

@@ -1,0 +1,150 @@
+"""Released names of the survey and the evaluation. Only `fedjob_protocol._compat.old_names` imports this."""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from fedjob_operator._compat.clients import step_view
+from fedjob_operator._core.state.actions import AskClients, AskParty
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.observed import Exchange, Observed, PodRole, PodView, Reply
+from fedjob_operator._core.steps.collector import Collector
+from fedjob_operator._core.steps.csv_columns import with_columns
+from fedjob_operator._core.steps.evaluation import Result
+from fedjob_operator._core.steps.hosts import MAX_ASKED, by_pod, is_host
+from fedjob_operator._core.steps.secure_totals import Inputs
+from fedjob_protocol._messages.client_api import EvaluateTask, SurveyTask, SurveyView
+from fedjob_protocol._messages.host_api import HostEvaluateTask, HostSurveyTask
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._statistics import evaluation as _evaluation
+from fedjob_protocol._statistics.interface import Inquiry
+from fedjob_protocol._statistics.known import STATISTICS
+from fedjob_protocol._statistics.survey import Survey
+from fedjob_protocol._steps.api import StepTask, StepView
+from fedjob_protocol.aggregator_api import ClientEvaluation, ModelReference
+from fedjob_protocol.wire import Message
+
+MAX_SURVEYED: Final = Survey.max_clients
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Evaluate(AskClients):
+    """Ask the evaluator or a client to evaluate a committed model, at the released route."""
+
+    KEY = "evaluate/{0.pod.incarnation}/{0.task.base.round}/{0.task.base.digest}/{0.task.model_url}"
+    key = property(KEY.format)
+    task: Any
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskSummary(AskClients):
+    """Ask a client for the summary of its table, at the released route."""
+
+    KEY = "survey/{0.pod.incarnation}"
+    key = property(KEY.format)
+    task: Any
+
+
+def as_step(action: Evaluate | AskSummary, answer: Message) -> tuple[AskClients, StepView]:
+    """Return a released action and its answer as those of a step."""
+    task = _step_task(action.task, action.pod.index)
+    return AskClients(pod=action.pod, task=task), step_view(task, answer)
+
+
+def _step_task(task: SurveyTask | EvaluateTask | StepTask, client: int) -> StepTask:
+    asked: dict[str, Any] = {"job_uid": task.job_uid, "clients": getattr(task, "clients", (client,))}
+    if isinstance(task, SurveyTask):
+        task = StepTask(purpose=Purpose.SURVEY, round=0, question=task.question, **asked)
+    elif isinstance(task, EvaluateTask):
+        question = _evaluation.EvaluationSettings(batch_size=task.batch_size, parameters=task.parameters)
+        task = StepTask(
+            purpose=Purpose.EVALUATION, round=task.base.round, origin=task.origin, question=question, **asked
+        )
+    return task
+
+
+def evaluations(context: Context, clients: Iterable[int], task: EvaluateTask) -> tuple[Evaluate, ...]:
+    """Return the calls that ask the ready ones among some clients to evaluate a model."""
+    calls = []
+    for pod, share in by_pod(context, clients):
+        own = HostEvaluateTask(**dict(task), clients=tuple(share[:MAX_ASKED])) if is_host(context, pod) else task
+        calls.append(Evaluate(pod=pod, task=with_columns(context, pod, own)))
+    return tuple(calls)
+
+
+def surveys(context: Context, clients: Iterable[int], task: SurveyTask) -> tuple[AskSummary, ...]:
+    """Return the calls that ask the ready ones among some clients for the summaries of their tables."""
+    calls = []
+    for pod, share in by_pod(context, clients):
+        own = HostSurveyTask(**dict(task), clients=tuple(share[:MAX_SURVEYED])) if is_host(context, pod) else task
+        calls.append(AskSummary(pod=pod, task=own))
+    return tuple(calls)
+
+
+def combined(answers: Sequence[ClientEvaluation], pending: Sequence[int] = (), *, takes_mean: bool = True) -> Result:
+    """Combine the clients' evaluations."""
+    return Result(**vars(_evaluation.combined(answers, pending, takes_mean=takes_mean)))
+
+
+def inputs(
+    context: Context,
+    purpose: Purpose,
+    number: int,
+    clients: Iterable[int],
+    task: Callable[[PodView, tuple[int, ...], int], Any],
+) -> Inputs | Step:
+    """Return what the parties of some clients have answered, or the step that begins the sum."""
+    statistic = STATISTICS[purpose]
+    # Only its round matters: ``task`` makes the requests.
+    model = ModelReference(round=number, digest="sha256:" + "0" * 64) if statistic.measures_model else None
+    collector = Collector(context, statistic, Inquiry(question=statistic.question_type(), is_masked=True, model=model))
+    if step := collector.intend():
+        return step
+    progress = collector.inputs(collector.collect(list(clients)))
+    name = progress.name
+    calls: Any = tuple(
+        AskParty(pod=at.pod, sum=name, task=task(at.pod, at.task.clients, name.attempt)) for at in progress.calls
+    )
+    return replace(progress, calls=calls)
+
+
+def observed_field(seen: Observed, name: str) -> dict[str, Any]:
+    """Return ``summaries``, ``host_summaries`` or ``parties``, by incarnation."""
+    values: dict[str, Any] = {}
+    for (_, index), reply in (item for replies in seen.replies.values() for item in replies.items()):
+        task, own, pod = reply.task, reply.answer, reply.incarnation
+        if name == "parties":
+            values |= {pod: reply.party} if reply.party else {}
+        elif task and own and task.purpose is Purpose.SURVEY:
+            view = SurveyView(question=task.question, summary=own.value, reason=own.reason, message=own.message)
+            values[pod] = view if name == "summaries" else {**values.get(pod, {}), index: view}
+    return values
+
+
+def with_replies(fields: dict[str, Any]) -> dict[str, Any]:
+    """Move the released arguments of `Observed` into ``replies``. An evaluation counts as one with default settings."""
+    replies = {exchange: dict(each) for exchange, each in fields.get("replies", {}).items()}
+    indices = {pod.incarnation: pod.index for pod in fields.get("pods", ())}
+    incarnations = {(pod.role, pod.index): pod.incarnation for pod in fields.get("pods", ())}
+
+    def add(place: tuple[PodRole, int], incarnation: str, asked: SurveyTask | EvaluateTask, view: Message) -> None:
+        task = _step_task(asked, place[1])
+        reply = Reply(task=task, incarnation=incarnation, answer=step_view(task, view).answers.get(place[1]))
+        replies.setdefault(Exchange.of(task), {})[place] = reply
+
+    def index_of(incarnation: str) -> int:
+        return int(indices.setdefault(incarnation, max(indices.values(), default=-1) + 1))
+
+    views = {(PodRole.CLIENT, index): view for index, view in fields.pop("client_evaluations", {}).items()}
+    for place, view in (views | {(PodRole.EVALUATOR, 0): fields.pop("evaluation", None)}).items():
+        if view is not None:  # it has neither job nor address, and no decision reads them
+            asked = EvaluateTask(job_uid="-", base=view.base, model_url="http://unknown.invalid")
+            add(place, incarnations.get(place, ""), asked, view)
+    singles = {pod: {index_of(pod): view} for pod, view in fields.pop("summaries", {}).items()}
+    for pod, by_client in {**singles, **fields.pop("host_summaries", {})}.items():
+        for index, view in by_client.items():
+            add((PodRole.CLIENT, index), pod, SurveyTask(job_uid="-", question=view.question), view)
+    for pod, party in fields.pop("parties", {}).items():
+        known = replies.setdefault(Exchange(purpose=party.sum.purpose, round=party.sum.round), {})
+        known[PodRole.CLIENT, index_of(pod)] = Reply(incarnation=pod, attempt=party.sum.attempt, party=party)
+    return fields | {"replies": replies}

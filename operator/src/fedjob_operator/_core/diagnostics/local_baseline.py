@@ -1,0 +1,77 @@
+"""Judge a client's comparison of the federated model with the one it trained alone, and sum up all for the status."""
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final
+
+from fedjob_operator._api.examples import job_traits
+from fedjob_operator._api.resolve import is_secure
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import MAX_RESTARTED, BaselineStatus
+from fedjob_operator._api.types import ObjectiveMode
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import site_name
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._records.baseline_verdict import Finding, Judged, verdict
+from fedjob_protocol._records.local_baseline import Baseline, Goal
+from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.wire import MAX_MESSAGE
+
+MAX_NAMED: Final = 3
+AT_THE_SITES: Final = "each site has its own comparison, which `fedjob-client compare` shows there"
+
+
+def goal_of(spec: FederatedJobSpec) -> Goal | None:
+    """Return the objective, which decides before other metrics."""
+    if (objective := spec.objective) is None:
+        return None
+    return Goal(metric=objective.metric.removeprefix("clients/"), is_higher_better=objective.mode is ObjectiveMode.MAX)
+
+
+def judged(job: FederatedJob, baseline: Baseline | None) -> Judged:
+    """Return the verdict on one client's comparison."""
+    return verdict(baseline, goal_of(job.spec), generates_text=job_traits(job).generates_text)
+
+
+def in_words(findings: Mapping[str, Finding]) -> str:
+    """Sum up the findings of some sites, by their names."""
+    parts = []
+    for finding in Finding:
+        names = [name for name, own in findings.items() if own is finding]
+        if names:
+            where = shortened(names, MAX_NAMED) if len(names) <= MAX_NAMED else f"{len(names)} of {len(findings)} sites"
+            parts.append(f"{finding} at {where}")
+    return "; ".join(parts) or "no site has compared the models"
+
+
+def baseline_after(job: FederatedJob, before: BaselineStatus | None, record: RoundRecord) -> BaselineStatus | None:
+    """Return the summary after a committed round."""
+    if not job.spec.training.local_baseline or not record.round:
+        return before
+    if is_secure(job.spec):
+        return BaselineStatus(round=record.round, message=AT_THE_SITES) if record.expects_evaluation else before
+    before = before or BaselineStatus(round=record.round, message="no round is evaluated yet")
+    restarted = tuple(sorted({*before.restarted, *(record.lost_state or ())}))[:MAX_RESTARTED]
+    if not record.expects_evaluation:
+        return before.model_copy(update={"restarted": restarted})
+    findings = {
+        site_name(job, item.client): judged(job, None if item.client in restarted else item.baseline).finding
+        for item in record.client_evaluations
+    }
+    counts = Counter(findings.values())
+    return BaselineStatus(
+        round=record.round,
+        federated_better=counts[Finding.FEDERATED],
+        alone_better=counts[Finding.ALONE],
+        undecided=len(findings) - counts[Finding.FEDERATED] - counts[Finding.ALONE],
+        restarted=restarted,
+        message=in_words(findings)[:MAX_MESSAGE],
+    )
+
+
+def baseline_line(job: FederatedJob) -> str:
+    """Return the summary for a terminal; empty if there is none."""
+    if (found := job.status.local_baseline) is None:
+        return ""
+    reason = "; `fedjob report` says why a site is not compared" if Finding.MISSING in found.message else ""
+    return f"{found.message} (round {found.round}, on each site's own held-out data){reason}"

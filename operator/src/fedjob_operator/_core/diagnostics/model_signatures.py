@@ -1,0 +1,97 @@
+"""Fail a job whose clients disagree about the numbers of their classes, or about their base model.
+
+The aggregator compares the updates before each commit. This module covers the programs that send none: those that are
+ready before round 1, and those that evaluate.
+"""
+
+from collections.abc import Iterable, Iterator
+from functools import partial
+from typing import Final
+
+from fedjob_operator._api.status import MAX_WARNINGS, FederatedJobStatus, JobWarning
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import client_indices, site_name
+from fedjob_operator._core.state.conditions import failed
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.observed import MAX_MESSAGE, PodRole
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._records.model_signature import Meaning, disagreement, doubt
+from fedjob_protocol._schemas.study_result import with_site_names
+from fedjob_protocol._steps.api import ClientAnswer
+from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
+
+CLASSES_DIFFER: Final = "ClassesDiffer"
+EVALUATOR: Final = -1
+"""Its place among the clients in a comparison."""
+
+
+def compare_announced(context: Context) -> Step | None:
+    """Fail a job whose ready programs disagree, before it has trained."""
+    if context.status.rounds.committed >= 1:
+        return None
+    return _failure(context, disagreement(_announced(context), partial(_name, context.job)))
+
+
+def compare_evaluations(context: Context, record: RoundRecord) -> Step | None:
+    """Fail a job in which an evaluation of a round, or a program that has started since, contradicts the trainings."""
+    for client, answer in _evaluations(context, record):
+        if answer.reason == Reason.CLIENTS_DISAGREE:
+            return _failure(context, f"{_name(context.job, client)}: {answer.message}")
+    return _failure(context, disagreement(_told(context, record), partial(_name, context.job)))
+
+
+def with_class_warning(context: Context, status: FederatedJobStatus, record: RoundRecord) -> FederatedJobStatus:
+    """Warn once of classes that differ in the data sets of trainers whose own code may make up for that."""
+    known = status.warnings or ()
+    if any(each.reason == CLASSES_DIFFER for each in known):
+        return status
+    if (message := doubt(_told(context, record), partial(_name, context.job))) is None:
+        return status
+    warning = JobWarning(reason=CLASSES_DIFFER, round=record.round, message=message)
+    return status.model_copy(update={"warnings": (warning, *known)[:MAX_WARNINGS]})
+
+
+def _evaluations(context: Context, record: RoundRecord) -> Iterator[tuple[int, ClientAnswer]]:
+    for exchange, replies in context.seen.replies.items():
+        if exchange.purpose is Purpose.EVALUATION and exchange.round == record.round:
+            for (role, index), reply in sorted(replies.items()):
+                if reply.answer:
+                    yield index if role is PodRole.CLIENT else EVALUATOR, reply.answer
+
+
+def _told(context: Context, record: RoundRecord) -> list[tuple[int, Meaning]]:
+    told: list[tuple[int, Meaning]] = [(each.client, each) for each in record.meanings or ()]
+    for client, answer in _evaluations(context, record):
+        if meaning := getattr(answer.value, "meaning", None):
+            told.append((client, meaning))
+    return [*told, *_announced(context)] if told else []
+
+
+def reported_disagreement(context: Context, failures: Iterable[FailedClient]) -> Step | None:
+    """Fail a job in which the aggregator or a participant has found a disagreement. No other attempt would mend it."""
+    for failure in failures:
+        if failure.reason == Reason.CLIENTS_DISAGREE:
+            named = with_site_names(failure.message, partial(_name, context.job))
+            is_own = named == failure.message
+            return _failure(context, f"{_name(context.job, failure.client)}: {named}" if is_own else named)
+    return None
+
+
+def _announced(context: Context) -> Iterator[tuple[int, Meaning]]:
+    pods, infos = context.pods, context.seen.infos
+    ready = {index: pod for index, pod in pods.clients.items() if index == pod.index and index in pods.ready}
+    evaluator = [(EVALUATOR, pods.evaluator.pod)] if pods.evaluator and pods.evaluator.pod else []
+    for client, pod in (*sorted(ready.items()), *evaluator):
+        if (info := infos.get(pod.incarnation)) and info.meaning:
+            yield client, info.meaning
+
+
+def _failure(context: Context, message: str | None) -> Step | None:
+    return failed(context, context.status, Reason.CLIENTS_DISAGREE, message[:MAX_MESSAGE]) if message else None
+
+
+def _name(job: FederatedJob, client: int) -> str:
+    if client == EVALUATOR:
+        return "the evaluator"
+    return site_name(job, client) if client in client_indices(job.status.layout) else f"client {client}"

@@ -1,0 +1,48 @@
+"""Warn where on-demand pods give another model, since most clients have told nothing when a job or a round starts."""
+
+from collections.abc import Iterator
+
+from fedjob_operator._api.resolve import group_size, has_on_demand_pods, traits, update_weighting, weight_limit
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import client_title
+from fedjob_protocol.aggregator_api import RoundRecord, Weighting
+
+
+def on_demand_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
+    """Yield the reason and the message of each warning about a round."""
+    if not record.round or not has_on_demand_pods(job.spec):
+        return
+    if message := _unlimited_weight(job, record):
+        yield "WeightNotLimited", message
+    if message := _unmatched_columns(job):
+        yield "ColumnsNotMatched", message
+
+
+def _unlimited_weight(job: FederatedJob, record: RoundRecord) -> str | None:
+    strategy = job.spec.strategy
+    if update_weighting(job.spec) is Weighting.UNIFORM or traits(job.spec).keeps_memory:
+        return None
+    limit = weight_limit(strategy, [item.examples for item in record.contributors])
+    largest = max(record.contributors, key=lambda item: item.examples, default=None)
+    if limit is None or largest is None or limit == strategy.max_examples or largest.examples <= limit:
+        return None
+    return (
+        f"{client_title(job, largest.client)} has {largest.examples} examples, more than {strategy.max_weight_ratio:g} "
+        f"times the median, but maxWeightRatio has no effect with clientPods PerRound; set spec.strategy.maxExamples "
+        f"to {limit} for that limit, or raise spec.strategy.maxWeightRatio if you trust its count"
+    )
+
+
+def _unmatched_columns(job: FederatedJob) -> str | None:
+    default = job.spec.data.name if job.spec.data else None
+    groups = [
+        group
+        for group in job.spec.client_groups
+        if group.trainer is None and ((group.data.name if group.data else None) or default) == "csv"
+    ]
+    if job.status.columns is not None or sum(map(group_size, groups)) < 2:
+        return None
+    return (
+        "with clientPods PerRound the first client fixes the order of csv columns, but it has told none, so they are "
+        f"matched by position; make {groups[0].name} the first group, or list them in data.parameters.features"
+    )

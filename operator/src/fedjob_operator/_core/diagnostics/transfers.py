@@ -1,0 +1,36 @@
+"""Explain the transfers that clients have given up. The coordinator has no logs of members to look at."""
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import client_title
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol.aggregator_api import FailedClient
+
+MAX_NAMED: Final = 3
+MAX_CAUSE: Final = 500
+"""Characters of a client's message that leave room for the remedy."""
+REMEDIES: Final[Mapping[str, str]] = {
+    "status 413": "Raise the limit on the size of requests in the proxy; for nginx, set `client_max_body_size 0`.",
+    "without a valid Content-Length": "Let the proxy pass models on unchanged, without compression.",
+    "bytes, the limit is": "Use a smaller model, or raise `model.maxBytes` or the site's `limits.maxModelBytes`.",
+    "audit log cannot be written": "Ask the site to free space in the state folder of its client.",
+}
+"""By words of the client's message."""
+
+
+def given_up(job: FederatedJob, failures: Iterable[FailedClient]) -> str | None:
+    """Return the clients that gave up a transfer, with the first one's cause and its remedy; ``None`` if none did."""
+    found = sorted((each.client, each.message) for each in failures if each.reason == Reason.TRANSFER_FAILED)
+    if not found:
+        return None
+    names = shortened([client_title(job, client) for client, _ in found], MAX_NAMED)
+    return with_remedy(f"{names}: {Reason.TRANSFER_FAILED}: {found[0][1]}")
+
+
+def with_remedy(cause: str) -> str:
+    """Return the cause of a failed transfer, followed by the next step."""
+    remedy = next((text for words, text in REMEDIES.items() if words in cause), Reason.TRANSFER_FAILED.remedy)
+    return f"{cause[:MAX_CAUSE]}. {remedy.rstrip('.')}"

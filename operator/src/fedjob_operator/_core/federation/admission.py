@@ -1,0 +1,164 @@
+"""Hold a job until the hub admits its analysis, and fail it if too few sites can ever approve.
+
+A job that has not started waits without pods. One that has started keeps them for a while, since they may have state.
+"""
+
+from dataclasses import replace
+
+from fedjob_operator._api.resolve import min_sites
+from fedjob_operator._api.status import FederatedJobStatus, JobFederation, SiteVerdict
+from fedjob_operator._api.types import ConditionType, Phase
+from fedjob_operator._core.scheduling.pods import release_pods, remaining_pods
+from fedjob_operator._core.scheduling.quorum import quorum_loss
+from fedjob_operator._core.scheduling.startup import begin_startup
+from fedjob_operator._core.state.actions import Announce, ShareCode
+from fedjob_operator._core.state.conditions import failed, progressing, without_pods
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.observed import Cause, after
+from fedjob_operator._core.state.sites import (
+    GONE,
+    MAX_NAMED,
+    MAX_REASON,
+    active_view,
+    hub_outage,
+    lacks,
+    needs_hub,
+    site_indices,
+    with_federation,
+)
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._federation.admin_api import JobView
+from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._federation.jobs import JobFile, Verdict
+from fedjob_protocol._privacy.secure_api import Purpose
+
+
+def await_admission(context: Context) -> Step | None:
+    """Return the step that waits for the hub, or records its answer; ``None`` if the job may go on."""
+    status, known, analysis = context.status, context.status.federation, context.seen.analysis
+    if known is None or not needs_hub(context.job):
+        return None
+    if context.seen.is_stopped:
+        return failed(context, status, Reason.STOPPED, "stopped by a request")
+    if analysis is None:
+        message = "the sites cannot approve this job: its initial model has no known digest, or its data are invalid"
+        return failed(context, status, Reason.INVALID_SPEC, f"{message}; check it with `fedjob validate`")
+    if known.analysis != analysis.digest:
+        return hold(context, _proposed(status, known, analysis))
+    if view := active_view(context):
+        return _follow(context, known, view, analysis)
+    if known.admitted_at is None or _cannot_start(context, None):
+        return hold(context, status)
+    # The lease may have ended while no operator ran.
+    return None if Announce.KEY in context.seen.failures else Step(status=status)
+
+
+def _proposed(status: FederatedJobStatus, known: JobFederation, analysis: JobScope) -> FederatedJobStatus:
+    digests = {"analysis": analysis.digest, "code": analysis.code, "init_from": analysis.init_from}
+    sites = tuple(SiteVerdict(name=name) for name in known.names)
+    return with_federation(status, **digests, sites=sites, admitted_at=None)
+
+
+def _follow(context: Context, known: JobFederation, view: JobView, analysis: JobScope) -> Step | None:
+    """Take the hub's answer into the status."""
+    status = with_federation(context.status, sites=_verdicts(known, view), keys=view.keys)
+    if end := _hopeless(context, view):
+        return failed(context, status, end.reason, end.message)
+    if not view.is_admitted:
+        return hold(context, with_federation(status, admitted_at=None), view)
+    if _cannot_start(context, view):
+        return hold(context, status, view)
+    if known.admitted_at is None or (status.start_time is None and status.startup is None):
+        return _admitted(context, with_federation(status, admitted_at=context.now, approved_rounds=analysis.rounds))
+    return None if status.federation == known else Step(status=status)
+
+
+def _verdicts(known: JobFederation, view: JobView) -> tuple[SiteVerdict, ...]:
+    verdicts = {site.name: site.verdict.value for site in view.sites}
+    objecting = [site for site in view.sites if site.message and site.verdict in (*GONE, Verdict.REFUSED)]
+    reasons = {site.name: site.message[:MAX_REASON] for site in objecting[:MAX_NAMED]}
+    return tuple(SiteVerdict(name=name, verdict=verdicts.get(name), message=reasons.get(name)) for name in known.names)
+
+
+def _hopeless(context: Context, view: JobView) -> Cause | None:
+    """Return why waiting cannot help. As long as one site does not refuse, the others may change their policies."""
+    gone = [site for site in view.sites if site.verdict in GONE]
+    left, needed = [site for site in view.sites if site.verdict not in GONE], min_sites(context.spec)
+    is_rejected = any(site.verdict is Verdict.REJECTED for site in gone)
+    reason = Reason.REJECTED_BY_SITE if is_rejected else Reason.SITE_REMOVED
+    if len(left) < needed:
+        return Cause(reason=reason, message=f"the job needs {needed} of its {len(view.sites)} sites; {lacks(gone)}")
+    status, sealed = context.status, context.status.secure_sum
+    is_open = sealed and sealed.round > status.rounds.committed and sealed.purpose is not Purpose.EVALUATION
+    if sealed and sealed.seal and is_open and quorum_loss(status):
+        indices = site_indices(context.job)
+        if parties := [site for site in gone if indices.get(site.name) in sealed.clients]:
+            return Cause(reason=reason, message=f"a sealed masked sum needs all its parties; {lacks(parties)}")
+    if status.start_time is None and all(site.verdict is Verdict.REFUSED for site in left):
+        return Cause(reason=Reason.REFUSED_BY_SITE, message=f"no site accepts the job; {lacks(view.sites)}")
+    return None
+
+
+def _cannot_start(context: Context, view: JobView | None) -> bool:
+    """Return whether the hub or sites went away after the admission. The start is called off before it can fail."""
+    status, startup = context.status, context.status.startup
+    if status.start_time is not None or status.holds(ConditionType.CLIENTS_READY):
+        return False
+    if startup and context.now < after(startup.began_at, context.spec.startup_deadline_seconds / 2):
+        return False
+    if view is None or hub_outage(context):
+        return startup is None or hub_outage(context) is not None
+    return sum(site.is_admitted and site.is_connected for site in view.sites) < min_sites(context.spec)
+
+
+def hold(context: Context, status: FederatedJobStatus, view: JobView | None = None) -> Step:
+    """Return the step that sends no task, creates no pod, and says whom the job waits for."""
+    known = status.federation
+    assert known is not None
+    cause = hub_outage(context) or Cause(reason=Reason.AWAITING_APPROVAL, message=_awaited(context, known, view))
+    # An operator that takes over keeps the message until the hub has answered.
+    if view or cause.reason is not Reason.AWAITING_APPROVAL or status.phase is not Phase.AWAITING_APPROVAL:
+        status = progressing(context, status, cause.reason, cause.message, holds=False)
+    if status.start_time is not None:
+        status = with_federation(status, waiting_since=(since := known.waiting_since or context.now))
+        if context.now < (until := after(since, context.spec.startup_deadline_seconds)):
+            return Step(status=status, wake_at=until)
+    status = status.model_copy(update={"startup": None})
+    status = without_pods(context, status, Reason.STARTING, "there are no pods until the hub admits the job")
+    return Step(status=status, actions=release_pods(context))
+
+
+def _awaited(context: Context, known: JobFederation, view: JobView | None) -> str:
+    if view is None:
+        return f"asking the sites of federation {known.name}"
+    failure = context.seen.failures.get(ShareCode.KEY)
+    if failure and not any(file.name == JobFile.CODE and file.digest == known.code for file in view.files):
+        return f"the code cannot be sent to the hub: {failure.message}"
+    approved = sum(site.verdict in (Verdict.APPROVED, Verdict.AWAITING_KEYS) for site in view.sites)
+    needed = min_sites(context.spec)
+    counted = f"{approved} of {len(view.sites)} sites have approved" + f", {needed} needed" * (needed < len(view.sites))
+    return f"{counted}; {lacks(view.sites) or 'earlier jobs come first'}"
+
+
+def _admitted(context: Context, status: FederatedJobStatus) -> Step:
+    if not remaining_pods(context):
+        status = status.model_copy(update={"released_at": context.now})
+    if status.start_time is None:
+        return begin_startup(context, status)
+    if status.phase is Phase.AWAITING_APPROVAL:
+        status = progressing(context, status, Reason.RESUMED, "the sites start their members", holds=False)
+    since = status.federation.waiting_since if status.federation else None
+    return Step(status=with_federation(status, waiting_since=since or context.now))
+
+
+def with_admitted_members(context: Context) -> Context:
+    """Count the members that the hub shuts out as lost, so that they get no task. The aggregator takes longer."""
+    view, members = active_view(context), context.seen.members
+    if view is None or not members or all(site.is_admitted for site in view.sites):
+        return context
+    indices = site_indices(context.job)
+    shut_out = {indices.get(site.name) for site in view.sites if not site.is_admitted}
+    lost = {
+        index: member.model_copy(update={"is_lost": True}) for index, member in members.items() if index in shut_out
+    }
+    return replace(context, seen=replace(context.seen, members={**members, **lost}))

@@ -1,0 +1,135 @@
+"""Tell the hub the state of a job, and give it the results at the end.
+
+The report comes first, so that the sites get it together with the model.
+"""
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Final
+
+from fedjob_operator._api.status import JobFederation
+from fedjob_operator._api.types import ConditionType
+from fedjob_operator._core.state.actions import Action, Announce, ShareCode, ShareReport
+from fedjob_operator._core.state.conditions import is_suspended
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.inventory import newest_aggregator
+from fedjob_operator._core.state.observed import MAX_MESSAGE, PodPhase, PodView, after
+from fedjob_operator._core.state.sites import active_view, hub_outage, with_federation
+from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_protocol._codes.errors import ErrorCode
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._federation.admin_api import JobView
+from fedjob_protocol._federation.jobs import JobFile, JobState
+
+REPORT_TIME: Final = timedelta(seconds=60)
+"""Time after its end for which a job holds its sites, if its report is not ready."""
+LOCAL_TIME: Final = timedelta(minutes=5)
+"""Longest time that a local run waits for a hub that answers, but does not get the results."""
+
+
+def announcements(context: Context) -> tuple[Action, ...]:
+    """Return the calls to the hub of a job that is not finished."""
+    known, analysis = context.status.federation, context.seen.analysis
+    if known is None or analysis is None or known.analysis is None:
+        return ()
+    if is_suspended(context.status):
+        action = _announce(context, JobState.PAUSED)
+        return () if _answer(context, action) else (action,)
+    if known.analysis != analysis.digest:
+        return ()
+    view = active_view(context)
+    lacks_code = view is not None and analysis.code is not None and not _has(view, JobFile.CODE, analysis.code)
+    return _announce(context, JobState.ACTIVE), *([ShareCode()] if lacks_code else [])
+
+
+def _announce(context: Context, state: JobState, message: str = "") -> Announce:
+    seen, pod = context.seen, _aggregator(context) if state in (JobState.ACTIVE, JobState.COMPLETE) else None
+    assert seen.analysis is not None
+    url = pod.url if pod else None
+    action = Announce(term=context.status.term, analysis=seen.analysis, state=state, message=message, aggregator=url)
+    view, failure = _answer(context, action), seen.failures.get(action.key)
+    # A quick answer shows that the hub is back. But only a call that waits learns whether it can fetch the model.
+    may_wait = failure is None or (state is JobState.COMPLETE and failure.code == ErrorCode.UNAVAILABLE)
+    return replace(action, seen=view.tag) if view and may_wait else action
+
+
+def _answer(context: Context, action: Announce) -> JobView | None:
+    return context.seen.hub.job if context.seen.hub.announced == action else None
+
+
+def _aggregator(context: Context) -> PodView | None:
+    pod = newest_aggregator(context.job, context.seen.pods)
+    return pod if pod and pod.phase is PodPhase.READY else None
+
+
+def _has(view: JobView, name: JobFile, digest: str) -> bool:
+    return any((file.name, file.digest) == (name, digest) for file in view.files)
+
+
+# The end
+
+
+def is_publishing(context: Context) -> bool:
+    """Return whether the hub has yet to learn the end of a finished job."""
+    known = context.status.federation
+    return bool(known and known.analysis and known.is_published is None and context.seen.analysis)
+
+
+def hub_needs_aggregator(context: Context) -> bool:
+    """Return whether a finished job has results for a hub that can take them now."""
+    has_results = is_publishing(context) and context.status.holds(ConditionType.COMPLETE)
+    failure = context.seen.failures.get(Announce.KEY)
+    is_fetching = context.platform.looks_after_finished and failure and failure.code == ErrorCode.UNAVAILABLE
+    return has_results and (bool(is_fetching) or _obstacle(context) is None)
+
+
+def publish(context: Context, step: Step) -> Step:
+    """Return the step of a finished job that also takes its end to the hub."""
+    known = context.status.federation
+    if known is None or not is_publishing(context):
+        return step
+    fields, actions = _publication(context, known)
+    if not fields and (obstacle := _obstacle(context)):
+        is_complete = context.status.holds(ConditionType.COMPLETE)
+        lack = "the sites do not have the results" if is_complete else "the sites were not told of the failure"
+        outage, remedy = hub_outage(context), "the operator keeps trying"
+        if not context.platform.looks_after_finished:
+            actions, remedy = (), "run the job again with --resume while the hub is running"
+        elif outage and outage.reason is Reason.FEDERATION_NOT_FOUND:
+            fields, remedy = {"is_published": False}, "the federation is gone"
+        fields["message"] = f"{lack} ({obstacle[: MAX_MESSAGE // 2]}); {remedy}"
+    return replace(step, status=with_federation(step.status, **fields)).acting(*actions)
+
+
+def _obstacle(context: Context) -> str | None:
+    if outage := hub_outage(context):
+        return outage.message
+    since = max(filter(None, (context.status.completion_time, context.seen.began_at)), default=context.now)
+    is_late = not context.platform.looks_after_finished and context.now >= after(since, LOCAL_TIME)
+    return "the hub has not fetched them; see its log and the aggregator's" if is_late else None
+
+
+def _publication(context: Context, known: JobFederation) -> tuple[dict[str, object], tuple[Action, ...]]:
+    """Return the progress to record in the status, or else the calls that lead to it."""
+    status, model, report = context.status, resulting_model(context.job), context.seen.hub.report
+    if model is None or not status.holds(ConditionType.COMPLETE):
+        # The job's message may have the errors of other sites.
+        reason = Reason(status.reason or "") if status.reason in frozenset(Reason) else None
+        action = _announce(context, JobState.FAILED, f"{reason}: {reason.description}" if reason else "")
+        return ({"is_published": True, "message": None}, ()) if _answer(context, action) else ({}, (action,))
+    why = f": {report.problem}" if report and report.problem else ""
+    no_report = f"the sites get the model without a report{why}"[:MAX_MESSAGE]
+    if report and known.has_report is not (not why):
+        return {"has_report": not why, "message": no_report if why else None}, ()
+    sharing = [ShareReport(aggregator=pod)] if (pod := _aggregator(context)) else []
+    if known.has_report is None:
+        is_recent = context.now < after(status.completion_time or context.now, REPORT_TIME)
+        action = _announce(context, JobState.ACTIVE if is_recent else JobState.PAUSED)
+        return {}, (action, *sharing) if _answer(context, action) else (action,)
+    action = _announce(context, JobState.COMPLETE)
+    view = _answer(context, action)
+    if view and known.has_report and not {file.name for file in view.files} >= {JobFile.REPORT, JobFile.REPORT_JSON}:
+        return {}, (action, *sharing)  # the hub drops it when the lease ends
+    if view and _has(view, JobFile.MODEL, model.digest):
+        return {"is_published": True, "message": None if known.has_report else no_report}, ()
+    return {}, (action,)

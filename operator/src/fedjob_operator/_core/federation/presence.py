@@ -1,0 +1,99 @@
+"""Let a job that has started wait for the members of its sites, without using attempts or deadlines.
+
+Afterwards an open round is repeated with the same participants, as after a restart of the aggregator.
+"""
+
+from dataclasses import replace
+from datetime import datetime
+from math import ceil
+
+from fedjob_operator._api.resolve import evaluation_modes, is_secure, min_sites
+from fedjob_operator._api.status import FederatedJobStatus, JobFederation
+from fedjob_operator._api.types import EvaluationMode, OnQuorumLoss, Phase
+from fedjob_operator._core.state.conditions import missing_clients, progressing
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.observed import Cause, after
+from fedjob_operator._core.state.sites import active_view, hub_outage, lacks, site_indices, with_federation
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._records.round_states import RoundState
+from fedjob_protocol.wire import MAX_SAFE_INTEGER
+
+
+def await_sites(context: Context) -> Step | None:
+    """Return the step that begins, continues or ends a wait for sites; ``None`` if there is none."""
+    status, known = context.status, context.status.federation
+    if known is None or status.start_time is None:
+        return None
+    if known.waiting_since is None:
+        if not _is_short(context):
+            return None
+        status = with_federation(status, waiting_since=context.now)
+    until = _waits_until(context, known)
+    if known.waiting_since and until is not None and context.now >= until:
+        status = _after_wait(context, known)
+        return Step(status=progressing(context, status, Reason.PROVISIONING, "the sites are back"))
+    usual = after(_since(context, known), context.spec.join_wait_seconds)
+    if status.phase is Phase.STARTING and context.now < usual:
+        return Step(status=status, wake_at=until).waking(usual)
+    cause = hub_outage(context) or Cause(reason=Reason.WAITING_FOR_CLIENTS, message=_missing(context))
+    return Step(status=progressing(context, status, cause.reason, cause.message, holds=False), wake_at=until)
+
+
+def _is_short(context: Context) -> bool:
+    """Return whether the job needs more sites for its next step than are connected, and is to wait for them."""
+    spec, current = context.spec, context.status.current_round
+    if not context.pods.disconnected or spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL:
+        return False
+    present = set(site_indices(context.job).values()).intersection(context.pods.wanted) - context.pods.disconnected
+    view = context.view(current.number) if current else None
+    if view and view.record:
+        is_pending = view.record.expects_evaluation and view.state is not RoundState.EVALUATED
+        if not is_pending or EvaluationMode.CLIENTS not in evaluation_modes(spec):
+            return False
+    elif view and view.state is not RoundState.ABANDONED and not is_secure(spec):
+        present |= context.pods.disconnected.intersection(view.reported)
+    return len(present) < min_sites(spec)
+
+
+def _since(context: Context, known: JobFederation) -> datetime:
+    """Return since when members can register."""
+    return max(known.admitted_at or context.leader.since, context.leader.since)
+
+
+def _waits_until(context: Context, known: JobFederation) -> datetime | None:
+    """Return the end of the wait. Once enough sites are back, the others have as long as at the start."""
+    spec, pods, view, indices = context.spec, context.pods, active_view(context), site_indices(context.job)
+    ready = pods.ready.intersection(indices.values())
+    if len(ready) < min_sites(spec):
+        may_fail = spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL
+        return after(_since(context, known), spec.startup_deadline_seconds) if may_fail else None
+    expected = [indices.get(site.name) for site in view.sites if site.is_admitted] if view else indices.values()
+    if ready >= set(pods.wanted).intersection(expected):
+        return context.now
+    return after(max(_since(context, known), *(pods.clients[index].since for index in ready)), spec.join_wait_seconds)
+
+
+def _missing(context: Context) -> str:
+    view, indices, ready = active_view(context), site_indices(context.job), context.pods.ready
+    absent = [site for site in view.sites if indices.get(site.name) not in ready] if view else []
+    counted = f"{len(ready.intersection(indices.values()))} of {len(indices)} sites are ready"
+    return f"{counted}; {lacks(absent) or missing_clients(context)}"
+
+
+def _after_wait(context: Context, known: JobFederation) -> FederatedJobStatus:
+    status, current = context.status, context.status.current_round
+    seconds = max(ceil((context.now - (known.waiting_since or context.now)).total_seconds()), 0)
+    update = {
+        "suspended_seconds": min(status.suspended_seconds + seconds, MAX_SAFE_INTEGER),
+        "current_round": current and current.model_copy(update={"boot_id": None}),
+    }
+    return with_federation(status.model_copy(update=update), waiting_since=None, continued_at=context.now)
+
+
+def without_sites(context: Context) -> Context:
+    """Return the context of a job that is suspended: it needs another admission, and counts the time itself."""
+    known = context.status.federation
+    if known is None:
+        return context
+    status = with_federation(_after_wait(context, known) if known.waiting_since else context.status, admitted_at=None)
+    return replace(context, job=context.job.model_copy(update={"status": status}))

@@ -1,0 +1,279 @@
+"""Accept a job, and check that its spec and status stay consistent.
+
+Acceptance fixes the spec, the layout and the images for the life of the job. Until then the spec can be corrected,
+within the job's deadlines.
+"""
+
+from dataclasses import replace
+from typing import Final
+
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import algorithm_title, built_in_model, layout, num_clients, traits
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import FederatedJobStatus, Startup
+from fedjob_operator._api.types import ConditionType
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.federation.admission import hold
+from fedjob_operator._core.lifecycle.continuation import with_record
+from fedjob_operator._core.scheduling.startup import (
+    begin_startup,
+    suspending,
+)
+from fedjob_operator._core.state.actions import CheckPods, ListSites
+from fedjob_operator._core.state.client_state import keeps_sealed_updates
+from fedjob_operator._core.state.clients import client_indices
+from fedjob_operator._core.state.conditions import (
+    failed,
+    is_finished,
+    set_condition,
+    without_pods,
+)
+from fedjob_operator._core.state.context import Context, Platform, Step
+from fedjob_operator._core.state.inventory import creation_reason
+from fedjob_operator._core.state.observed import Cause, after
+from fedjob_operator._core.state.sites import changed_sites, listed_sites, needs_hub
+from fedjob_operator._validation.federation import unapprovable
+from fedjob_operator._validation.privacy import dropped_privacy, privacy_problems
+from fedjob_operator._validation.rules import spec_problems, training_problems, unsupported_on_cluster
+from fedjob_operator._validation.tables import table_problems
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol.aggregator_api import AggregatorState
+
+MAX_COUNT: Final = 10**12
+"""Largest plausible number of attempts, selections or terms."""
+MAX_ORDINAL: Final = 900_000
+"""Largest plausible number of a client's pods; the label with it has few digits."""
+_MAX_PROBLEMS: Final = 5
+"""Maximum number of problems in a message."""
+_MANIFEST_FAULTS: Final = frozenset({Reason.INVALID_SPEC, Reason.INVALID_POD_TEMPLATE})
+
+
+def accept(context: Context) -> Step:
+    """Accept the job and fix its layout, or report why it cannot run.
+
+    The pods of a job that is created suspended are checked when it is resumed.
+    """
+    status = context.status
+    is_edited = status.observed_generation not in (None, context.job.metadata.generation)
+    if is_edited and status.volume is None:
+        # A corrected job lists its sites again, and has its full time.
+        status = status.model_copy(update={"federation": None, "startup": None})
+        context = replace(context, job=context.job.model_copy(update={"status": status}))
+    step = _try_to_accept(context)
+    if step.status.layout or is_finished(step.status):
+        return step
+    return _watch_deadline(context, step)
+
+
+def _watch_deadline(context: Context, step: Step) -> Step:
+    """Return the step of a pending job, or one that fails it after it was refused too long for one reason."""
+    refusal = step.status.condition(ConditionType.ACCEPTED)
+    if refusal is None or step.status.holds(ConditionType.ACCEPTED) or context.spec.suspend:
+        return step
+    is_at_fault = refusal.reason in _MANIFEST_FAULTS
+    seconds = _pending_seconds(context.spec, is_at_fault=is_at_fault)
+    if seconds is None:
+        return step
+    startup = step.status.startup
+    if startup is None or refusal.reason != context.status.reason:
+        startup = Startup(attempt=1, began_at=context.now)
+    deadline = after(startup.began_at, seconds)
+    if context.now < deadline:
+        return replace(step, status=step.status.model_copy(update={"startup": startup})).waking(deadline)
+    reason = Reason(refusal.reason) if is_at_fault else Reason.ACTIVE_DEADLINE_EXCEEDED
+    return failed(context, step.status, reason, f"not accepted within {seconds} s: {refusal.message}")
+
+
+def _pending_seconds(spec: FederatedJobSpec, *, is_at_fault: bool) -> int | None:
+    """Return how long a job may stay pending. By default, it waits for a federation or a volume without a limit."""
+    if not is_at_fault:
+        return spec.active_deadline_seconds
+    return min(filter(None, (spec.startup_deadline_seconds, spec.active_deadline_seconds)))
+
+
+def _try_to_accept(context: Context) -> Step:
+    if problems := _spec_problems(context):
+        message = shortened(problems, _MAX_PROBLEMS, "; ")
+        if known := context.status.federation:
+            sites = shortened(known.names, _MAX_PROBLEMS)
+            message += f"; the job's sites are {sites}, and only a new or edited job gets others"
+        if not context.platform.has_containers:  # a local run cannot be edited
+            return failed(context, context.status, Reason.INVALID_SPEC, message)
+        return Step(status=judged(context, Reason.INVALID_SPEC, message))
+    if context.status.federation is None and needs_hub(context.job):
+        return _list_sites(context)
+    if not context.spec.suspend and (waiting := check_pods(context)):
+        return waiting
+    context = replace(context, job=as_accepted(context.job, context.platform))
+    status = without_pods(context, accepted(context), Reason.STARTING, "no pod has been created yet")
+    if context.spec.suspend:
+        return Step(status=suspending(context, status))
+    return hold(context, status) if needs_hub(context.job) else begin_startup(context, status)
+
+
+def _list_sites(context: Context) -> Step:
+    """Store the sites of the federation. The rules that count clients apply from the next pass on."""
+    if context.seen.is_stopped:
+        return failed(context, context.status, Reason.STOPPED, "stopped by a request")
+    found = listed_sites(context)
+    if not isinstance(found, Cause):
+        return Step(status=found) if found else Step(status=context.status, actions=(ListSites(),))
+    if found.reason is Reason.HUB_UNREACHABLE or context.platform.has_containers:
+        return Step(status=judged(context, found.reason, found.message), actions=(ListSites(),))
+    return failed(context, context.status, found.reason, found.message)
+
+
+def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
+    """Return the job with the layout, images and claims that it has once it is accepted."""
+    status = job.status
+    if status.layout and (status.images or not platform.images):
+        return job
+    images, torch = platform.images, platform.jobs.client_torch
+    needs_torch = (job.spec.code and job.spec.code.torch) or built_in_model(job.spec).data_set
+    if images and torch and needs_torch:
+        images = images.model_copy(update={"client_torch": torch.image})
+    update: dict[str, object] = {"layout": status.layout or layout(job.spec), "images": status.images or images}
+    if images and not status.images and keeps_sealed_updates(job.spec):
+        update["keeps_sealed_updates"] = True
+    return job.model_copy(update={"status": status.model_copy(update=update)})
+
+
+def check_pods(context: Context) -> Step | None:
+    """Ask the cluster to validate the pods of the current spec; ``None`` once it would accept them.
+
+    After a refusal the check is repeated: the fix may be outside the spec, for example in the namespace.
+    """
+    if not context.platform.has_containers:
+        return None
+    generation, check = context.job.metadata.generation, context.seen.pod_check
+    action, status = CheckPods(generation=generation), context.status
+    if check is None or check.generation != generation:
+        if failure := context.seen.failures.get(action.key):
+            status = judged(context, creation_reason(failure), f"the pods cannot be checked: {failure.message}")
+    elif check.record and status.volume is None:
+        status = accepted(context).model_copy(update={"startup": None})  # the time in Pending does not count
+        return Step(status=with_record(status, check.record))
+    elif check.problem is None:
+        return None
+    else:
+        status = judged(context, check.reason, check.problem)
+    return Step(status=status, actions=(action,))
+
+
+def accepted(context: Context) -> FederatedJobStatus:
+    """Return the status with its Accepted condition true."""
+    message = f"{num_clients(context.spec)} clients, {context.spec.rounds} rounds"
+    return judged(context, Reason.ACCEPTED, message)
+
+
+def judged(context: Context, reason: Reason, message: str) -> FederatedJobStatus:
+    """Return the status with its Accepted condition: true for the reason Accepted, and false for all others."""
+    kind, generation = ConditionType.ACCEPTED, context.job.metadata.generation
+    holds = reason is Reason.ACCEPTED
+    return set_condition(context.status, kind, reason, message, holds=holds, now=context.now, generation=generation)
+
+
+def spec_drift(context: Context) -> str | None:
+    """Return why an accepted job cannot continue with its current spec; ``None`` if it can.
+
+    The API server refuses such edits, unless its validation was off. Running pods stay until the spec is fixed.
+    """
+    job, condition = context.job, context.status.condition(ConditionType.ACCEPTED)
+    generation = condition.observed_generation if condition and job.status.holds(ConditionType.ACCEPTED) else None
+    problems = [*_dropped(context), *layout_problems(job)]  # an annotation changes no generation
+    problems += changed_sites(job)
+    if generation != job.metadata.generation:
+        problems = _spec_problems(context) or problems
+    return shortened(problems, _MAX_PROBLEMS, "; ") or None
+
+
+def status_error(status: FederatedJobStatus) -> str | None:
+    """Return why no operator can have written this status; ``None`` if one can."""
+    first = 0
+    for entry in status.layout:
+        if entry.first != first:
+            return f"status.layout: group {entry.group} begins with client {entry.first}, not with {first}"
+        first += entry.count
+    if any(entry.first_ordinal > MAX_ORDINAL for entry in status.clients.replaced):
+        return f"status.clients.replaced has more than {MAX_ORDINAL} pods of one client"
+    current = status.current_round
+    counts = [status.term, status.failed_attempts]
+    counts += [current.attempt, current.resample, current.repeats] if current else []
+    if max(counts) > MAX_COUNT:
+        return f"status has an impossible number of terms or attempts: {max(counts)}"
+    if current is None or not status.layout:
+        return None
+    known = client_indices(status.layout)
+    unknown = next((index for index in current.selected if index not in known), None)
+    if unknown is not None:
+        return f"status.currentRound.selected: client {unknown} does not exist; there are {len(known)}"
+    if len(set(current.selected)) != len(current.selected):
+        return "status.currentRound.selected has duplicate clients"
+    return None
+
+
+def _spec_problems(context: Context) -> list[Problem]:
+    spec = context.spec
+    if problems := [*_dropped(context), *spec_problems(spec)]:
+        return problems
+    if context.platform.has_containers:
+        return unsupported_on_cluster(spec)
+    if needs_hub(context.job):  # `fedjob run` has checked the others before the sites were known
+        problems = [*table_problems(spec), *unapprovable(spec, on_cluster=False)]
+    return [*problems, *training_problems(spec), *privacy_problems(spec)]
+
+
+def _dropped(context: Context) -> list[Problem]:
+    return dropped_privacy(context.job) if context.platform.has_containers else []
+
+
+def layout_problems(job: FederatedJob) -> list[Problem]:
+    """Return the changes of groups that the layout rules out, since the data are partitioned by it."""
+    counts = {entry.group: entry.count for entry in job.status.layout}
+    names = {group.name for group in job.spec.client_groups}
+    problems = [
+        Problem("spec.clientGroups", f'group "{name}" of the accepted job is missing; restore it')
+        for name in counts
+        if name not in names
+    ]
+    for position, group in enumerate(job.spec.client_groups):
+        path, count = f"spec.clientGroups[{position}]", counts.get(group.name)
+        if count is None:
+            problems.append(Problem(path, f'group "{group.name}" was added after the job was accepted; remove it'))
+        elif group.external is not None and count == 0:
+            problems.append(Problem(f"{path}.external", "status.layout has no client in this group; start a new job"))
+        elif group.external is None and (group.replicas or 0) > count:
+            problems.append(Problem(f"{path}.replicas", f"{group.replicas} is more than maxReplicas ({count})"))
+        elif traits(job.spec).needs_all_sites and group.external is None and (group.replicas or 0) < count:
+            message = f"{algorithm_title(job.spec)} needs all {count} clients in each step; restore it"
+            problems.append(Problem(f"{path}.replicas", message))
+    return problems
+
+
+def contradiction(context: Context, state: AggregatorState) -> tuple[Reason, str] | None:
+    """Return reason and message if the aggregator's folder does not match the status; ``None`` if it does."""
+    status, uid = context.status, context.job.training_uid
+    if state.job_uid not in (None, uid):
+        message = f"the aggregator's folder belongs to job {state.job_uid}, not to {uid}; use an empty folder"
+        return Reason.FOREIGN_VOLUME, message
+    known, current = status.rounds.committed, status.current_round
+    number, digest = context.committed()
+    expected = status.model.digest if status.model else None
+    if number == known and digest != expected:
+        message = f"round {number} has {digest} in the aggregator's folder, but {expected} in the status"
+        return Reason.CHECKPOINT_LOST, message
+    if number < 0 <= known:
+        message = f"the aggregator's folder is empty, but the status has round {known}"
+        return Reason.CHECKPOINT_LOST, f"{message}; restore the folder of this job, or start a new job"
+    if not known <= number <= (current.number if current else known):
+        return Reason.CHECKPOINT_LOST, (
+            f"the last round is {number} in the aggregator's folder, but {known} in the status; "
+            "restore the folder of this job, or start a new job"
+        )
+    if current and current.number != known + 1:
+        return Reason.INVALID_SPEC, (
+            f"the status is inconsistent: round {current.number} is in progress, but the last committed round is "
+            f"{known}"
+        )
+    return None

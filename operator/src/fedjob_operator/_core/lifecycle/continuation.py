@@ -1,0 +1,124 @@
+"""Continue on the volume of an earlier job.
+
+The status is built again by adopting each round of the log, as the earlier job did. So best model, patience and
+divergence are those of an undisturbed job. Clients get pods only after that.
+"""
+
+from dataclasses import replace
+from datetime import datetime
+
+from fedjob_operator._api.resolve import federation_of, has_on_demand_pods
+from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, KeptVolume
+from fedjob_operator._api.volumes import VolumeRecord
+from fedjob_operator._core.scheduling.selection import draw
+from fedjob_operator._core.state.actions import ReadRounds
+from fedjob_operator._core.state.conditions import aggregator_status, failed, finish, is_finished, progressing
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.sites import with_sites
+from fedjob_operator._core.steps.adoption import adopted
+from fedjob_operator._core.steps.convergence import concluded
+from fedjob_operator._core.steps.divergence import diverges, recovered
+from fedjob_operator._core.steps.stopping import completion
+from fedjob_operator._core.steps.survey import recorded_survey
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol.aggregator_api import AggregatorState, RoundRecord
+
+
+def with_record(status: FederatedJobStatus, record: VolumeRecord) -> FederatedJobStatus:
+    """Return the status with the facts about a volume that are not in its round log."""
+    clients = status.clients.model_copy(update={"late_indices": record.late_indices})
+    layout = record.layout or status.layout
+    named = federation_of(record.spec) if record.spec else status.federation.name if status.federation else None
+    if named and record.sites:
+        status = with_sites(status, named, record.sites)
+    return status.model_copy(
+        update={"volume": record.volume, "layout": layout, "columns": record.columns, "clients": clients}
+    )
+
+
+def replay(context: Context, volume: KeptVolume) -> Step:
+    """Adopt the next page of the round log, from the most advanced of all aggregators."""
+    status, seen = context.status, context.seen
+    pods = [pod for pod in context.pods.aggregators.values() if pod.incarnation in seen.replicas and pod.url]
+    if len(pods) < context.spec.aggregator.replicas:
+        return Step(status=status)
+    pod = max(pods, key=lambda each: (_progress(seen.replicas[each.incarnation].state), -each.index))
+    last, _, _ = _progress(seen.replicas[pod.incarnation].state)
+    if last < 0:
+        message = f"claim {volume.claims[0]} has no round; restore its content, and create the job again"
+        return failed(context, status, Reason.CHECKPOINT_LOST, message)
+    if last > context.spec.rounds:
+        return _waiting(context, f"the volume has {last} rounds, but spec.rounds is {context.spec.rounds}; raise it")
+    action = ReadRounds(pod=pod, since=status.rounds.committed + 1)
+    if (page := seen.round_log.get(action.key)) is None:
+        failure = seen.failures.get(action.key)
+        step = _waiting(context, f"cannot read the round log: {failure.message}") if failure else Step(status=status)
+        return step.acting(action)
+    records = [record for record in page.rounds if record.round <= last]  # a standby's log may be ahead of its model
+    for record in records:
+        status = _replayed(context, status, volume, record)
+    if page.more and records and status.rounds.committed < last:
+        return Step(status=status)
+    status = status.model_copy(update={"volume": volume.model_copy(update={"round": last})})
+    if ended := _ended(context, status, records[-1] if records else None):
+        return Step(
+            status=ended.model_copy(
+                update={"start_time": context.now, "startup": None, "aggregator": aggregator_status(context.job, pod)}
+            )
+        )
+    following = status.rounds.committed + 1
+    status = _with_recovery(status, volume, following, has_begun=following <= last)
+    if following <= last:  # committed, but not evaluated
+        current = CurrentRound(number=following, selected=draw(context, round_number=following, resample=0))
+        status = status.model_copy(update={"current_round": current})
+    return Step(status=progressing(context, status, Reason.STARTING, f"continuing after round {last}", holds=False))
+
+
+def begin_continuation(context: Context, may_start: bool, at: datetime | None) -> Step:  # noqa: FBT001 - a result
+    """Start the job once its clients are there, as a new one would."""
+    if not may_start and not has_on_demand_pods(context.spec):
+        return Step(status=context.status, wake_at=at)
+    return Step(status=context.status.model_copy(update={"start_time": context.now, "startup": None}))
+
+
+def _progress(state: AggregatorState) -> tuple[int, int, int]:
+    if state.replica and state.replica.newest:
+        return state.replica.newest.round, state.replica.newest.term, state.replica.closed
+    return state.committed.round if state.committed else -1, 0, 0
+
+
+def _waiting(context: Context, message: str) -> Step:
+    return Step(status=progressing(context, context.status, Reason.CANNOT_CONTINUE, message, holds=False))
+
+
+def _replayed(
+    context: Context, status: FederatedJobStatus, volume: KeptVolume, record: RoundRecord
+) -> FederatedJobStatus:
+    if record.survey:
+        status = status.model_copy(update={"survey": recorded_survey(record.survey)})
+    if record.base:
+        status = recovered(status, number=record.round, newest=True) or status
+    status = _with_recovery(status, volume, record.round, has_begun=True)
+    return adopted(replace(context, job=context.job.model_copy(update={"status": status})), record)
+
+
+def _with_recovery(
+    status: FederatedJobStatus, volume: KeptVolume, number: int, *, has_begun: bool
+) -> FederatedJobStatus:
+    """Repeat a recovery in this round. The claim tells of it, unless it was saved earlier than its content."""
+    is_recovery = (volume.recovery and volume.recovery.round == number) or (has_begun and diverges(status))
+    return (recovered(status, number=number, newest=True) if is_recovery else None) or status
+
+
+def _ended(context: Context, status: FederatedJobStatus, last: RoundRecord | None) -> FederatedJobStatus | None:
+    """Return the final status if there is nothing to train."""
+    if last and is_finished(judged := concluded(context, status, last)):
+        return judged
+    if done := completion(context.spec, status):
+        lost = next((row.not_finite for row in status.recent_rounds[-1:]), None)
+        reason, message = (Reason.DIVERGED, f"{lost} is not finite in the last round") if lost else done
+        return finish(status, failed=bool(lost), reason=reason, message=message, now=context.now)
+    if context.spec.aggregator.storage.read_only:
+        message = f"this job only reads a volume, whose training ended after round {status.rounds.committed}"
+        return finish(status, failed=True, reason=Reason.STOPPED, message=message, now=context.now)
+    return None

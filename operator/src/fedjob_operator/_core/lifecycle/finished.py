@@ -1,0 +1,225 @@
+"""Manage a finished job: release its pods, keep its model available, serve it."""
+
+from datetime import datetime, timedelta
+from typing import Final
+
+from fedjob_operator._api.resolve import has_trees, traits
+from fedjob_operator._api.status import AggregatorStatus, CommittedModel, FederatedJobStatus, Serving
+from fedjob_operator._api.types import Checkpoint, ConditionType
+from fedjob_operator._api.v1alpha1 import GROUP, FederatedJob
+from fedjob_operator._core.federation.announcements import hub_needs_aggregator, is_publishing
+from fedjob_operator._core.scheduling.pods import release_pods, serve_model
+from fedjob_operator._core.state.actions import Action, DeleteJob, Dismiss, ServeModel
+from fedjob_operator._core.state.clients import pod_index
+from fedjob_operator._core.state.conditions import aggregator_status, describe, set_condition
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.gpus import count_gpus
+from fedjob_operator._core.state.inventory import (
+    SlotState,
+    leading_index,
+    newest_aggregator,
+    take_inventory,
+    uninformed,
+)
+from fedjob_operator._core.state.observed import END_OF_TIME, MAX_MESSAGE, PodPhase, PodRole, after, earliest
+from fedjob_protocol._codes.reasons import NO_MODEL, RAISED, Reason
+from fedjob_protocol._codes.routes import model_path
+from fedjob_protocol._messages.client_api import Dismissal, ModelOrigin
+
+CHECK_SERVERS: Final = timedelta(seconds=60)
+"""Interval between checks that the model servers still exist."""
+SERVE_UNTIL: Final = f"{GROUP}/serve-until"
+"""Annotation with the time until which a finished job runs its aggregator, at most `MAX_AHEAD` from now."""
+MAX_AHEAD: Final = timedelta(hours=1)
+WANTED: Final = timedelta(minutes=10)
+"""Time that the aggregator runs after another job requested the model to begin with it."""
+EXIT_TIME: Final = timedelta(seconds=30)
+"""Time that the clients that caused a job's failure have to exit before their pods are deleted."""
+PUBLISH_TIME: Final = timedelta(hours=1)
+"""Shortest time to live of a job whose end has not reached the hub of its federation."""
+
+
+def wind_up(context: Context) -> Step:
+    """Stop the clients of a local run, and start its aggregator again if a hub lacks the results."""
+    step = Step(status=context.status, actions=release_pods(context, keep_aggregators=True))
+    if not hub_needs_aggregator(context):
+        return step
+    leader = take_inventory(context.job, context.seen)[PodRole.AGGREGATOR, leading_index(context.job)]
+    actions, due = serve_model(context, leader)
+    return step.acting(*actions).waking(due)
+
+
+def look_after(context: Context) -> Step:
+    """Run the aggregator while its model is requested, and delete the job after its time to live."""
+    job, seen, now, platform = context.job, context.seen, context.now, context.platform
+    finished_at = _finished_at(context)
+    ttl = job.spec.ttl_seconds_after_finished
+    ttl = platform.jobs.ttl_seconds_after_finished if ttl is None else ttl
+    end = None if ttl is None else after(finished_at, ttl)
+    if end is not None and is_publishing(context):
+        end = max(end, after(finished_at, PUBLISH_TIME))
+    if end is not None and now >= end:
+        return Step(status=job.status, actions=(DeleteJob(),))
+    until = _served_until(context)
+    is_served = until > now
+    leader = take_inventory(job, seen)[PodRole.AGGREGATOR, leading_index(job)]
+    actions, due = serve_model(context, leader) if is_served else ((), None)
+    step = _serve(context, _observed(context, leader, is_served=is_served))
+    dismissals = _dismissals(context)
+    dismissed = [action.pod.incarnation for action in dismissals]
+    released = release_pods(context, keep_aggregators=is_served, dismissed=dismissed)
+    dismissed_at = after(finished_at, EXIT_TIME) if dismissals else None
+    pending = (action for action in dismissals if action.pod.incarnation not in seen.dismissed)
+    wake_at = earliest(dismissed_at, end, due, until if now < until < END_OF_TIME else None)
+    return step.acting(*released, *pending, *actions).waking(wake_at)
+
+
+def _serve(context: Context, status: FederatedJobStatus) -> Step:
+    """Return the status with the requested model servers, the action that creates them, and the next check."""
+    written, seen = context.status.serving, context.seen.model_servers
+    replicas = context.spec.serve.replicas if status.holds(ConditionType.COMPLETE) else 0
+    is_gone = status.serving is None or (status.serving.replicas == 0 and seen is not None and seen.replicas == 0)
+    best = status.best or status.model
+    serving = None
+    if best is not None and (replicas > 0 or not is_gone):
+        model = CommittedModel(round=best.round, digest=best.digest)
+        serving = Serving(replicas=replicas, service=f"{context.job.metadata.name}-serve", model=model)
+    status = status.model_copy(update={"serving": serving})
+    if written is None or written != serving:  # the status is written before anything is created
+        return Step(status=status)
+    due = after(seen.at, CHECK_SERVERS) if seen and seen.replicas == written.replicas else context.now
+    if due <= context.now:
+        return Step(status=status, actions=(ServeModel(replicas=written.replicas),))
+    return Step(status=status, wake_at=due)
+
+
+def _served_until(context: Context) -> datetime:
+    """Return when a finished job releases its aggregator; a time that has passed if it does not need one."""
+    job, seen, now = context.job, context.seen, context.now
+    if not _has_record(job.status):
+        return now
+    if hub_needs_aggregator(context) or (job.spec.serve.replicas > 0 and job.status.holds(ConditionType.COMPLETE)):
+        return END_OF_TIME
+    is_due = job.spec.suspend or seen.others_lack_room or _was_released(job)
+    released = now if is_due else after(_finished_at(context), context.platform.jobs.release_after_seconds)
+    wanted = after(seen.model_wanted_at, WANTED) if seen.model_wanted_at else now
+    return max(released, wanted, _annotated_until(job, now) or now)
+
+
+def _was_released(job: FederatedJob) -> bool:
+    """Return whether the aggregator was released for the current spec; it stays so when others no longer need room."""
+    ready = job.status.condition(ConditionType.AGGREGATOR_READY)
+    is_released = ready is not None and ready.reason == Reason.AGGREGATOR_RELEASED
+    return is_released and job.status.observed_generation == job.metadata.generation
+
+
+def _annotated_until(job: FederatedJob, now: datetime) -> datetime | None:
+    """Return the time in the annotation; ``None`` if it is invalid or too far ahead."""
+    try:
+        until = datetime.fromisoformat(job.metadata.annotations.get(SERVE_UNTIL, ""))
+        return until if until - now <= MAX_AHEAD else None
+    except (ValueError, TypeError):  # the latter without a time zone
+        return None
+
+
+def _finished_at(context: Context) -> datetime:
+    """Return when the job finished; without a completion time, when its condition changed."""
+    status = context.status
+    kind = ConditionType.COMPLETE if status.holds(ConditionType.COMPLETE) else ConditionType.FAILED
+    condition = status.condition(kind)
+    return status.completion_time or (condition.last_transition_time if condition else context.now)
+
+
+def _has_record(status: FederatedJobStatus) -> bool:
+    """Return whether the aggregator has models or a log of failures."""
+    failure = status.condition(ConditionType.FAILED)
+    is_lost = failure is not None and status.holds(ConditionType.FAILED) and failure.reason in NO_MODEL
+    return status.start_time is not None and not is_lost
+
+
+def _observed(context: Context, leader: SlotState, *, is_served: bool) -> FederatedJobStatus:
+    """Return the status with the live fields of a finished job: GPUs, the aggregator, the observed generation."""
+    job, now, pod = context.job, context.now, leader.pod
+    # The name outlives the pod: with standbys, only the last leader is known to hold the model.
+    known = AggregatorStatus(leader=job.status.aggregator.leader) if job.status.aggregator else None
+    update = {
+        "gpus": count_gpus(context),
+        "aggregator": aggregator_status(job, pod) or known,
+        "observed_generation": job.metadata.generation,
+    }
+    is_ready = is_served and pod is not None and pod.phase is PodPhase.READY
+    reason, message = Reason.AGGREGATOR_READY, ""
+    if not is_served:
+        reason, message = Reason.AGGREGATOR_RELEASED, _released(job, now)
+    elif not is_ready:
+        found = leader.problem(context.seen, now)
+        reason, message = found.reason or Reason.AGGREGATOR_STARTING, f"the aggregator: {found.message}"
+    status = job.status.model_copy(update=update)
+    status = set_condition(status, ConditionType.AGGREGATOR_READY, reason, message, holds=is_ready, now=now)
+    return describe(job, status)
+
+
+def _released(job: FederatedJob, now: datetime) -> str:
+    if not _has_record(job.status):
+        return "the job has neither a model nor a log to serve"
+    command = "model pull" if job.status.model else "logs"
+    message = f"released; `fedjob {command} {job.metadata.name} -n {job.metadata.namespace}` starts it again"
+    annotation = job.metadata.annotations.get(SERVE_UNTIL)
+    if annotation is None or _annotated_until(job, now) is not None:
+        return message
+    return f"{message}; the annotation {SERVE_UNTIL} is not a time within the next hour: {annotation[:40]!r}"
+
+
+def _dismissals(context: Context) -> tuple[Dismiss, ...]:
+    """Return the calls that stop the clients whose exceptions failed the job: deleting a pod would delete its log."""
+    job, (_, view) = context.job, context.last_answers()
+    ended = job.status.completion_time
+    is_over = ended is None or context.now >= after(ended, EXIT_TIME)
+    if view is None or is_over or not job.status.holds(ConditionType.FAILED):
+        return ()
+    causes = {pod_index(job, failure.client) for failure in view.failed if failure.reason in RAISED}
+    clients = (pod for pod in context.seen.pods if pod.role is PodRole.CLIENT and pod.index in causes)
+    ready = sorted((pod for pod in clients if pod.phase is PodPhase.READY and pod.url), key=lambda pod: pod.index)
+    notice = _final_notice(job)
+    return tuple(Dismiss(pod=pod, notice=notice) for pod in ready[: context.platform.kept_pods])
+
+
+def _final_notice(job: FederatedJob, model_root: str | None = None) -> Dismissal:
+    """Return the notice that a job is finished, with its model if the aggregator's URL is given."""
+    message, last = (job.status.message or "")[:MAX_MESSAGE], job.status.model
+    model = None
+    if model_root and last is not None:
+        model = ModelOrigin(model_url=model_root + model_path(last.round), digest=last.digest, round=last.round)
+    return Dismissal(job_uid=job.training_uid, reason=job.status.phase, message=message, model=model)
+
+
+def notify_members(context: Context) -> tuple[Action, ...]:
+    """Notify the members of a finished job, each once."""
+    seen, aggregator = context.seen, newest_aggregator(context.job, context.seen.pods)
+    notice = _final_notice(context.job, aggregator.url if aggregator else None)
+    members = (pod for pod in uninformed(context.job, seen) if pod.incarnation in seen.infos)
+    actions = (Dismiss(pod=pod, notice=notice) for pod in members)
+    return tuple(action for action in actions if action.key not in seen.failures)
+
+
+def resume_point(status: FederatedJobStatus) -> tuple[Checkpoint, int] | None:
+    """Return the checkpoint that a failed job can continue from, and its round: the best after a divergence."""
+    failure = status.condition(ConditionType.FAILED)
+    if failure is None or status.model is None or failure.reason in NO_MODEL:
+        return None
+    if failure.reason == Reason.DIVERGED and status.best is not None:
+        return Checkpoint.BEST, status.best.round
+    return Checkpoint.FINAL, status.model.round
+
+
+def with_resume_hint(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
+    """Return the status of a job that has just failed, with the command that continues it in the message."""
+    job, failure, point = context.job, status.condition(ConditionType.FAILED), resume_point(status)
+    if failure is None or not status.holds(failure.type) or point is None or not context.platform.has_containers:
+        return status
+    if not (traits(job.spec).trains or has_trees(job.spec)):  # its message says what to change
+        return status
+    command = f"fedjob resume {job.metadata.name} -n {job.metadata.namespace}"
+    hint = f"; `{command}` continues from round {point[1]} in a new job"
+    message = failure.message[: MAX_MESSAGE - len(hint)] + hint
+    return set_condition(status, ConditionType.FAILED, Reason(failure.reason), message, now=context.now)

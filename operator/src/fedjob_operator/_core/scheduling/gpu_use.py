@@ -1,0 +1,81 @@
+"""Report pods that requested GPUs and compute on the CPU, or on only some of them."""
+
+from collections.abc import Mapping
+
+from fedjob_operator._api.resolve import has_on_demand_pods
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.types import ConditionType
+from fedjob_operator._core.state.actions import FetchInfo
+from fedjob_operator._core.state.clients import PodSlot, wanted_pods
+from fedjob_operator._core.state.conditions import set_condition
+from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.state.gpus import gpu_requests, is_on_cpu
+from fedjob_operator._core.state.observed import PodPhase, PodRole
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import ClientInfo
+
+
+def device_rechecks(context: Context) -> list[FetchInfo]:
+    """Ask clients with GPUs again once they have trained: before that, they only expect to use them."""
+    seen, pods, row = context.seen, context.pods, next(reversed(context.status.recent_rounds), None)
+    local = _local_requests(context)
+    if (context.status.gpus is None and not local) or row is None or row.number == 0 or row.committed_at is None:
+        return []
+    trained = (pods.clients[index] for index in row.contributors if index in pods.ready)
+    unchecked = (pod for pod in trained if pod.since <= row.committed_at and pod.incarnation not in seen.rechecked)
+    return [
+        FetchInfo(pod=pod, is_recheck=True)
+        for pod in unchecked
+        if (pod.gpus_held or (pod.role, pod.index) in local)
+        and (seen.infos[pod.incarnation].has_table or seen.infos[pod.incarnation].backend == "gpu")
+    ]
+
+
+def with_gpu_use(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
+    """Return the status with the condition GpusUsed, which outlasts the pods that it is about."""
+    kind, requests = ConditionType.GPUS_USED, gpu_requests(context) or _local_requests(context)
+    if not requests:
+        return _without_condition(status)
+    infos, is_cluster = context.seen.infos, context.platform.has_containers
+    ready = (pod for pod in context.seen.pods if pod.phase is PodPhase.READY and (pod.role, pod.index) in requests)
+    answers = {(pod.role, pod.index): infos[pod.incarnation] for pod in ready if pod.incarnation in infos}
+    if message := _complaint(answers, counts_cpu=is_cluster):
+        return set_condition(status, kind, Reason.GPU_UNUSED, message, holds=False, now=context.now)
+    # The pod that used the CPU may be among those that have not answered. On-demand pods never all exist.
+    before, released = status.condition(kind), status.released_at
+    is_outdated = before is None or (released is not None and before.last_transition_time < released)
+    if len(answers) < len(requests) and not (answers and is_outdated and has_on_demand_pods(context.spec)):
+        return status
+    if any(info.backend == "cpu" for info in answers.values()):  # it is not known, or this machine has no GPU
+        return _without_condition(status)
+    return set_condition(status, kind, Reason.GPUS_USED, now=context.now)
+
+
+def _local_requests(context: Context) -> dict[PodSlot, int]:
+    """Return the client processes of a local run that have several GPUs."""
+    if context.platform.has_containers or all(group.gpus < 2 for group in context.spec.client_groups):
+        return {}
+    pods = wanted_pods(context.job).items()
+    return {(PodRole.CLIENT, index): group.gpus for index, (group, _) in pods if group.gpus > 1}
+
+
+def _complaint(answers: Mapping[PodSlot, ClientInfo], *, counts_cpu: bool) -> str | None:
+    on_cpu, idle = dict[str, list[str]](), dict[str, list[str]]()
+    for (role, index), info in sorted(answers.items()):
+        name = f"client {index}" if role is PodRole.CLIENT else "the evaluator"
+        if counts_cpu and is_on_cpu(info):
+            on_cpu.setdefault(info.device_problem or "its log may say why", []).append(name)
+        elif info.idle_gpus:
+            idle.setdefault(info.idle_gpus, []).append(name)
+    parts = {"requested a GPU but computing on the CPU": on_cpu, "leaving GPUs idle": idle}
+    return "; ".join(f"{title}: {_listed(causes)}" for title, causes in parts.items() if causes) or None
+
+
+def _listed(causes: Mapping[str, list[str]]) -> str:
+    return shortened([f"{shortened(names, 3)}: {cause}" for cause, names in causes.items()], 3, "; ")
+
+
+def _without_condition(status: FederatedJobStatus) -> FederatedJobStatus:
+    others = tuple(item for item in status.conditions if item.type != ConditionType.GPUS_USED)
+    return status.model_copy(update={"conditions": others}) if len(others) < len(status.conditions) else status

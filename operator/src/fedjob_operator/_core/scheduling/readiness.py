@@ -1,0 +1,87 @@
+"""Record the readiness of aggregators and clients in the status."""
+
+from fedjob_operator._api.resolve import has_on_demand_pods, min_clients
+from fedjob_operator._api.status import AggregatorStatus, FederatedJobStatus
+from fedjob_operator._api.types import ConditionType
+from fedjob_operator._core.scheduling.gpu_use import with_gpu_use
+from fedjob_operator._core.scheduling.leadership import leadership_condition, with_standbys
+from fedjob_operator._core.state.actions import ReadState
+from fedjob_operator._core.state.clients import client_title
+from fedjob_operator._core.state.conditions import (
+    aggregator_status,
+    missing_clients,
+    num_available,
+    set_condition,
+    unanswered_call,
+    with_counts,
+)
+from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.state.gpus import clients_on_cpu, missing_gpus
+from fedjob_operator._core.state.observed import PodPhase, PodRole
+from fedjob_protocol._codes.errors import ErrorCode, shortened
+from fedjob_protocol._codes.reasons import Reason
+
+
+def observe(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
+    """Return the status with current counts and readiness."""
+    pods, now = context.pods, context.now
+    lost = tuple(sorted(pods.lost | (pods.disconnected & pods.clients.keys())))
+    clients = {"ready": len(pods.ready), "lost": len(lost), "lost_indices": lost}
+    status = with_gpu_use(context, with_counts(context, status, clients, _aggregators(context, status)))
+    holds, reason, message = _clients_condition(context, status)
+    status = set_condition(status, ConditionType.CLIENTS_READY, reason, message, holds=holds, now=now)
+    holds, reason, message = _aggregator_condition(context)
+    return set_condition(status, ConditionType.AGGREGATOR_READY, reason, message, holds=holds, now=now)
+
+
+def _aggregators(context: Context, status: FederatedJobStatus) -> AggregatorStatus | None:
+    if not context.has_standbys:
+        return aggregator_status(context.job, context.pods.aggregator)
+    return None if status.aggregator is None else with_standbys(context, status.aggregator)
+
+
+def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bool, Reason, str]:
+    pods, clients = context.pods, status.clients
+    is_enough = num_available(context) >= min_clients(context.spec)
+    counted = f"{clients.ready} of {clients.desired} are ready"
+    if has_on_demand_pods(context.spec):
+        ready = pods.ready & pods.needed
+        is_enough = is_enough and (bool(ready) or not pods.needed)
+        counted = f"{len(ready)} of {len(pods.needed)} clients needed now are ready"
+        counted = counted if pods.needed else "no client is needed now"
+    if not is_enough or pods.queued:
+        missing = [found for (role, _), found in sorted(pods.not_ready.items()) if role is PodRole.CLIENT]
+        actionable = (found.reason for found in missing if found.is_actionable)
+        reason = next(actionable, None) or Reason.WAITING_FOR_CLIENTS
+        parts = [counted, missing_clients(context)]
+        if reason is Reason.GPU_UNAVAILABLE and (count := missing_gpus(context)):
+            parts.insert(1, count)
+        return is_enough, reason, "; ".join(parts)
+    contested = [index for index, member in sorted((context.seen.members or {}).items()) if member.is_contested]
+    if contested:
+        names = shortened([client_title(context.job, index) for index in contested], 3)
+        return True, Reason.TOKEN_SHARED, f"{counted}; two programs used the token of {names}; the newer one takes part"
+    if slow := clients_on_cpu(context):
+        return True, Reason.GPU_UNAVAILABLE, f"{counted}; {slow}"
+    causes = (found.reason for (role, _), found in pods.not_ready.items() if role is PodRole.CLIENT)
+    if context.platform.has_containers and any(causes):
+        counted = f"{counted}; {missing_clients(context)}"
+    return True, Reason.CLIENTS_READY, counted
+
+
+def _aggregator_condition(context: Context) -> tuple[bool, Reason, str]:
+    for each in context.pods.aggregators.values() if context.state is None else ():
+        failure = context.seen.failures.get(ReadState(pod=each).key)
+        if failure and failure.code == ErrorCode.UNSUPPORTED_PROTOCOL:
+            return False, Reason.PROTOCOL_MISMATCH, f"the aggregator: {failure.message}"
+    if context.has_standbys:
+        return leadership_condition(context)
+    pod = context.pods.aggregator
+    found = context.pods.not_ready.get((PodRole.AGGREGATOR, 0))
+    if found and found.reason:
+        return False, found.reason, f"the aggregator: {found.message}"
+    if pod and pod.phase is PodPhase.READY and (silence := unanswered_call(context, pod)):
+        return False, Reason.AGGREGATOR_UNREACHABLE, f"the aggregator does not answer: {silence.message}"
+    if context.state is None:
+        return False, Reason.AGGREGATOR_STARTING, "the aggregator is starting"
+    return True, Reason.AGGREGATOR_READY, ""

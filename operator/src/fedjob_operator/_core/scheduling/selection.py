@@ -1,0 +1,64 @@
+"""Select the participants of a round.
+
+Given the same available clients, participants and seeds do not depend on the process or the attempt, so the same
+manifest gives the same model whatever crashed.
+"""
+
+from collections.abc import Iterable
+from functools import lru_cache
+from hashlib import sha256
+from heapq import nsmallest
+
+from fedjob_operator._api.resolve import clients_per_round, over_select
+from fedjob_operator._core.state.context import Context
+from fedjob_protocol._numerics.seeds import SEED_BITS, init_seed, training_seed
+
+__all__ = ["SEED_BITS", "draw", "init_seed", "select", "training_seed"]
+
+
+def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[int], count: int) -> tuple[int, ...]:
+    """Return the participants of a round in ascending order: the first by SHA-256 of (seed, round, resample, index).
+
+    Removing a candidate does not change the order of the others, so the next in rank replaces a lost client.
+
+    Args:
+        seed: ``spec.seed``.
+        round_number: The round.
+        resample: Number of earlier selections for this round.
+        candidates: Client indices that are not lost.
+        count: Number of participants; all candidates are selected if there are fewer.
+    """
+    return _first(f"select/{seed}/{round_number}/{resample}/".encode(), tuple(candidates), count)
+
+
+@lru_cache(maxsize=8)  # the next round's participants are needed in every pass of a round
+def _first(prefix: bytes, candidates: tuple[int, ...], count: int) -> tuple[int, ...]:
+    if count >= len(candidates):
+        return tuple(sorted(candidates))
+    start, ranks = sha256(prefix).copy, []
+    for digits in _digits(candidates):
+        hasher = start()  # a copy is cheaper than a new one
+        hasher.update(digits)
+        ranks.append(hasher.digest())
+    return tuple(sorted(index for _, index in nsmallest(count, zip(ranks, candidates, strict=True))))
+
+
+@lru_cache(maxsize=8)
+def _digits(candidates: tuple[int, ...]) -> list[bytes]:
+    return [b"%d" % index for index in candidates]
+
+
+def draw(context: Context, *, round_number: int, resample: int) -> tuple[int, ...]:
+    """Return the participants of a round; for round 0 one ready client, which creates the initial model."""
+    spec, pods = context.spec, context.pods
+    excluded = pods.lost | pods.disconnected | pods.joining
+    candidates = [index for index in pods.wanted if index not in excluded] if excluded else pods.wanted
+    if round_number == 0:
+        # Only clients with a pod can load an initial model from a volume or another job.
+        ready = sorted(pods.ready, key=lambda index: (pods.clients[index].relay is not None, index))
+        return tuple((ready or candidates)[:1])
+    if direction := context.seen.direction:
+        current = context.status.current_round
+        return current.selected if current and current.number == round_number else direction.participants
+    count = clients_per_round(spec) + over_select(spec)
+    return select(seed=spec.seed, round_number=round_number, resample=resample, candidates=candidates, count=count)

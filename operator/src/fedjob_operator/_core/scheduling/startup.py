@@ -1,0 +1,261 @@
+"""Start, suspend and resume a job.
+
+A job that cannot start in time releases its pods and tries again later. Otherwise two jobs that each hold half of a
+cluster's GPUs would wait for each other forever.
+
+Suspending abandons an open round at once, since people suspend a job to get its GPUs now. The intent stays in the
+status, and the resumed job repeats the round with the same participants, as after a restart of the aggregator.
+
+The checkpoint of another job that a job begins with is written into the status before any pod is created. So a job that
+waits for it holds no resources, and begins with the same model however often it is restarted.
+"""
+
+from dataclasses import replace
+from datetime import datetime, timedelta
+from hashlib import sha256
+from math import ceil
+from typing import Final
+
+from fedjob_operator._api.spec import JobCheckpoint
+from fedjob_operator._api.status import FederatedJobStatus, Origin, Startup
+from fedjob_operator._api.types import Checkpoint, ConditionType, IntentState
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.scheduling.pods import release_pods, remaining_pods
+from fedjob_operator._core.state.actions import FindOrigin
+from fedjob_operator._core.state.conditions import (
+    failed,
+    is_finished,
+    missing_clients,
+    progressing,
+    set_condition,
+    without_pods,
+)
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.observed import OriginSeen, after
+from fedjob_protocol._codes.errors import backoff_seconds
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.routes import model_path
+from fedjob_protocol._messages.client_api import ModelOrigin
+from fedjob_protocol.aggregator_api import InitialModel
+from fedjob_protocol.wire import MAX_SAFE_INTEGER
+
+FIRST_RETRY_SECONDS: Final = 60.0
+MAX_RETRY_SECONDS: Final = 1800.0
+"""Longest pause before the next attempt at starting, without jitter."""
+_JITTER: Final = 0.25
+"""Largest part that a pause is lengthened by, so that jobs that gave up together do not retry together."""
+
+
+def begin_startup(context: Context, status: FederatedJobStatus, attempt: int = 1) -> Step:
+    """Return the step that begins an attempt at starting the job."""
+    status = status.model_copy(update={"startup": Startup(attempt=attempt, began_at=context.now)})
+    message = f"starting, attempt {attempt}" if attempt > 1 else "starting"
+    return Step(status=progressing(context, status, Reason.STARTING, message, holds=False))
+
+
+def claimed(status: FederatedJobStatus, now: datetime, key_id: str | None = None) -> FederatedJobStatus:
+    """Return the status with which an operator takes over a job: with a new term, and its key.
+
+    The time without an operator does not count towards the startup deadline.
+    """
+    status = status.model_copy(update={"term": min(status.term + 1, MAX_SAFE_INTEGER), "key_id": key_id})
+    startup = status.startup
+    if startup is None or startup.retry_at is not None:
+        return status
+    return status.model_copy(update={"startup": startup.model_copy(update={"began_at": now})})
+
+
+def watch_startup(context: Context, step: Step) -> Step:
+    """Return the step, or one that gives up for now if the job takes too long to start.
+
+    After that, `wait_to_retry` decides until the next attempt.
+    """
+    status = step.status
+    if status.startup is None:
+        return Step(status=begin_startup(context, status).status, actions=step.actions, wake_at=step.wake_at)
+    limit = after(status.startup.began_at, context.spec.startup_deadline_seconds)
+    if context.now < limit:
+        return step.waking(limit)
+    attempt, most = status.startup.attempt, context.platform.startup_attempts
+    message = f"not started within {context.spec.startup_deadline_seconds} s: {_missing(context)}"
+    if most is not None and attempt >= most:
+        message = f"{message}; given up after {attempt} attempts"
+        return failed(context, status, Reason.STARTUP_DEADLINE_EXCEEDED, message)
+    retry_at = after(context.now, retry_delay(context.job.metadata.uid, attempt))
+    message = f"{message}; its pods are released until the next attempt at {retry_at:%Y-%m-%dT%H:%M:%SZ}"
+    status = status.model_copy(update={"startup": status.startup.model_copy(update={"retry_at": retry_at})})
+    status = progressing(context, status, Reason.STARTUP_DEADLINE_EXCEEDED, message, holds=False)
+    return Step(status=status, wake_at=retry_at)
+
+
+def wait_to_retry(context: Context, startup: Startup) -> Step:
+    """Release all pods, and begin the next attempt when they are gone and the pause is over."""
+    message = "the pods are released until the next attempt to start"
+    status = without_pods(context, context.status, Reason.STARTUP_DEADLINE_EXCEEDED, message)
+    step = Step(status=status, actions=release_pods(context))
+    if startup.retry_at is not None and context.now < startup.retry_at:
+        return step.waking(startup.retry_at)
+    if remaining_pods(context):
+        return step
+    return begin_startup(context, status.model_copy(update={"released_at": context.now}), startup.attempt + 1)
+
+
+def retry_delay(uid: str, attempt: int) -> timedelta:
+    """Return the pause before the next attempt: 1, 2, 4 … at most 30 minutes, plus jitter derived from the job."""
+    pause = backoff_seconds(attempt, FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS)
+    share = int.from_bytes(sha256(f"startup/{uid}/{attempt}".encode()).digest()[:4], "big") / 2**32
+    return timedelta(seconds=pause + round(pause * _JITTER * share))
+
+
+def _missing(context: Context) -> str:
+    aggregator = context.status.condition(ConditionType.AGGREGATOR_READY)
+    if context.state is None:  # nothing starts without an aggregator
+        return aggregator.message if aggregator and aggregator.message else "the aggregator is not ready"
+    return missing_clients(context)
+
+
+def suspend(context: Context) -> Step:
+    """Release all pods, and abandon the current round."""
+    status = without_pods(context, context.status, Reason.SUSPENDED, "suspended")
+    current = status.current_round
+    if current is not None:
+        # Whatever aggregator comes next gets a new attempt.
+        update = {"state": IntentState.PROVISIONING, "boot_id": None, "deadline": None, "reported": 0, "turns": None}
+        current = current.model_copy(update=update)
+    status = status.model_copy(update={"current_round": current, "startup": None})
+    if status.start_time is not None:
+        message = f"round {current.number} is repeated when the job is resumed" if current else ""
+        status = progressing(context, status, Reason.SUSPENDED, message, holds=False)
+    return Step(status=suspending(context, status), actions=release_pods(context))
+
+
+def suspending(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
+    """Return the status of a job that is to have no pods: suspended once the last one is gone."""
+    kind, now, left = ConditionType.SUSPENDED, context.now, len(remaining_pods(context))
+    # A pod that appears after the job was suspended is deleted without a change of the status.
+    if left and not status.holds(kind):
+        return set_condition(status, kind, Reason.SUSPENDING, f"{left} pods are being released", holds=False, now=now)
+    return set_condition(status, kind, Reason.SUSPENDED, "set spec.suspend to false to continue", now=now)
+
+
+def resume(context: Context, status: FederatedJobStatus) -> Step:
+    """Return the step after which pods are created again."""
+    kind, now = ConditionType.SUSPENDED, context.now
+    condition = status.condition(kind)
+    if condition and status.holds(kind) and status.start_time is not None:
+        seconds = max(ceil((now - condition.last_transition_time).total_seconds()), 0)
+        total = min(status.suspended_seconds + seconds, MAX_SAFE_INTEGER)
+        status = status.model_copy(update={"suspended_seconds": total})
+    status = set_condition(status, kind, Reason.RESUMED, holds=False, now=now)
+    status = status.model_copy(update={"released_at": now})
+    if status.start_time is None:
+        return begin_startup(context, status)
+    message = f"resumed with {max(status.rounds.committed, 0)} of {context.spec.rounds} rounds committed"
+    return Step(status=progressing(context, status, Reason.RESUMED, message, holds=False))
+
+
+def await_origin(context: Context) -> Step | None:
+    """Return the step that finds the checkpoint of another job; ``None`` once it is known, or if none is needed."""
+    origin, status = context.spec.model.init_from, context.status
+    if origin is None or origin.federated_job is None or status.origin or status.start_time or status.model:
+        return None
+    if status.volume:
+        return None
+    action = FindOrigin(ask=origin.federated_job, attempt=0, origin=None)
+    found = found_for(context, 0)
+    if found and found.origin:
+        return begin_startup(context, status.model_copy(update={"origin": found.origin}))
+    if found and found.is_final:
+        return failed(context, status, Reason.INITIAL_MODEL_LOST, found.message)
+    failure = context.seen.failures.get(action.key)
+    message = failure.message if failure else found.message if found else "searching for it"
+    return _pending(context, Step(status=status, actions=(action,)), message)
+
+
+def await_model_url(context: Context, attempt: int, step: Step) -> Step | None:
+    """Return the step that finds the URL of another job's model; ``None`` once it is known, or if none is needed."""
+    origin, wanted = context.status.origin, context.spec.model.init_from
+    if origin is None or origin.path is not None or wanted is None or wanted.federated_job is None:
+        return None
+    found = found_for(context, attempt)
+    if found and found.url and found.token:
+        return None
+    if found and found.is_final:
+        return failed(context, step.status, Reason.INITIAL_MODEL_LOST, found.message)
+    step = step.acting(FindOrigin(ask=wanted.federated_job, attempt=attempt, origin=origin))
+    return _pending(context, step, found.message) if found and found.message else step
+
+
+def _pending(context: Context, step: Step, message: str) -> Step:
+    message = f"the initial model: {message}"
+    return replace(step, status=progressing(context, step.status, Reason.INITIAL_MODEL_PENDING, message, holds=False))
+
+
+def choose_checkpoint(ask: JobCheckpoint, other: FederatedJob, *, attempt: int = 0) -> OriginSeen:
+    """Return the checkpoint of another job that a job begins with.
+
+    Best and Final are known once the other job has finished, a round's as soon as it is committed. The aggregator keeps
+    the two newest checkpoints and the best one. The attempt is copied into the result.
+    """
+    status, name = other.status, other.metadata.name
+    over = is_finished(status)
+    if ask.checkpoint is not Checkpoint.ROUND and not over:
+        return OriginSeen(attempt=attempt, message=f"job {name} has not finished: it is {status.phase}")
+    best = {status.best.round: status.best.digest} if status.best else {}
+    newest = {status.model.round: status.model.digest} if status.model else {}
+    kept = {row.number: row.digest for row in status.recent_rounds[-2:]} | best | newest
+    wanted = {
+        Checkpoint.BEST: status.best.round if status.best else None,
+        Checkpoint.FINAL: status.model.round if status.model else None,
+        Checkpoint.ROUND: ask.round,
+    }[ask.checkpoint]
+    if wanted is not None and wanted in kept:
+        columns = status.columns.model if status.columns else None
+        origin = Origin(job=name, uid=other.metadata.uid, round=wanted, digest=kept[wanted], columns=columns)
+        return OriginSeen(attempt=attempt, origin=origin)
+    if ask.checkpoint is Checkpoint.ROUND and not over and (ask.round or 0) > status.rounds.committed:
+        message = f"job {name} has committed {max(status.rounds.committed, 0)} rounds; waiting for round {ask.round}"
+        return OriginSeen(attempt=attempt, message=message)
+    return OriginSeen(attempt=attempt, message=_why_never(ask, other, sorted(kept)), is_final=True)
+
+
+def _why_never(ask: JobCheckpoint, other: FederatedJob, kept: list[int]) -> str:
+    name, has = other.metadata.name, f"; it has round {' and '.join(map(str, kept))}" if kept else ""
+    if ask.checkpoint is Checkpoint.BEST:
+        return f"job {name} has no best model; set an objective there, or use checkpoint Final{has}"
+    if ask.checkpoint is Checkpoint.FINAL:
+        return f"job {name} ended with {other.status.phase} before it had a model"
+    return f"job {name} does not keep the checkpoint of round {ask.round}{has}"
+
+
+def found_for(context: Context, attempt: int) -> OriginSeen | None:
+    """Return the checkpoint search of an attempt at round 0, if there was one."""
+    found = context.seen.origin
+    return found if found and found.attempt == attempt else None
+
+
+def initial_model(context: Context, attempt: int) -> InitialModel | None:
+    """Return where the aggregator finds the job's initial model; ``None`` if a client creates it."""
+    wanted, origin = context.spec.model.init_from, context.status.origin
+    if wanted is None:
+        return None
+    if wanted.claim is not None:
+        return InitialModel(location=wanted.claim.mounted_path)
+    if found := model_origin(context, attempt):
+        return InitialModel(location=found.model_url, token=found.token, authority=found.authority)
+    return InitialModel(location=str(origin.path if origin else wanted.file))
+
+
+def model_origin(context: Context, attempt: int) -> ModelOrigin | None:
+    """Return where a client downloads the other job's model; ``None`` if it does not."""
+    origin, found = context.status.origin, found_for(context, attempt)
+    if origin is None or found is None or found.url is None or found.token is None:
+        return None
+    return ModelOrigin(
+        round=origin.round,
+        digest=origin.digest,
+        model_url=found.url + model_path(origin.round),
+        token=found.token,
+        authority=found.authority,
+        max_model_bytes=context.spec.model.max_bytes,
+    )

@@ -1,0 +1,105 @@
+"""Decide whether the clients of a job get claims for their state, and warn if that is at risk or was lost."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from fedjob_operator._api.resolve import is_secure, traits
+from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
+from fedjob_operator._api.types import as_object, entries
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import client_group, client_title
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol.aggregator_api import Notice, RoundRecord
+
+MAX_NAMED: Final = 3
+FOR_PODS: Final = "set spec.clientState.persistent to true"
+FOR_MEMBERS: Final = "start members with a --state-dir that lasts"
+STATE_VOLUME: Final = "fedjob-state"
+STATE_FOLDER: Final = "/home/fedjob/state"
+"""The state of a client. It is deleted with the pod, unless a claim is mounted there."""
+
+
+def wants_state_claims(spec: FederatedJobSpec) -> bool:
+    """Return whether a job asks for claims for its clients' state, or is known to need them."""
+    if spec.client_state is not None:
+        return spec.client_state.persistent
+    needs_claims = traits(spec).keeps_memory or bool(spec.training.local_baseline)
+    return needs_claims or (bool(spec.model.exclude) and _can_provision(spec))
+
+
+def has_state_claims(job: FederatedJob) -> bool:
+    """Return whether the clients of an accepted job get claims, for their state or for sealed updates."""
+    return wants_state_claims(job.spec) or (job.spec.client_state is None and bool(job.status.keeps_sealed_updates))
+
+
+def keeps_sealed_updates(spec: FederatedJobSpec) -> bool:
+    """Return whether the parties of a new job get claims by default: after the seal, they must not lose their input."""
+    return is_secure(spec) and _can_provision(spec) and any(not group.external for group in spec.client_groups)
+
+
+def _can_provision(spec: FederatedJobSpec) -> bool:
+    """Return false for a job that brings the aggregator's claim, since its cluster may provision none."""
+    storage = spec.aggregator.storage
+    return storage.claim_name is None or storage.storage_class_name is not None
+
+
+def state_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
+    """Yield reason and message of each warning about the state of a round's clients."""
+
+    def named(clients: Sequence[int]) -> str:
+        return shortened([client_title(job, client) for client in clients], MAX_NAMED)
+
+    def with_notice(notice: Notice) -> list[int]:
+        return [item.client for item in record.contributors if notice in (item.notices or ())]
+
+    def remedy(clients: Sequence[int]) -> str:
+        remedies = {FOR_MEMBERS if client_group(job, client).external else FOR_PODS for client in clients}
+        return ", and ".join(sorted(remedies))
+
+    if _risks_sealed_updates(job):
+        risk = (
+            "a pod that is replaced after the seal trains again, and if its update differs, as on another type of CPU"
+        )
+        cure = (
+            FOR_PODS if _can_provision(job.spec) else f"{FOR_PODS}, with a storageClassName unless there is a default"
+        )
+        yield "SealedUpdateNotKept", f"the clients have no claims, so {risk}, the job fails with SealBroken; {cure}"
+    if unkept := with_notice(Notice.STATE_NOT_KEPT):
+        risk = "has no lasting volume, so a new process starts without it, and the model may change"
+        yield Notice.STATE_NOT_KEPT.value, f"the state of {named(unkept)} {risk}; {remedy(unkept)}"
+    if unstored := with_notice(Notice.STATE_NOT_STORABLE):
+        risk = "cannot be stored, so a restart or a repeated round may change the model; the client's log has the cause"
+        cure = "let the trainer inherit from Stateful, or raise spec.clientState.size if the volume is full"
+        yield Notice.STATE_NOT_STORABLE.value, f"the state of {named(unstored)} {risk}: {cure}"
+    if lost := record.lost_state:
+        loss = f"{named(lost)} trained round {record.round} without the state of earlier rounds"
+        cure = "see StateNotStorable" if set(lost) & set(unstored) else "keep the client's state folder or claim"
+        cure = remedy(lost) if set(lost) & set(unkept) else cure
+        yield "StateLost", f"{loss}, so the model may differ from that of an undisturbed job; {cure}"
+
+
+def _risks_sealed_updates(job: FederatedJob) -> bool:
+    """Return whether a party on a cluster has only the scratch space of its pod."""
+    spec, is_on_cluster = job.spec, job.status.images is not None
+    if (
+        not (is_on_cluster and is_secure(spec))
+        or has_state_claims(job)
+        or differential(spec.privacy, PrivacyUnit.RECORD)
+    ):
+        return False
+    return not all(group.external or _brings_volume(group) for group in spec.client_groups)
+
+
+def _brings_volume(group: ClientGroup) -> bool:
+    """Return whether the templates of a group put the state folder on a lasting volume."""
+    pod = as_object(as_object(group.template).get("spec"))
+    lasting = {str(as_object(each.get("metadata")).get("name")) for each in group.volume_claim_templates}
+    volumes = entries(pod.get("volumes"))
+    lasting |= {str(each.get("name")) for each in volumes if each.keys() - {"name", "emptyDir", "ephemeral"}}
+    container = next((each for each in entries(pod.get("containers")) if each.get("name") == "client"), {})
+    variables = {str(each.get("name")): each.get("value") for each in entries(container.get("env"))}
+    folder = f"{variables.get('FEDJOB_STATE_DIR') or STATE_FOLDER}/"
+    mounts = [{"name": "home", "mountPath": "/home/fedjob"}, *entries(container.get("volumeMounts"))]
+    paths = [str(each.get("mountPath")).rstrip("/") for each in mounts if str(each.get("name")) in lasting]
+    return STATE_VOLUME in lasting or any(folder.startswith(f"{path}/") for path in paths)

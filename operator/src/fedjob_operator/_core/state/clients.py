@@ -1,0 +1,165 @@
+"""The clients of a job: their groups, indices and names."""
+
+from collections.abc import Sequence
+
+from fedjob_operator._api.resolve import evaluation_modes, group_capacity, group_size
+from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
+from fedjob_operator._api.status import LayoutEntry
+from fedjob_operator._api.types import EvaluationMode
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._messages.registration import ExternalGroup, ExternalGroups
+
+PodSlot = tuple[PodRole, int]
+"""Role and index of a pod. Successive pods of a slot differ in their ordinal."""
+
+
+def needs_evaluator(job: FederatedJob) -> bool:
+    """Return whether the job has an evaluator."""
+    return EvaluationMode.EVALUATOR in evaluation_modes(job.spec)
+
+
+def pod_name(job_name: str, role: PodRole, index: int, ordinal: int) -> str:
+    """Return the name of a pod, such as ``mnist-client-3-0``."""
+    return f"{job_name}-{role}-{index}-{ordinal}"
+
+
+def client_name(job: FederatedJob, index: int) -> str:
+    """Return the name of a client: that of a member, or its group and its index in the job."""
+    group = client_group(job, index)
+    return (group.external and member_name(job, index)) or f"{group.name}-{index}"
+
+
+def site_name(job: FederatedJob, index: int) -> str:
+    """Return the name of a client in a study: that of its group, if it is alone in it."""
+    group = client_group(job, index)
+    return member_name(job, index) or (group.name if group_capacity(group) == 1 else client_name(job, index))
+
+
+def client_title(job: FederatedJob, index: int) -> str:
+    """Return the title of a client in messages: the name of a member, or its index."""
+    return member_name(job, index) or f"client {index}"
+
+
+def member_name(job: FederatedJob, index: int) -> str | None:
+    """Return the name of a member; ``None`` for clients without a name of their own."""
+    for entry, group in groups_of(job):
+        position = index - entry.first
+        if group.external is not None and 0 <= position < len(group.external.members):
+            return group.external.members[position]
+    return None
+
+
+def external_groups(job: FederatedJob) -> ExternalGroups | None:
+    """Return the external groups of an accepted job with their client indices; ``None`` if there are none."""
+    groups = tuple(
+        ExternalGroup(
+            group=entry.group,
+            first=entry.first,
+            count=entry.count,
+            members=group.external.members,
+            has_hub=group.external.federation is not None,
+        )
+        for entry, group in groups_of(job)
+        if group.external is not None
+    )
+    return ExternalGroups(groups=groups) if groups else None
+
+
+def has_external(job: FederatedJob) -> bool:
+    """Return whether clients of a job register themselves."""
+    return any(group.external is not None for group in job.spec.client_groups)
+
+
+def is_due(spec: FederatedJobSpec, round_number: int) -> bool:
+    """Return whether a round is evaluated: every ``periodRounds``-th and the last, but never the initial model."""
+    if not evaluation_modes(spec) or round_number == 0:
+        return False
+    return round_number % spec.evaluation.period_rounds == 0 or round_number == spec.rounds
+
+
+def client_indices(layout: tuple[LayoutEntry, ...]) -> range:
+    """Return all client indices reserved for a job."""
+    return range(sum(entry.count for entry in layout))
+
+
+def wanted_clients(job: FederatedJob) -> dict[int, ClientGroup]:
+    """Return the indices that the spec declares now, in order and with their groups, without refused late joiners."""
+    late = frozenset(job.status.clients.late_indices)
+    return {
+        index: group
+        for entry, group in groups_of(job)
+        for index in range(entry.first, entry.first + min(entry.count, group_size(group)))
+        if index not in late
+    }
+
+
+def clients_per_pod(group: ClientGroup) -> int:
+    """Return the number of clients that share a pod of a group."""
+    return 1 if group.external is not None else group.clients_per_pod or 1
+
+
+def pod_clients(job: FederatedJob, index: int) -> range:
+    """Return the indices that share a pod with a client. The first one is the index of the pod.
+
+    Raises:
+        LookupError: No group of the spec has this index.
+    """
+    for entry, group in groups_of(job):
+        if entry.first <= index < entry.first + entry.count:
+            size = clients_per_pod(group)
+            first = index - (index - entry.first) % size
+            return range(first, min(first + size, entry.first + entry.count))
+    raise LookupError(f"no client group has index {index}")
+
+
+def pod_index(job: FederatedJob, index: int) -> int:
+    """Return the index of a client's pod; that of the client itself if no group has it."""
+    try:
+        return pod_clients(job, index).start
+    except LookupError:
+        return index
+
+
+def hosted_clients(job: FederatedJob, role: str, index: int) -> range | None:
+    """Return the clients of a pod if it is a host, which it is with `clientsPerPod` above 1."""
+    is_host = role == PodRole.CLIENT and clients_per_pod(client_group(job, index)) > 1
+    return pod_clients(job, index) if is_host else None
+
+
+def wanted_pods(job: FederatedJob) -> dict[int, tuple[ClientGroup, Sequence[int]]]:
+    """Return the `wanted_clients` by the index of their pod, with their group."""
+    late, pods = frozenset(job.status.clients.late_indices), dict[int, tuple[ClientGroup, Sequence[int]]]()
+    for entry, group in groups_of(job):
+        size, end = clients_per_pod(group), entry.first + min(entry.count, group_size(group))
+        for first in range(entry.first, end, size):
+            indices = range(first, min(first + size, end))
+            if clients := tuple(index for index in indices if index not in late) if late else indices:
+                pods[first] = group, clients
+    return pods
+
+
+def pod_title(job: FederatedJob, index: int) -> str:
+    """Return the title of a client's pod in messages: that of the client, or the range of a host."""
+    clients = pod_clients(job, index)
+    return client_title(job, index) if len(clients) == 1 else f"the host of clients {clients[0]} to {clients[-1]}"
+
+
+def groups_of(job: FederatedJob) -> list[tuple[LayoutEntry, ClientGroup]]:
+    """Return each entry of the layout with its group, except for groups that are no longer in the spec."""
+    groups = {group.name: group for group in job.spec.client_groups}
+    return [(entry, groups[entry.group]) for entry in job.status.layout if entry.group in groups]
+
+
+def client_group(job: FederatedJob, index: int) -> ClientGroup:
+    """Return the group that a client index belongs to.
+
+    Raises:
+        LookupError: No group of the spec has this index.
+    """
+    for entry in job.status.layout:
+        if entry.first <= index < entry.first + entry.count:
+            for group in job.spec.client_groups:
+                if group.name == entry.group:
+                    return group
+    raise LookupError(f"no client group has index {index}")

@@ -1,0 +1,323 @@
+"""Conditions of a job, and the values derived from them: phase, reason, message, summary and counts."""
+
+from datetime import datetime
+from types import MappingProxyType
+from typing import Final
+
+from fedjob_operator._api.resolve import (
+    algorithm_name,
+    has_on_demand_pods,
+    min_clients,
+    min_reports,
+    num_clients,
+    rounds_text,
+    traits,
+)
+from fedjob_operator._api.status import AggregatorStatus, Condition, FederatedJobStatus, Summary
+from fedjob_operator._api.types import ConditionStatus, ConditionType, IntentState, Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.actions import ReadState
+from fedjob_operator._core.state.clients import has_external, pod_name, pod_title
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.gpus import count_gpus
+from fedjob_operator._core.state.inventory import ORDINARY, TO_BE_REPLACED, UNREACHABLE_AFTER, refusal_of
+from fedjob_operator._core.state.observed import (
+    END_OF_TIME,
+    MAX_MESSAGE,
+    CallFailure,
+    Cause,
+    PodPhase,
+    PodRole,
+    PodView,
+)
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import BEFORE_PODS, NO_QUORUM, UNREADY, Reason
+
+TERMINAL: Final = frozenset({Phase.COMPLETE, Phase.FAILED})
+"""Phases that a job never leaves."""
+_STOPPED: Final = frozenset({Phase.SUSPENDING, Phase.SUSPENDED})
+TRANSITIONS: Final = MappingProxyType(
+    {
+        Phase.PENDING: frozenset({Phase.AWAITING_APPROVAL, Phase.STARTING, Phase.FAILED}) | _STOPPED,
+        Phase.AWAITING_APPROVAL: frozenset({Phase.STARTING, Phase.WAITING_FOR_CLIENTS, Phase.FAILED}) | _STOPPED,
+        Phase.STARTING: frozenset({Phase.AWAITING_APPROVAL, Phase.RUNNING, Phase.WAITING_FOR_CLIENTS})
+        | TERMINAL
+        | _STOPPED,
+        Phase.RUNNING: frozenset({Phase.AWAITING_APPROVAL, Phase.WAITING_FOR_CLIENTS}) | TERMINAL | _STOPPED,
+        Phase.WAITING_FOR_CLIENTS: frozenset({Phase.AWAITING_APPROVAL, Phase.RUNNING}) | TERMINAL | _STOPPED,
+        # The suspension may be cancelled before all pods are gone.
+        Phase.SUSPENDING: frozenset({Phase.SUSPENDED, Phase.STARTING, Phase.FAILED}),
+        Phase.SUSPENDED: frozenset({Phase.STARTING, Phase.FAILED}),
+        Phase.COMPLETE: frozenset[Phase](),
+        Phase.FAILED: frozenset[Phase](),
+    }
+)
+"""Phases that may follow each phase; a job may also stay in its phase."""
+
+
+def is_progress_only(before: FederatedJobStatus, after: FederatedJobStatus) -> bool:
+    """Return whether two statuses differ only in details whose write may be delayed.
+
+    Intents, terms, phases and whether a condition holds are not details: decisions depend on them.
+    """
+    return _without_details(before) == _without_details(after)
+
+
+def _without_details(status: FederatedJobStatus) -> FederatedJobStatus:
+    leader, current = status.aggregator, status.current_round
+    if current is not None:
+        state = IntentState.OPEN if current.state is IntentState.EVALUATING else current.state
+        turns = current.turns if current.turns and current.turns.skipped else None
+        current = current.model_copy(update={"reported": 0, "state": state, "turns": turns})
+    update = {
+        "reason": None,
+        "message": None,
+        "summary": None,
+        "gpus": None,
+        "aggregator": AggregatorStatus(boot_id=leader.boot_id) if leader and leader.boot_id else None,
+        "conditions": tuple(item.model_copy(update={"reason": "", "message": ""}) for item in status.conditions),
+        "clients": status.clients.model_copy(update={"ready": 0}),
+        "current_round": current,
+    }
+    return status.model_copy(update=update)
+
+
+MAX_CONDITIONS: Final = 16
+_ORDER: Final = MappingProxyType({kind.value: position for position, kind in enumerate(ConditionType)})
+
+
+def set_condition(
+    status: FederatedJobStatus,
+    kind: ConditionType,
+    reason: Reason,
+    message: str = "",
+    *,
+    holds: bool = True,
+    now: datetime,
+    generation: int | None = None,
+) -> FederatedJobStatus:
+    """Return the status with one condition set; its transition time changes only when its status does."""
+    value, message = ConditionStatus.TRUE if holds else ConditionStatus.FALSE, message[:MAX_MESSAGE]
+    before, new = status.condition(kind), (value, reason, message, generation)
+    if before and new == (before.status, before.reason, before.message, before.observed_generation):
+        return status
+    condition = Condition(
+        type=kind,
+        status=value,
+        reason=reason,
+        message=message,
+        observed_generation=generation,
+        last_transition_time=before.last_transition_time if before and before.status == value else now,
+    )
+    others = (item for item in status.conditions if item.type != kind)
+    # Conditions that others have set come last.
+    ordered = sorted((*others, condition), key=lambda item: _ORDER.get(item.type, len(_ORDER)))
+    return status.model_copy(update={"conditions": tuple(ordered[:MAX_CONDITIONS])})
+
+
+def finish(
+    status: FederatedJobStatus, *, failed: bool, reason: Reason, message: str, now: datetime
+) -> FederatedJobStatus:
+    """Return the status of a job that is Complete or Failed."""
+    kind = ConditionType.FAILED if failed else ConditionType.COMPLETE
+    status = set_condition(status, kind, reason, message, now=now)
+    status = set_condition(status, ConditionType.PROGRESSING, reason, message, holds=False, now=now)
+    return status.model_copy(update={"completion_time": now, "current_round": None, "startup": None})
+
+
+def is_finished(status: FederatedJobStatus) -> bool:
+    """Return whether the job is Complete or Failed."""
+    return any(item.type in TERMINAL and item.status is ConditionStatus.TRUE for item in status.conditions)
+
+
+def is_suspended(status: FederatedJobStatus) -> bool:
+    """Return whether the job is suspended, or its pods are being released for that."""
+    condition = status.condition(ConditionType.SUSPENDED)
+    return condition is not None and (condition.status is ConditionStatus.TRUE or condition.reason == Reason.SUSPENDING)
+
+
+def describe(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatus:
+    """Return the status with its derived fields: phase, reason, message and summary."""
+    phase = derive_phase(status)
+    condition = _decisive_condition(status, phase)
+    gpus = status.gpus
+    summary = Summary(
+        rounds=rounds_text(job.spec, max(status.rounds.committed, 0), status.rounds.total),
+        clients=f"{status.clients.ready}/{status.clients.desired}",
+        metric=_metric_text(job, status),
+        gpus=f"{gpus.held}/{gpus.requested}" if gpus and gpus.requested else "",
+    )
+    update = {
+        "phase": phase,
+        "reason": condition.reason if condition else None,
+        "message": _message(job, status, phase, condition) if condition else None,
+        "summary": summary,
+    }
+    return status.model_copy(update=update)
+
+
+def derive_phase(status: FederatedJobStatus) -> Phase:
+    """Derive the phase from the conditions."""
+    if is_finished(status):
+        return Phase.FAILED if status.holds(ConditionType.FAILED) else Phase.COMPLETE
+    if is_suspended(status):
+        return Phase.SUSPENDED if status.holds(ConditionType.SUSPENDED) else Phase.SUSPENDING
+    if not status.layout:
+        return Phase.PENDING
+    progressing = status.condition(ConditionType.PROGRESSING)
+    reason = progressing.reason if progressing else None
+    if reason == Reason.AWAITING_APPROVAL and status.federation:
+        return Phase.AWAITING_APPROVAL
+    if status.start_time is None or reason == Reason.RESUMED:
+        return Phase.STARTING
+    return Phase.WAITING_FOR_CLIENTS if reason in NO_QUORUM else Phase.RUNNING
+
+
+def _decisive_condition(status: FederatedJobStatus, phase: Phase) -> Condition | None:
+    """Return the condition that explains the phase: the failure, else what blocks the job, else its progress."""
+    accepted = status.condition(ConditionType.ACCEPTED)
+    progressing = status.condition(ConditionType.PROGRESSING)
+    match phase:
+        case Phase.FAILED | Phase.COMPLETE:
+            return status.condition(phase)
+        case _ if accepted and (phase is Phase.PENDING or accepted.status is not ConditionStatus.TRUE):
+            return accepted
+        case Phase.SUSPENDING | Phase.SUSPENDED:
+            return status.condition(ConditionType.SUSPENDED)
+        case Phase.STARTING | Phase.AWAITING_APPROVAL | Phase.WAITING_FOR_CLIENTS if (
+            progressing and progressing.reason in BEFORE_PODS
+        ):
+            return progressing
+    kinds = (ConditionType.AGGREGATOR_READY, ConditionType.CLIENTS_READY)
+    unready = [found for kind in kinds if (found := status.condition(kind)) and not status.holds(kind)]
+    specific = [condition for condition in unready if condition.reason not in UNREADY]
+    if phase is not Phase.STARTING:
+        # Clients that are missing for no known reason are explained by Progressing.
+        unready = [condition for condition in unready if condition.type == ConditionType.AGGREGATOR_READY]
+    return next(iter((*specific, *unready)), progressing)
+
+
+def _message(job: FederatedJob, status: FederatedJobStatus, phase: Phase, condition: Condition) -> str:
+    """Return the message of the decisive condition; a running job also reports problems with its clients."""
+    clients = status.condition(ConditionType.CLIENTS_READY)
+    warnings = {Reason.GPU_UNAVAILABLE, Reason.TOKEN_SHARED}
+    if phase is Phase.RUNNING and clients and clients is not condition and clients.reason in warnings:
+        return f"{condition.message}; {clients.message}"
+    use = status.condition(ConditionType.GPUS_USED)
+    if phase is Phase.RUNNING and use and use.reason == Reason.GPU_UNUSED:
+        return f"{condition.message}; {use.message}"[:MAX_MESSAGE]
+    lacks_clients = phase is Phase.WAITING_FOR_CLIENTS and condition.reason not in BEFORE_PODS
+    if lacks_clients and (remedy := quorum_remedy(job, status.clients.ready)):
+        return f"{condition.message[: MAX_MESSAGE - len(remedy) - 2]}; {remedy}"
+    return condition.message
+
+
+def _metric_text(job: FederatedJob, status: FederatedJobStatus) -> str:
+    """Return the objective's metric, or the first one there is."""
+    wanted = job.spec.objective.metric if job.spec.objective else "accuracy"
+    metric = next((item for item in status.metrics if item.name == wanted), next(iter(status.metrics), None))
+    return f"{metric.name} {metric.value:.4f}" if metric else ""
+
+
+def failed(context: Context, status: FederatedJobStatus, reason: Reason, message: str) -> Step:
+    """Return the step that fails the job, which replaces no pod any more."""
+    message = message.replace(f" ({TO_BE_REPLACED})", "")
+    return Step(status=finish(status, failed=True, reason=reason, message=message, now=context.now))
+
+
+def progressing(
+    context: Context, status: FederatedJobStatus, reason: Reason, message: str, *, holds: bool = True
+) -> FederatedJobStatus:
+    """Return the status with its Progressing condition set."""
+    return set_condition(status, ConditionType.PROGRESSING, reason, message, holds=holds, now=context.now)
+
+
+# Clients and aggregators
+
+
+def num_available(context: Context) -> int:
+    """Return the number of clients that are ready, or with on-demand pods that are not lost."""
+    if has_on_demand_pods(context.spec):
+        return len(context.pods.wanted) - len(context.pods.lost)
+    return len(context.pods.ready)
+
+
+def refusing_members(context: Context) -> dict[int, Cause]:
+    """Return the members that keep refusing the job, with their reason."""
+    pods, patience = context.pods, max(context.platform.patience, UNREACHABLE_AFTER)
+    return {
+        index: refusal
+        for index in sorted(pods.joining)
+        if (refusal := refusal_of(pods.clients[index], context.seen, context.now, patience))
+    }
+
+
+def departed_members(context: Context) -> frozenset[int]:
+    """Return the members that have left, or came back and refuse the job."""
+    return context.pods.disconnected.union(refusing_members(context))
+
+
+def quorum_remedy(job: FederatedJob, available: int) -> str:
+    """Return the settings with which a job would go on without its missing members; nothing if there are none."""
+    spec = job.spec
+    needed = {"spec.minClients": min_clients(spec), "spec.roundPolicy.minReports": min_reports(spec)}
+    settings = [f"{name}: {available}" for name, count in needed.items() if count > available]
+    if not has_external(job) or not settings or not available:
+        return ""
+    if traits(spec).needs_all_sites:
+        remedy = "to go on without one, start a new job that does not list it"
+        return f"strategy {algorithm_name(spec)} needs all sites; {remedy}"
+    return f"the job continues when they return; a new job with {' and '.join(settings)} would go on without them"
+
+
+def missing_clients(context: Context) -> str:
+    """Return a message about up to three clients that are not ready, starting with reasons that can be fixed."""
+    pods, until = context.pods, context.pods.released_until
+    found = [(index, problem) for (role, index), problem in pods.not_ready.items() if role is PodRole.CLIENT]
+    found.sort(key=lambda item: (not item[1].is_actionable, item[1].message in ORDINARY, item[0]))
+    parts = [shortened([f"{pod_title(context.job, index)}: {problem.message}" for index, problem in found], 3, "; ")]
+    if until is not None:
+        when = "a lost client is replaced" if until == END_OF_TIME else f"{until:%Y-%m-%dT%H:%M:%SZ}"
+        parts.append(f"the pods of the others are released until {when}")
+    return "; ".join(filter(None, parts))
+
+
+def without_pods(context: Context, status: FederatedJobStatus, reason: Reason, message: str) -> FederatedJobStatus:
+    """Return the status of a job whose pods are all released."""
+    status = with_counts(context, status, {"ready": 0, "lost": 0, "lost_indices": ()}, None)
+    for kind in (ConditionType.CLIENTS_READY, ConditionType.AGGREGATOR_READY):
+        status = set_condition(status, kind, reason, message, holds=False, now=context.now)
+    return status
+
+
+def with_counts(
+    context: Context, status: FederatedJobStatus, clients: dict[str, object], aggregator: AggregatorStatus | None
+) -> FederatedJobStatus:
+    """Return the status with new counts of clients, the aggregator and the job's GPUs."""
+    update = {
+        "clients": status.clients.model_copy(update={"desired": num_clients(context.spec), **clients}),
+        "gpus": count_gpus(context),
+        "aggregator": aggregator,
+    }
+    return status.model_copy(update=update)
+
+
+def aggregator_status(job: FederatedJob, pod: PodView | None) -> AggregatorStatus | None:
+    """Return the status of a single aggregator, given its newest pod."""
+    if pod is None:
+        return None
+    name = pod_name(job.metadata.name, pod.role, pod.index, pod.ordinal)
+    return AggregatorStatus(leader=name, uid=pod.incarnation, replicas=1 if pod.phase is PodPhase.READY else 0)
+
+
+def unanswered_call(context: Context, aggregator: PodView) -> CallFailure | None:
+    """Return the failure of a call to an aggregator that has had no answer for a while, if there is one."""
+    state = ReadState(pod=aggregator).key
+    for key, failure in context.seen.failures.items():
+        if key.startswith(("failure/", "replaced/")):  # may not be repeated, so no answer would follow
+            continue
+        # A refusal is an answer, and reported with the round; the state is refused for none of the round's reasons.
+        is_unanswered = failure.incarnation == aggregator.incarnation and (failure.code is None or key == state)
+        if is_unanswered and context.now - failure.since >= UNREACHABLE_AFTER:
+            return failure
+    return None

@@ -1,0 +1,197 @@
+"""The input that the parts of a decision share, and the result that each of them returns."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from typing import Final, Self
+
+from fedjob_operator._api.settings import JobSettings
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import FederatedJobStatus, Images
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.actions import Action
+from fedjob_operator._core.state.clients import PodSlot
+from fedjob_operator._core.state.inventory import Inventory, NotReady, SlotState, newest_aggregator
+from fedjob_operator._core.state.observed import Observed, PodPhase, PodView
+from fedjob_protocol.aggregator_api import AggregatorState, ReplicaRole, RoundView
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PodPlan:
+    """The pods of a job that trains: their state, and the actions that create and delete them."""
+
+    actions: tuple[Action, ...] = ()
+    wake_at: datetime | None = None
+    """Time of the next replacement."""
+    inventory: Inventory = field(default_factory=dict)
+    slots: frozenset[PodSlot] = frozenset()
+    """Slots that have, or get, a pod now."""
+    not_ready: Mapping[PodSlot, NotReady] = field(default_factory=dict)
+    """Reasons why pods are not ready that the job waits for."""
+    aggregator: PodView | None = None
+    """Newest pod of the aggregator; with standbys, of the elected leader."""
+    aggregators: Mapping[int, PodView] = field(default_factory=dict)
+    """Newest pod of each aggregator."""
+    evaluator: SlotState | None = None
+    wanted: tuple[int, ...] = ()
+    """`wanted_clients` of the job."""
+    clients: Mapping[int, PodView] = field(default_factory=dict)
+    """Newest pod of each client. That of a host has the index of its first client."""
+    ready: frozenset[int] = frozenset()
+    """Clients that are ready to train."""
+    lost: frozenset[int] = frozenset()
+    """Clients whose pods failed more often than ``backoffLimit`` allows."""
+    displaced: frozenset[int] = frozenset()
+    """Clients that have lost a pod to the cluster, and had no new one at the start of the current attempt."""
+    needed: frozenset[int] = frozenset()
+    """Clients that the job waits for; with on-demand pods, only those whose turn it is."""
+    queued: frozenset[int] = frozenset()
+    """With on-demand pods: needed clients whose pods wait for resources that others hold."""
+    released_until: datetime | None = None
+    """Set while the clients have no pods because the job waited too long for some of them."""
+    disconnected: frozenset[int] = frozenset()
+    """Members that are known to be disconnected."""
+    joining: frozenset[int] = frozenset()
+    """Members that registered, but are not ready; they are not selected."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Platform:
+    """Settings of the operator that decisions depend on; the same for all its jobs."""
+
+    images: Images | None = None
+    """Default images of clients and aggregator; ``None`` if programs do not run in containers."""
+    looks_after_finished: bool = False
+    """Serve the models of finished jobs, and delete jobs after their time to live."""
+    key_id: str | None = None
+    """Fingerprint of the key that pods' credentials are derived from; ``None`` if it never changes."""
+    progress_seconds: float = 5.0
+    """Minimum interval between status writes that only update counts, messages and the like."""
+    startup_attempts: int | None = None
+    """Attempts at starting a job before it fails; ``None`` is no limit."""
+    retry_seconds: tuple[float, ...] = (10.0, 60.0)
+    """Pauses before a failed trainer or data set is tried again; the last one repeats."""
+    fails_at_once: bool = False
+    """Fail a job that needs all clients at the first exception of a trainer or data before round 1 is committed."""
+    kept_pods: int = 0
+    """Failed pods of a job that are kept for their logs."""
+    jobs: JobSettings = field(default_factory=JobSettings)
+    """Defaults and limits of all jobs."""
+
+    @property
+    def patience(self) -> timedelta:
+        """Time after which a failing trainer or data set counts as a permanent failure."""
+        return timedelta(seconds=sum(self.retry_seconds))
+
+    @property
+    def has_containers(self) -> bool:
+        """True if programs run in containers, which have images and GPU limits."""
+        return self.images is not None
+
+    def retry_pause(self, retries: int) -> timedelta:
+        """Return the pause before a trainer or data set is tried again, given the number of earlier retries."""
+        return timedelta(seconds=self.retry_seconds[min(retries, len(self.retry_seconds) - 1)])
+
+
+LOCAL: Final = Platform(progress_seconds=0.1, startup_attempts=3, retry_seconds=(0.5, 1.0))
+"""Processes of this machine, with short pauses: a person waits for the command to end."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Context:
+    """Everything that a decision depends on."""
+
+    job: FederatedJob
+    seen: Observed
+    now: datetime
+    platform: Platform
+    pods: PodPlan = field(default_factory=PodPlan)
+    """Empty until the pods are planned."""
+
+    @property
+    def spec(self) -> FederatedJobSpec:
+        """The spec of the job."""
+        return self.job.spec
+
+    @property
+    def status(self) -> FederatedJobStatus:
+        """The status of the job as it was written last."""
+        return self.job.status
+
+    @property
+    def aggregator(self) -> PodView | None:
+        """The pod of the aggregator or leader, if it is ready."""
+        pod = self.pods.aggregator
+        return pod if pod and pod.phase is PodPhase.READY else None
+
+    @property
+    def leader(self) -> PodView:
+        """The pod of the aggregator that runs the rounds, which exists where `state` is known."""
+        assert self.aggregator is not None
+        return self.aggregator
+
+    @property
+    def has_standbys(self) -> bool:
+        """True if the job has several aggregators."""
+        return self.spec.aggregator.replicas > 1
+
+    @property
+    def state(self) -> AggregatorState | None:
+        """State of the running aggregator; with standbys, of the leader once it leads in the current term."""
+        seen = self.seen.replicas.get(self.aggregator.incarnation) if self.aggregator else None
+        if seen is None or (self.has_standbys and not _is_leading(seen.state, self.status)):
+            return None
+        return seen.state
+
+    def last_answers(self) -> tuple[AggregatorState | None, RoundView | None]:
+        """Return state and round of the aggregator or leader as last reported in one boot, ready or not."""
+        newest, known = newest_aggregator(self.job, self.seen.pods), self.status.aggregator
+        incarnation = newest.incarnation if newest else None
+        if self.has_standbys:
+            incarnation = known.uid if known else None
+        seen = self.seen.replicas.get(incarnation or "")
+        if seen is None:
+            return None, None
+        return seen.state, seen.round if seen.round and seen.round.boot_id == seen.state.boot_id else None
+
+    def view(self, round_number: int) -> RoundView | None:
+        """Return the newest view of a round from the running aggregator."""
+        _, view = self.last_answers()
+        return view if self.state and view and view.round == round_number else None
+
+    def committed(self) -> tuple[int, str | None]:
+        """Return number and digest of the last round that the aggregator committed; (-1, None) before round 0."""
+        found = self.state.committed if self.state else None
+        return (found.round, found.digest) if found else (-1, None)
+
+
+def _is_leading(state: AggregatorState, status: FederatedJobStatus) -> bool:
+    """Return whether an aggregator leads in the term of the status, in the boot that was elected."""
+    replica, known = state.replica, status.aggregator
+    if replica is None or known is None or state.boot_id != known.boot_id:
+        return False
+    return replica.role is ReplicaRole.LEADER and replica.term == status.term
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Step:
+    """Result of a decision, or of a part of it."""
+
+    status: FederatedJobStatus
+    """The new status, to be written if it differs from the job's."""
+    actions: tuple[Action, ...] = ()
+    """Idempotent actions to perform."""
+    wake_at: datetime | None = None
+    """Time to decide again if nothing happens."""
+    unanswered: frozenset[int] = frozenset()
+    """Of a step of the survey: the clients that it waits for."""
+
+    def acting(self, *actions: Action) -> Self:
+        """Return the step with further actions."""
+        return replace(self, actions=(*self.actions, *actions)) if actions else self
+
+    def waking(self, at: datetime | None) -> Self:
+        """Return the step with an earlier wake-up, if the given time is earlier."""
+        if at is None or (self.wake_at is not None and self.wake_at <= at):
+            return self
+        return replace(self, wake_at=at)

@@ -1,0 +1,123 @@
+"""Count the GPUs that a job requests, holds and uses."""
+
+import re
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final
+
+from fedjob_operator._api.resolve import has_on_demand_pods
+from fedjob_operator._api.status import Gpus
+from fedjob_operator._api.types import as_object, entries
+from fedjob_operator._core.state.clients import (
+    PodSlot,
+    needs_evaluator,
+    wanted_pods,
+)
+from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.state.inventory import (
+    EVALUATOR,
+)
+from fedjob_operator._core.state.observed import PodPhase, PodRole
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import ClientInfo
+
+GPU_RESOURCE: Final = "nvidia.com/gpu"
+"""The extended resource that ``gpus`` is short for."""
+_VENDOR: Final = "nvidia.com"
+"""All its extended resources belong to GPUs: ``gpu``, ``gpu.shared``, ``mig-1g.5gb``."""
+_AMOUNT: Final = re.compile(r"mem|core|priority|tiles")
+"""Part of the names of resources that measure a share of a device, such as ``nvidia.com/gpumem``."""
+_NAME: Final = re.compile(r"[\w.-]+/[\w.-]*\w")
+
+
+def is_gpu(resource: str) -> bool:
+    """Return whether an extended resource, such as ``amd.com/gpu``, counts GPUs or slices, not memory or cores."""
+    return _belongs_to_gpu(resource) and not _AMOUNT.search(resource.partition("/")[2])
+
+
+def _belongs_to_gpu(resource: str) -> bool:
+    domain, _, name = resource.partition("/")
+    return bool(name) and (domain == _VENDOR or "gpu" in re.split(r"[.-]", domain) or "gpu" in re.split(r"[.-]", name))
+
+
+def names_gpu(message: str) -> bool:
+    """Return whether a message of a scheduler or a kubelet names a GPU."""
+    return any(_belongs_to_gpu(found) for found in _NAME.findall(message))
+
+
+def gpus_of(pod: object) -> int:
+    """Return the number of GPUs that a node counts for a pod or PodTemplateSpec; malformed parts count as none."""
+    spec, running, peak = as_object(as_object(pod).get("spec")), Counter[str](), Counter[str]()
+    for container in entries(spec.get("initContainers")):
+        peak |= running + _limits(container)
+        if container.get("restartPolicy") == "Always":  # other init containers pass their devices on
+            running += _limits(container)
+    return (sum(map(_limits, entries(spec.get("containers"))), running) | peak).total()
+
+
+def _limits(container: Mapping[str, object]) -> Counter[str]:
+    limits = as_object(as_object(container.get("resources")).get("limits"))
+    return Counter({name: _count(str(value)) for name, value in limits.items() if is_gpu(name)})
+
+
+def gpu_limits(pod: object) -> Mapping[str, str]:
+    """Return the GPUs among the limits and requests of a pod's containers, by resource name."""
+    return dict(_gpus(pod, "limits") + _gpus(pod, "requests"))
+
+
+def _gpus(pod: object, kind: str) -> list[tuple[str, str]]:
+    containers = entries(as_object(as_object(pod).get("spec")).get("containers"))
+    resources = (as_object(as_object(container.get("resources")).get(kind)) for container in containers)
+    return [(name, str(value)) for values in resources for name, value in values.items() if is_gpu(name)]
+
+
+def _count(text: str) -> int:
+    return int(text) if text.isascii() and text.isdigit() and len(text) < 10 else 0
+
+
+def count_gpus(context: Context) -> Gpus | None:
+    """Return the GPUs of a job; ``None`` if it neither requests nor holds any."""
+    requests, pods = gpu_requests(context), context.seen.pods
+    held = sum(pod.gpus_held for pod in pods)
+    unscheduled = (pod for pod in pods if pod.phase is PodPhase.STARTING and pod.gpus_held == 0)
+    waiting = sum(requests.get((pod.role, pod.index), 0) for pod in unscheduled)
+    is_partial = has_on_demand_pods(context.spec)
+    requested = sum(count for slot, count in requests.items() if not is_partial or slot in context.pods.slots)
+    return Gpus(requested=requested, held=held, waiting=waiting) if requested or held else None
+
+
+def missing_gpus(context: Context) -> str | None:
+    """Return a message with the number of GPUs that the cluster lacks for the job; ``None`` if it lacks none."""
+    requests = gpu_requests(context)
+    blocked = (pod for pod in context.seen.pods if pod.waiting and pod.waiting.reason is Reason.GPU_UNAVAILABLE)
+    count = sum(requests.get((pod.role, pod.index), 0) for pod in blocked)
+    return f"{count} GPU{'s are' if count > 1 else ' is'} missing" if count else None
+
+
+def is_on_cpu(info: ClientInfo) -> bool:
+    """Return whether a client is known to compute on the CPU."""
+    return info.backend == "cpu" and not info.is_backend_unknown
+
+
+def clients_on_cpu(context: Context) -> str | None:
+    """Return a message about ready clients that requested GPUs and compute on the CPU; ``None`` if there are none."""
+    requests, pods, infos = gpu_requests(context), context.pods, context.seen.infos
+    requesting = sorted(index for role, index in requests if role is PodRole.CLIENT and index in pods.ready)
+    slow = [index for index in requesting if is_on_cpu(infos[pods.clients[index].incarnation])]
+    if not slow:
+        return None
+    return f"requested a GPU but computing on the CPU: client {shortened(slow, 3)}"
+
+
+def gpu_requests(context: Context) -> dict[PodSlot, int]:
+    """Return the number of GPUs of each slot that requests any; without containers, none does."""
+    job = context.job
+    if not context.platform.has_containers:
+        return {}
+    gpus = {group.name: group.gpus or gpus_of(group.template) for group in job.spec.client_groups}
+    clients = wanted_pods(job) if any(gpus.values()) else {}
+    requests = {(PodRole.CLIENT, index): gpus[group.name] for index, (group, _) in clients.items()}
+    if needs_evaluator(job):
+        requests[EVALUATOR] = job.spec.evaluation.gpus or gpus_of(job.spec.evaluation.template)
+    return {slot: count for slot, count in requests.items() if count}

@@ -1,0 +1,392 @@
+"""The pods and members of a job by role and index, and the reasons why they are not ready.
+
+A pod on an unreachable node may keep running. A second client with the same index is harmless: attempts and terms keep
+the two apart, and both upload the same bytes. Two writers on one volume are not. So the successor of a client starts at
+once, and that of a pod with a volume of its own waits until the cluster confirms that the old pod is gone.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from functools import lru_cache
+from itertools import chain
+from typing import Final
+
+from fedjob_operator._api.resolve import has_on_demand_pods
+from fedjob_operator._api.spec import ClientGroup
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.actions import (
+    Call,
+    ConfigureClient,
+    CreatePod,
+    FetchInfo,
+)
+from fedjob_operator._core.state.client_state import has_state_claims
+from fedjob_operator._core.state.clients import PodSlot, has_external, needs_evaluator, pod_index, wanted_pods
+from fedjob_operator._core.state.failure_counts import NO_TALLY, Tally, has_failed, is_excused, read_tallies
+from fedjob_operator._core.state.observed import (
+    CallFailure,
+    Cause,
+    Observed,
+    PodPhase,
+    PodRole,
+    PodView,
+    incarnation_of,
+)
+from fedjob_protocol._codes.errors import ErrorCode
+from fedjob_protocol._codes.reasons import ACTIONABLE, NO_ROOM, PERMANENT, Reason
+from fedjob_protocol._codes.routes import MEMBER_PATH
+from fedjob_protocol._messages.registration import LOST_SECONDS
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol.aggregator_api import FailedClient, Member
+from fedjob_protocol.config import Device
+
+
+def permanent_reason(failures: Sequence[FailedClient], *, participants: int, needed: int) -> Reason | None:
+    """Return the most common permanent reason, if such failures alone make the needed reports impossible."""
+    reasons = Counter(Reason(failure.reason) for failure in failures if failure.reason in PERMANENT)
+    if not reasons or participants - reasons.total() >= needed:
+        return None
+    return reasons.most_common(1)[0][0]
+
+
+EVALUATOR: PodSlot = (PodRole.EVALUATOR, 0)
+EVALUATOR_BACKOFF_LIMIT = 3
+"""Replacements of the evaluator before evaluation counts as failed."""
+SILENCE: Final = timedelta(seconds=30)
+"""Time from the end of its grace period after which a pod that is not ready counts as unreachable."""
+UNREACHABLE_AFTER: Final = timedelta(seconds=5)
+"""Time without an answer after which the status reports a program as unreachable."""
+STARTING: Final = "starting"
+NOT_CREATED: Final = "not created yet"
+NOT_REGISTERED: Final = "has not registered"
+NOT_LISTED: Final = "unknown until the aggregator answers"
+JUST_REGISTERED: Final = "was just registered"
+BEING_STOPPED: Final = "being stopped"
+TO_BE_REPLACED: Final = "to be replaced"
+ORDINARY: Final = frozenset({STARTING, NOT_CREATED, NOT_REGISTERED, NOT_LISTED, JUST_REGISTERED, BEING_STOPPED})
+"""Messages about healthy pods."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NotReady:
+    """Reason why a pod is not ready."""
+
+    reason: Reason | None
+    """``None`` if nothing is known to be wrong."""
+    message: str
+    """Includes the reason."""
+
+    @property
+    def is_actionable(self) -> bool:
+        """True if the reason names something to fix."""
+        return self.reason in ACTIONABLE
+
+
+def unreachable_at(pod: PodView) -> datetime | None:
+    """Return when a pod counts as unreachable if it has not ended by then; ``None`` if its node responds."""
+    return pod.silent_since + SILENCE if pod.phase is PodPhase.STOPPING and pod.silent_since else None
+
+
+def is_unreachable(pod: PodView, now: datetime) -> bool:
+    """Return whether the node of a stopping pod will not confirm its end."""
+    at = unreachable_at(pod)
+    return at is not None and at <= now
+
+
+def creation_reason(failure: CallFailure) -> Reason:
+    """Return the reason why a pod could not be created."""
+    return Reason(failure.code) if failure.code in frozenset(Reason) else Reason.POD_REFUSED
+
+
+def named(reason: Reason, message: str, aside: str = "") -> NotReady:
+    """Return a problem whose message begins with its reason."""
+    return NotReady(reason=reason, message=f"{reason}: {message}" + (f" ({aside})" if aside else ""))
+
+
+NO_GPU: Final = named(Reason.GPU_UNAVAILABLE, "its group requires a GPU, but the client found none")
+
+
+def _unreachable(pod: PodView, *, has_volume: bool) -> str:
+    message = f"its node does not confirm that pod {pod.ordinal} has ended"
+    if pod.has_ended:
+        return f"its node does not remove pod {pod.ordinal}, which has ended; the pod is replaced"
+    if not has_volume:
+        return f"{message}; the pod is replaced"
+    content = "the model" if pod.role is PodRole.AGGREGATOR else "its data"
+    return (
+        f"{message}, and the volume with {content} must not have two writers; the job continues when the node "
+        "is back, or once it is deleted or marked out-of-service"
+    )
+
+
+def unanswered(call: Call, seen: Observed, now: datetime) -> NotReady | None:
+    """Return why a call to a ready program has been failing for a while; ``None`` if it has not."""
+    failure = seen.failures.get(call.key)
+    if failure and failure.code == ErrorCode.UNSUPPORTED_PROTOCOL:
+        return named(Reason.PROTOCOL_MISMATCH, failure.message)
+    if failure is None or now - failure.since < UNREACHABLE_AFTER:
+        return None
+    return NotReady(reason=None, message=failure.message if failure.code else f"does not answer: {failure.message}")
+
+
+def newest_aggregator(job: FederatedJob, pods: Iterable[PodView]) -> PodView | None:
+    """Return the newest pod of the aggregator that leads, or led last."""
+    slot = (PodRole.AGGREGATOR, leading_index(job))
+    return max((pod for pod in pods if (pod.role, pod.index) == slot), key=lambda pod: pod.ordinal, default=None)
+
+
+def leading_index(job: FederatedJob) -> int:
+    """Return the index of the aggregator that leads, or led last; 0 if there is only one, or none has led."""
+    leader = job.status.aggregator.leader if job.status.aggregator else None
+    for index in range(job.spec.aggregator.replicas if leader else 0):
+        if (leader or "").startswith(f"{job.metadata.name}-{PodRole.AGGREGATOR}-{index}-"):
+            return index
+    return 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SlotState:
+    """A slot that the spec declares, and its newest pod."""
+
+    role: PodRole
+    index: int
+    pod: PodView | None
+    first_ordinal: int
+    """Pods with a lower ordinal do not count."""
+    has_volume: bool
+    """True if the slot has a volume, which only one pod may write to."""
+    is_blocked: bool
+    """True if `pod` does not count any more, but still uses the volume."""
+    is_lost: bool
+    """True if the slot gets no further pod."""
+    is_ready: bool
+    """True if the pod is ready and reported what it holds."""
+    is_external: bool
+    """True for a member: its program is started elsewhere."""
+    clients: Sequence[int] = ()
+    """The wanted clients of a client's slot: its index, or those of a host."""
+    tally: Tally = NO_TALLY
+
+    @property
+    def slot(self) -> PodSlot:
+        """Role and index."""
+        return self.role, self.index
+
+    @property
+    def is_running(self) -> bool:
+        """True if the pod is starting or ready."""
+        return self.pod is not None and self.pod.phase in (PodPhase.STARTING, PodPhase.READY)
+
+    @property
+    def successor(self) -> CreatePod:
+        """The action that creates the next pod of the slot."""
+        ordinal = self.pod.ordinal + 1 if self.pod else self.first_ordinal
+        ordinal = max(ordinal, self.tally.ordinal)
+        follows_refusals = ordinal > 0 and self.is_first(ordinal)
+        return CreatePod(role=self.role, index=self.index, ordinal=ordinal, follows_refusals=follows_refusals)
+
+    @property
+    def is_displaced(self) -> bool:
+        """True if the cluster has taken a pod of the slot, and that may affect the current attempt."""
+        pod = self.pod
+        is_leaving = pod is not None and (is_excused(pod) or (pod.phase is PodPhase.STOPPING and pod.exit is not None))
+        return not self.is_lost and (is_leaving or self.tally.disrupted_at is not None)
+
+    def is_first(self, ordinal: int) -> bool:
+        """Return whether no program has run before the pod with an ordinal."""
+        return ordinal == (self.tally.ordinal if self.tally.is_unused else 0)
+
+    def problem(self, seen: Observed, now: datetime) -> NotReady:
+        """Return why the pod is not ready."""
+        if self.is_external:
+            return _member_problem(self.pod, seen, now)
+        pod, refused = self.pod, seen.failures.get(self.successor.key)
+        if refused and (pod is None or pod.phase is PodPhase.EXITED):
+            return named(creation_reason(refused), refused.message)
+        if pod is None:
+            return NotReady(reason=None, message=NOT_CREATED)
+        match pod.phase:
+            case PodPhase.EXITED if pod.exit:
+                return named(pod.exit.reason, pod.exit.message, "given up" if self.is_lost else TO_BE_REPLACED)
+            case PodPhase.STARTING if pod.waiting:
+                return named(pod.waiting.reason, pod.waiting.message)
+            case PodPhase.STARTING if pod.exit:
+                return named(pod.exit.reason, pod.exit.message, "restarted")
+            case PodPhase.STOPPING if is_unreachable(pod, now):
+                return named(Reason.NODE_UNREACHABLE, _unreachable(pod, has_volume=self.has_volume))
+            case PodPhase.STOPPING if pod.exit:
+                return named(pod.exit.reason, pod.exit.message, BEING_STOPPED)
+            case PodPhase.STOPPING:
+                return NotReady(reason=None, message=BEING_STOPPED)
+            case PodPhase.READY if found := unanswered(FetchInfo(pod=pod), seen, now):
+                return found
+            case PodPhase.READY if pod.incarnation in seen.infos:
+                return NO_GPU
+            case _:
+                return NotReady(reason=None, message=STARTING)
+
+    def is_queued(self, seen: Observed, now: datetime) -> bool:
+        """Return whether the pod waits for resources that others hold."""
+        is_waiting = self.pod is None or self.pod.phase in (PodPhase.STARTING, PodPhase.EXITED)
+        return is_waiting and self.problem(seen, now).reason in NO_ROOM
+
+
+Inventory = Mapping[PodSlot, SlotState]
+
+
+def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
+    """Return the state of every slot that the spec declares."""
+    firsts, pods = _first_ordinals(job, seen), _by_slot(seen.pods)
+    members = _by_slot(member_pods(job, seen)) if has_external(job) else {}
+    inventory, tallies = {}, read_tallies(job.status)
+    has_claims = has_state_claims(job) or differential(job.spec.privacy, PrivacyUnit.RECORD) is not None
+    for slot, (group, clients) in _declared_slots(job).items():
+        is_external = group is not None and group.external is not None
+        first, existing = firsts.get(slot, 0), (members if is_external else pods).get(slot, [])
+        has_volume = (
+            bool(group.volume_claim_templates or (has_claims and not is_external)) if group else slot != EVALUATOR
+        )
+        counted = [pod for pod in existing if pod.ordinal >= first]
+        running = [pod for pod in existing if (pod.phase is not PodPhase.EXITED or pod.lingers) and not pod.has_ended]
+        is_blocked = has_volume and not counted and len(running) > 0
+        pod = next(reversed(running if is_blocked else counted), None)
+        tally = tallies.get(slot, NO_TALLY)
+        inventory[slot] = SlotState(
+            role=slot[0],
+            index=slot[1],
+            pod=pod,
+            first_ordinal=first,
+            has_volume=has_volume,
+            is_blocked=is_blocked,
+            is_lost=not is_external and _is_lost(pod, group, first, tally),
+            is_ready=pod is not None and not is_blocked and _is_ready(pod, group, seen),
+            is_external=is_external,
+            clients=clients,
+            tally=tally,
+        )
+    return inventory
+
+
+def _by_slot(pods: Iterable[PodView]) -> dict[PodSlot, list[PodView]]:
+    """Return the pods of each slot, oldest first."""
+    slots: dict[PodSlot, list[PodView]] = {}
+    for pod in sorted(pods, key=lambda pod: pod.ordinal):
+        slots.setdefault((pod.role, pod.index), []).append(pod)
+    return slots
+
+
+def _first_ordinals(job: FederatedJob, seen: Observed) -> dict[PodSlot, int]:
+    """Return the first ordinal that counts, for slots where it is not 0."""
+    replaced = sorted(job.status.clients.replaced, key=lambda entry: entry.first_ordinal)
+    firsts = {(PodRole.CLIENT, pod_index(job, entry.index)): entry.first_ordinal for entry in replaced}
+    released, lost, selected_at = job.status.released_at, frozenset(job.status.clients.lost_indices), None
+    if job.status.current_round and has_on_demand_pods(job.spec):
+        selected_at = job.status.current_round.started_at
+    for pod in seen.pods:
+        if pod.phase is not PodPhase.EXITED or pod.role is PodRole.AGGREGATOR:
+            continue
+        is_from_before = selected_at is not None and pod.since < selected_at and pod.index not in lost
+        if (released and pod.since <= released) or (pod.role is PodRole.CLIENT and is_from_before):
+            slot = (pod.role, pod.index)
+            firsts[slot] = max(firsts.get(slot, 0), pod.ordinal + 1)
+    return firsts
+
+
+def _is_lost(pod: PodView | None, group: ClientGroup | None, first: int, tally: Tally) -> bool:
+    """Return whether a slot used up its backoff limit."""
+    limit = group.backoff_limit if group else EVALUATOR_BACKOFF_LIMIT
+    if pod is None or pod.role is PodRole.AGGREGATOR or not has_failed(pod):
+        return False
+    return tally.failures_with(pod, first) > limit
+
+
+def _is_ready(pod: PodView, group: ClientGroup | None, seen: Observed) -> bool:
+    """Return whether a pod is ready and answered ``/v1/info``, and has a GPU if its group needs one."""
+    info = seen.infos.get(pod.incarnation)
+    if pod.phase is not PodPhase.READY or (info is None and pod.role is not PodRole.AGGREGATOR):
+        return False
+    return group is None or group.device is not Device.GPU or (info is not None and info.backend == "gpu")
+
+
+def _declared_slots(job: FederatedJob) -> dict[PodSlot, tuple[ClientGroup | None, Sequence[int]]]:
+    """Return all slots, those of clients with their group and their clients."""
+    slots: dict[PodSlot, tuple[ClientGroup | None, Sequence[int]]] = {
+        (PodRole.AGGREGATOR, index): (None, ()) for index in range(job.spec.aggregator.replicas)
+    }
+    slots |= {(PodRole.CLIENT, index): wanted for index, wanted in wanted_pods(job).items()}
+    return slots | {EVALUATOR: (None, ())} if needs_evaluator(job) else slots
+
+
+def uninformed(job: FederatedJob, seen: Observed) -> list[PodView]:
+    """Return the members that are connected, and were not notified that the job is over or continues without them."""
+    there = (pod for pod in member_pods(job, seen) if pod.url and pod.phase is PodPhase.READY)
+    return [pod for pod in there if pod.incarnation not in seen.dismissed]
+
+
+def member_pods(job: FederatedJob, seen: Observed) -> list[PodView]:
+    """Return all members in order, each as a pod with a URL of the aggregator; a lost one has exited."""
+    aggregator = newest_aggregator(job, seen.pods)
+    return [_member_pod(job, member, aggregator) for _, member in sorted((seen.members or {}).items())]
+
+
+def _member_pod(job: FederatedJob, member: Member, aggregator: PodView | None) -> PodView:
+    message = f"it left, its token was removed or replaced, or it was silent for {LOST_SECONDS:g} s"
+    if job.status.federation:
+        message = "its member has stopped or lost its connection; if the site has refused the job, the reason follows"
+    gone = Cause(reason=Reason.CLIENT_LOST, message=message) if member.is_lost else None
+    if member.mismatch is not None:
+        gone = Cause(reason=Reason.PROTOCOL_MISMATCH, message=member.mismatch)
+    url = (
+        None
+        if aggregator is None or aggregator.url is None
+        else aggregator.url + MEMBER_PATH.format(client=member.client)
+    )
+    return PodView(
+        role=PodRole.CLIENT,
+        index=member.client,
+        ordinal=0,
+        incarnation=incarnation_of(member),
+        phase=PodPhase.EXITED if gone else PodPhase.READY,
+        since=member.since,
+        url=url,
+        exit=gone,
+        relay=0 if aggregator is None else aggregator.index,
+    )
+
+
+def _member_problem(pod: PodView | None, seen: Observed, now: datetime) -> NotReady:
+    if pod is None:
+        return NotReady(reason=None, message=NOT_REGISTERED if seen.members is not None else NOT_LISTED)
+    if pod.exit is not None:
+        return named(pod.exit.reason, pod.exit.message)
+    if pod.incarnation in seen.infos:
+        return NO_GPU
+    if refusal := refusal_of(pod, seen, now, UNREACHABLE_AFTER):
+        return NotReady(reason=refusal.reason, message=refusal.message)
+    return unanswered(ConfigureClient(pod=pod), seen, now) or NotReady(reason=None, message=JUST_REGISTERED)
+
+
+def refusal_of(member: PodView, seen: Observed, now: datetime, patience: timedelta) -> Cause | None:
+    """Return why a member has been refusing the job for a while; its message begins with a reason."""
+    failure = seen.failures.get(ConfigureClient(pod=member).key)
+    if failure is None or failure.code != ErrorCode.BAD_REQUEST or now - failure.since < patience:
+        return None
+    code = failure.message.partition(": ")[0]
+    return Cause(reason=Reason(code), message=failure.message) if code in PERMANENT else None
+
+
+def client_states(slots: Iterable[PodSlot]) -> frozenset[int]:
+    """Return the slots of the clients."""
+    return frozenset(index for role, index in slots if role is PodRole.CLIENT)
+
+
+def clients_in(states: Iterable[SlotState]) -> frozenset[int]:
+    """Return the clients of some slots."""
+    return _united(tuple(state.clients for state in states))
+
+
+@lru_cache(maxsize=16)  # each pass asks for the same few sets, which may have 10,000 members
+def _united(parts: tuple[Sequence[int], ...]) -> frozenset[int]:
+    return frozenset(chain.from_iterable(parts))

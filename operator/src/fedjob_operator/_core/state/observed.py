@@ -1,0 +1,389 @@
+"""Observed state of a job's pods and programs: frozen views that adapters create and the decision reads.
+
+A pod runs one program: it is a Kubernetes pod, or a process of ``fedjob run``.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from enum import StrEnum
+from functools import wraps
+from signal import Signals
+from typing import TYPE_CHECKING, Any, Final, Self
+
+from fedjob_operator._api.status import Origin
+from fedjob_operator._api.volumes import VolumeRecord
+from fedjob_protocol._codes.reasons import REPORTED, Reason
+from fedjob_protocol._compat.old_names import moved
+from fedjob_protocol._federation.admin_api import JobView, SiteView
+from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._messages.client_api import ClientInfo, EvaluationState, EvaluationView
+from fedjob_protocol._messages.host_api import BUSY_WITH, ClientCount
+from fedjob_protocol._messages.party_api import PartyView
+from fedjob_protocol._privacy.secure_api import Purpose, digest_of
+from fedjob_protocol._steps.api import ClientAnswer, StepTask
+from fedjob_protocol.aggregator_api import AggregatorState, Member, RoundLog, RoundView
+from fedjob_protocol.config import Termination
+
+END_OF_TIME: Final = datetime.max.replace(tzinfo=UTC)
+MAX_MESSAGE: Final = 1024
+"""Longest message in a status, and between programs, in characters."""
+
+
+def after(moment: datetime, delay: timedelta | float) -> datetime:
+    """Return the time a delay, or a number of seconds, after another; `END_OF_TIME` if it cannot be represented."""
+    try:
+        return moment + (delay if isinstance(delay, timedelta) else timedelta(seconds=delay))
+    except OverflowError:
+        return END_OF_TIME
+
+
+def earliest(*moments: datetime | None) -> datetime | None:
+    """Return the first of the given times, ignoring ``None``."""
+    return min((moment for moment in moments if moment is not None), default=None)
+
+
+class PodRole(StrEnum):
+    """Roles of pods."""
+
+    AGGREGATOR = "aggregator"
+    CLIENT = "client"
+    EVALUATOR = "evaluator"
+
+
+class PodPhase(StrEnum):
+    """Phases of a pod's life."""
+
+    STARTING = "Starting"
+    READY = "Ready"
+    STOPPING = "Stopping"
+    """Being deleted; its successor is created once it is gone."""
+    EXITED = "Exited"
+
+
+MAX_TERMINATION: Final = 8192
+"""Longest `Termination` that is parsed, in characters; a kubelet keeps 4,096 bytes."""
+
+MEMORY_REMEDY: Final = (
+    "give it more, or make that client need less; on one machine, raise clientsPerPod for fewer hosts"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cause:
+    """Reason why a pod ended, or does not become ready."""
+
+    reason: Reason
+    message: str
+    is_disruption: bool = False
+    """True if the node or the cluster has ended the pod, through no fault of the pod."""
+
+    @classmethod
+    def reported(cls, termination: str | bytes) -> Self | None:
+        """Return the end that a program reported; ``None`` if that is invalid, or no reason that programs give."""
+        if len(termination) > MAX_TERMINATION:
+            return None
+        try:
+            found = Termination.model_validate_json(termination)
+            reason = Reason(found.reason)
+        except ValueError:
+            return None
+        return cls(reason=reason, message=found.message) if reason in REPORTED else None
+
+    def during(self, termination: str) -> Self:
+        """Return the end of a host with the client that its termination log names."""
+        client = termination.strip().removeprefix(BUSY_WITH)
+        if not (termination.startswith(BUSY_WITH) and client.isascii() and client.isdigit() and len(client) < 10):
+            return self
+        is_killed = self.reason is Reason.OOM_KILLED or self.message.endswith("SIGKILL")
+        remedy = f"; if its memory ran out, {MEMORY_REMEDY}" if is_killed else ""
+        return replace(self, message=f"{self.message}; {BUSY_WITH}{client}{remedy}")
+
+    @classmethod
+    def with_code(cls, code: int) -> Self:
+        """Return the end with an exit code, which is 128 + n after signal n."""
+        try:
+            message = f"killed by {Signals(code - 128).name}"
+        except ValueError:
+            message = f"exit code {code}"
+        return cls(reason=Reason.CRASHED, message=message)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PodView:
+    """One pod."""
+
+    role: PodRole
+    index: int
+    """Index of the client or of the aggregator; 0 for the evaluator."""
+    ordinal: int
+    """Number of pods before it with the same role and index; part of its name, so that creation is idempotent."""
+    incarnation: str
+    """Identity of the running program; it changes whenever the program's memory is lost."""
+    phase: PodPhase
+    since: datetime
+    """Time of the last change of phase."""
+    url: str | None = None
+    """URL of the program, once ready."""
+    exit: Cause | None = None
+    """Set once exited; for a program that is restarted in place, the reason of its last exit; while stopping, the
+    disruption that deletes the pod."""
+    waiting: Cause | None = None
+    """Set while starting, if something blocks the pod."""
+    silent_since: datetime | None = None
+    """While stopping: end of the grace period, if the node has not confirmed the end of the pod."""
+    is_kept: bool = False
+    """While stopping: nothing runs in the pod any more, and a finalizer keeps the object."""
+    has_ended: bool = False
+    """While stopping: nothing runs in the pod any more."""
+    was_refused: bool = False
+    """Once exited: its node has started none of its containers."""
+    awaits_verdict: bool = False
+    """Once exited: a signal has ended it, and the kubelet may still give a reason."""
+    lingers: bool = False
+    """Once exited: one of its containers still runs, so it occupies its node until it is deleted."""
+    failed_sidecar: str | None = None
+    """Once exited: the container whose end made the pod useless, unless that is the program's."""
+    pod_group: int | None = None
+    """Identity of the group that a queue admits together."""
+    gpus_held: int = 0
+    """GPUs allocated to the pod; 0 before it is scheduled."""
+    key_id: str | None = None
+    """Fingerprint of the key that its credentials were derived from."""
+    relay: int | None = None
+    """Index of the aggregator that passes requests on to a member; ``None``: the program is called itself."""
+
+
+def incarnation_of(member: Member) -> str:
+    """Return the identity of a member's program."""
+    return f"external-{member.client}-{member.boot_id}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PodLog:
+    """Result of `ReadLog`."""
+
+    text: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PodCheck:
+    """Result of `CheckPods`."""
+
+    generation: int
+    """Generation of the spec that was checked."""
+    problem: str | None = None
+    """Reason to refuse a pod, with the field of the spec; ``None`` if the cluster would accept all."""
+    reason: Reason = Reason.INVALID_POD_TEMPLATE
+    record: VolumeRecord | None = None
+    """Of the volume that the job has taken over."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OriginSeen:
+    """Result of `FindOrigin`: the checkpoint of another job that this job begins with."""
+
+    attempt: int
+    """Attempt at round 0 that the search was for."""
+    origin: Origin | None = None
+    """The checkpoint; ``None`` if there is none."""
+    message: str = ""
+    """Reason why there is none."""
+    is_final: bool = False
+    """True if there will never be one."""
+    url: str | None = None
+    """URL of the other job's aggregator."""
+    token: str | None = field(default=None, repr=False)
+    """Credential for this one model."""
+    authority: str | None = None
+    """Certificate of the other job's authority, if it has TLS."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ModelServersSeen:
+    """Result of `ServeModel`: the replicas that were requested last, and when."""
+
+    replicas: int
+    at: datetime
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SharedReport:
+    """Result of `ShareReport`."""
+
+    problem: str | None = None
+    """Reason why the sites get none."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HubSeen:
+    """The last answers of a federation's hub."""
+
+    sites: tuple[SiteView, ...] | None = None
+    job: JobView | None = None
+    announced: object = None
+    """The `Announce` that `job` answers."""
+    report: SharedReport | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReplicaSeen:
+    """The last answers of one aggregator."""
+
+    state: AggregatorState
+    round: RoundView | None = None
+    """Newest view of a round."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CallFailure:
+    """Failure of the last call with some key. Further calls wait for the back-off of the reconcile loop."""
+
+    code: str | None
+    """Error code of the answer, a member of `_codes.errors.ErrorCode`; ``None`` if there was no answer."""
+    message: str
+    since: datetime
+    """Time of the first failure in a row."""
+    incarnation: str | None = None
+    """The called program, if it was a call."""
+    round: int | None = None
+    """The round that the call was about, if any."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Exchange:
+    """One question to the clients."""
+
+    purpose: Purpose
+    round: int
+    question: str | None = None
+    """Digest of the question and its model; ``None`` for a secure sum, of which a purpose has one per round."""
+
+    @classmethod
+    def of(cls, task: StepTask) -> Self:
+        """Return the exchange that a request belongs to."""
+        question = None if task.masked_attempt else digest_of("question", task.base, task.question)
+        return cls(purpose=task.purpose, round=task.round, question=question)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Reply:
+    """All that one client has answered in an exchange."""
+
+    task: StepTask | None = None
+    """The request; ``None`` in the secure sum of a round."""
+    incarnation: str
+    attempt: int | None = None
+    """Of a secure sum."""
+    answer: ClientAnswer | None = None
+    party: PartyView | None = None
+    """Of a secure sum, at the first client of each pod."""
+    roster_size: int = 0
+    """The number of parties in the roster that this party has masked for."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Direction:
+    """Decisions of a program that directs a local job round by round, such as the server of a Flower app."""
+
+    round: int = 0
+    """The last round that may begin."""
+    participants: tuple[int, ...] = ()
+    evaluators: tuple[int, ...] = ()
+    """Clients that evaluate the model of that round."""
+    min_reports: int | None = None
+    """Replaces that of the spec."""
+    reported: int = 0
+    """The round that `metrics` belong to. A round ends only with them."""
+    metrics: Mapping[str, float] = field(default_factory=dict)
+    has_ended: bool = False
+    """True if no further round will follow."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Observed:
+    """Everything that a decision depends on besides the resource and the platform."""
+
+    began_at: datetime | None = None
+    """Time at which this process began to observe the job; ``None`` if that does not matter."""
+    has_rival: bool = False
+    """True if another operator drives the job, too."""
+    is_stopped: bool = False
+    """True if the job was asked to end."""
+    direction: Direction | None = None
+    pods: tuple[PodView, ...] = ()
+    others_lack_room: bool = False
+    """True if a pod of any job waits for resources that others hold."""
+    replicas: Mapping[str, ReplicaSeen] = field(default_factory=dict)
+    """Answers of the aggregators by incarnation."""
+    infos: Mapping[str, ClientInfo] = field(default_factory=dict)
+    """By incarnation of a client or evaluator; members have none before they accept the job."""
+    rechecked: frozenset[str] = frozenset()
+    """Incarnations of clients that have told their device a second time."""
+    accepted: Mapping[int, str] = field(default_factory=dict)
+    """Key of the last accepted task by client index; after a restart of the operator, tasks are sent again."""
+    replies: Mapping[Exchange, Mapping[tuple[PodRole, int], Reply]] = field(default_factory=dict)
+    """The exchanges of the newest round that has any, each by role and index of a client."""
+    counts: Mapping[str, Mapping[int, ClientCount]] = field(default_factory=dict)
+    """By incarnation of a host: its clients that were selected so far."""
+    logs: Mapping[str, str] = field(default_factory=dict)
+    """Last lines of lingering pods, by incarnation."""
+    pod_check: PodCheck | None = None
+    round_log: Mapping[str, RoundLog] = field(default_factory=dict)
+    """The last answer to `ReadRounds`, by its key."""
+    origin: OriginSeen | None = None
+    analysis: JobScope | None = None
+    """Of a job in a federation, once all its parts are known. The reconcile loop builds it."""
+    hub: HubSeen = field(default_factory=HubSeen)
+    model_wanted_at: datetime | None = None
+    """Last time at which another job requested this job's model."""
+    model_servers: ModelServersSeen | None = None
+    members: Mapping[int, Member] | None = None
+    """By index; ``None`` until the aggregator has listed them."""
+    dismissed: frozenset[str] = frozenset()
+    """Incarnations of clients that were notified that the job is over, or continues without them."""
+    replaced: Mapping[int, int] = field(default_factory=dict)
+    """Requested number of replacements by client index."""
+    failures: Mapping[str, CallFailure] = field(default_factory=dict)
+    """By `Action.key`: actions whose last attempt failed."""
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> object:
+            """Return a field that a release had."""
+            if name not in ("summaries", "host_summaries", "parties"):
+                raise AttributeError(f"'Observed' object has no attribute {name!r}")
+            return moved(__name__, "observed_field")(self, name)
+
+    def _evaluations(self, role: PodRole) -> dict[int, EvaluationView]:
+        """Return the newest evaluations without masks, by index."""
+        return {
+            index: reply.answer.value
+            or EvaluationView(base=reply.task.base, state=EvaluationState.FAILED, **dict(reply.answer))
+            for exchange, replies in self.replies.items()
+            if exchange.purpose is Purpose.EVALUATION and exchange.question is not None
+            for (own_role, index), reply in replies.items()
+            if own_role is role and reply.task and reply.answer
+        }
+
+    @property
+    def evaluation(self) -> EvaluationView | None:
+        """Last answer of the evaluator."""
+        return self._evaluations(PodRole.EVALUATOR).get(0)
+
+    @property
+    def client_evaluations(self) -> dict[int, EvaluationView]:
+        """Last evaluation by client index."""
+        return self._evaluations(PodRole.CLIENT)
+
+
+if not TYPE_CHECKING:
+    _RELEASED_FIELDS: Final = frozenset({"evaluation", "client_evaluations", "summaries", "host_summaries", "parties"})
+
+    @wraps(_init := Observed.__init__)
+    def _init_with_released_fields(self: Observed, **fields: Any) -> None:
+        if not _RELEASED_FIELDS.isdisjoint(fields):
+            fields = moved(__name__, "with_replies")(fields)
+        _init(self, **fields)
+
+    Observed.__init__ = _init_with_released_fields

@@ -1,0 +1,128 @@
+"""Fix the list of a job's sites, and say what each one lacks."""
+
+from collections.abc import Collection, Iterable, Iterator
+from datetime import timedelta
+from typing import Final
+
+from fedjob_operator._api.problems import Problem, suggestion
+from fedjob_operator._api.resolve import clients_per_round, federation_of, num_clients, sites_of
+from fedjob_operator._api.status import FederatedJobStatus, JobFederation, SiteVerdict
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.actions import Announce, ListSites
+from fedjob_operator._core.state.clients import groups_of
+from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.state.observed import CallFailure, Cause
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._federation.admin_api import JobView, Participation, SiteState
+from fedjob_protocol._federation.jobs import JobState, Verdict
+from fedjob_protocol._federation.obstacles import obstacle_of
+from fedjob_protocol.aggregator_api import RoundRecord
+
+RESTART_TIME: Final = timedelta(seconds=15)
+"""Time for which a hub may be away without a trace in the status."""
+MAX_NAMED: Final = 10
+MAX_REASON: Final = 400
+"""Characters of a site's reason."""
+GONE: Final = frozenset({Verdict.REJECTED, Verdict.REMOVED})
+
+
+def needs_hub(job: FederatedJob) -> bool:
+    """Return whether a job has sites to ask. One that only reads a volume has none."""
+    return federation_of(job.spec) is not None and not job.spec.aggregator.storage.read_only
+
+
+def listed_sites(context: Context) -> FederatedJobStatus | Cause | None:
+    """Return the status with the job's sites, or why it has none; ``None`` until the hub has answered."""
+    name = federation_of(context.spec) or ""
+    if failure := context.seen.failures.get(ListSites.KEY):
+        return _hub_cause(context, failure)
+    if context.seen.hub.sites is None:
+        return None
+    known = [site.name for site in context.seen.hub.sites if site.state is not SiteState.LEFT]
+    if not known:
+        message = f"federation {name} has no sites; invite them with `fedjob federation invite {name} SITE`"
+        return Cause(reason=Reason.FEDERATION_EMPTY, message=message)
+    if unknown := [site for site in sites_of(context.spec) if site not in known]:
+        found = f"federation {name} has no site {shortened(unknown, MAX_NAMED)}, only {shortened(known, MAX_NAMED)}"
+        return Cause(reason=Reason.UNKNOWN_SITE, message=f"external.members: {found}{suggestion(unknown[0], known)}")
+    return with_sites(context.status, name, sites_of(context.spec) or known)
+
+
+def with_sites(status: FederatedJobStatus, federation: str, names: Iterable[str]) -> FederatedJobStatus:
+    """Return the status with a list of sites, which have not been asked."""
+    sites = tuple(SiteVerdict(name=name) for name in names)
+    return status.model_copy(update={"federation": JobFederation(name=federation, sites=sites)})
+
+
+def with_federation(status: FederatedJobStatus, **fields: object) -> FederatedJobStatus:
+    """Return the status with other values in ``status.federation``."""
+    assert status.federation is not None
+    return status.model_copy(update={"federation": status.federation.model_copy(update=fields)})
+
+
+def changed_sites(job: FederatedJob) -> list[Problem]:
+    """Return a problem if the spec of an accepted job names other sites than its status."""
+    known = job.status.federation
+    if known is None and needs_hub(job):
+        return [Problem("spec.clientGroups", "the job was accepted without a federation; start a new job")]
+    if known and (known.name, known.names) != (federation_of(job.spec), sites_of(job.spec)):
+        accepted = f"{shortened(known.names, MAX_NAMED)} of federation {known.name}"
+        return [Problem("spec.clientGroups", f"the job was accepted with {accepted}; restore that")]
+    return []
+
+
+def site_indices(job: FederatedJob) -> dict[str, int]:
+    """Return the client index of each site of an accepted job."""
+    first = next((entry.first for entry, group in groups_of(job) if group.external), 0)
+    return {name: index for index, name in enumerate(sites_of(job.spec), first)}
+
+
+def num_gone(status: FederatedJobStatus) -> int:
+    """Return the number of sites that are not worth waiting for."""
+    return sum(site.verdict in GONE for site in status.federation.sites) if status.federation else 0
+
+
+def site_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
+    """Yield a warning if a round lacks sites, unless the sampling may have left them out."""
+    known, present = job.status.federation, {item.client for item in record.contributors}
+    if known is None or not record.round or not present:
+        return
+    is_sampled = clients_per_round(job.spec) < num_clients(job.spec)
+    excused = {site.name for site in known.sites if is_sampled and site.verdict == Verdict.APPROVED}
+    if absent := [name for name, index in site_indices(job).items() if index not in present and name not in excused]:
+        remedy = "to wait for more sites, raise spec.minClients and spec.roundPolicy.minReports"
+        yield "SiteMissing", f"round {record.round} lacks {shortened(absent, MAX_NAMED)}; {remedy}"
+
+
+def active_view(context: Context) -> JobView | None:
+    """Return the hub's last answer, if it is about the analysis in the status and the job is active there."""
+    view, known = context.seen.hub.job, context.status.federation
+    return view if view and known and (view.state, view.analysis) == (JobState.ACTIVE, known.analysis) else None
+
+
+def hub_outage(context: Context) -> Cause | None:
+    """Return why announcements have been failing for longer than a restart of the hub takes."""
+    failure = context.seen.failures.get(Announce.KEY)
+    return _hub_cause(context, failure) if failure and context.now - failure.since >= RESTART_TIME else None
+
+
+def _hub_cause(context: Context, failure: CallFailure) -> Cause:
+    if failure.code == Reason.FEDERATION_NOT_FOUND:
+        return Cause(reason=Reason.FEDERATION_NOT_FOUND, message=failure.message)
+    message = f"the hub of federation {federation_of(context.spec)}: {failure.message}"
+    return Cause(reason=Reason.HUB_UNREACHABLE, message=message)
+
+
+def lacks(sites: Collection[Participation]) -> str:
+    """Return what keeps some sites from taking part. Those with the same cause are named together."""
+    names: dict[str, list[str]] = {}
+    has_room = sum(map(len, {site.message for site in sites})) <= MAX_REASON
+    for site in sites:
+        keeps_reason = has_room or site.verdict in (*GONE, Verdict.REFUSED)
+        if lack := obstacle_of(site if keeps_reason else site.model_copy(update={"message": ""})):
+            names.setdefault(lack, []).append(site.name)
+    # The shortest come first, and the others share the room, since a message is cut at its end.
+    most = max(2 * MAX_REASON // max(len(names), 1), 80)
+    parts = [f"{shortened(names[lack], MAX_NAMED)}: {lack[:most]}" for lack in sorted(names, key=len)]
+    return shortened(parts, MAX_NAMED, "; ")

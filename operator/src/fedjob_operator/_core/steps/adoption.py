@@ -1,0 +1,101 @@
+"""Take a committed round and its metrics into the status."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import (
+    MAX_CONTRIBUTORS,
+    MAX_JUDGEMENTS,
+    MAX_RECENT_ROUNDS,
+    BestModel,
+    CommittedModel,
+    FederatedJobStatus,
+    JudgedClient,
+    Metric,
+    RecentRound,
+)
+from fedjob_operator._core.diagnostics.local_baseline import baseline_after
+from fedjob_operator._core.diagnostics.status_warnings import non_finite_loss, with_warnings
+from fedjob_operator._core.state.clients import is_due
+from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.steps.budget import spent_after, with_restart_warning
+from fedjob_operator._core.steps.divergence import watched
+from fedjob_operator._core.steps.stopping import improves, usable_metrics
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol.aggregator_api import (
+    Judgement,
+    RoundRecord,
+    checkpoint_name,
+)
+from fedjob_protocol.wire import MAX_SAFE_INTEGER
+
+MAX_NAMES: Final = 10
+"""Maximum number of metrics in a message."""
+MAX_NUMBERS: Final = 4
+"""Maximum number of values of a judgement in the status."""
+
+
+def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
+    """Return the status with a committed and evaluated round, and without a current one."""
+    status, spec = context.status, context.spec
+    metrics = usable_metrics(spec, record.metrics or {})
+    problem = record.evaluation_problem or missing_objective(spec, record)
+    row = _row(record, metrics).model_copy(
+        update={"evaluation_problem": problem, "not_finite": non_finite_loss(spec, record)}
+    )
+    update: dict[str, object] = {
+        "rounds": status.rounds.model_copy(update={"committed": record.round}),
+        "model": CommittedModel(round=record.round, digest=record.digest, path=checkpoint_name(record.round)),
+        "recent_rounds": (*status.recent_rounds, row)[-MAX_RECENT_ROUNDS:],
+        "current_round": None,
+        "failed_attempts": 0,
+        "warnings": with_warnings(context.job, with_restart_warning(spec, status.warnings or ()), record) or None,
+        "local_baseline": baseline_after(context.job, status.local_baseline, record),
+        "privacy": spent_after(spec, status.privacy, record),
+    }
+    if is_due(spec, record.round):
+        update["divergence"] = watched(spec, status.divergence, metrics, record.evaluation_problem)
+    if metrics:
+        update["metrics"] = row.metrics
+        if spec.objective and spec.objective.metric in metrics:
+            model = BestModel(round=record.round, value=metrics[spec.objective.metric], digest=record.digest)
+            if improves(spec, metrics, status.best):
+                update["best"] = model
+            if spec.stop and improves(spec, metrics, status.last_improvement, min_delta=spec.stop.min_delta):
+                update["last_improvement"] = model
+    return status.model_copy(update=update)
+
+
+def _row(record: RoundRecord, metrics: Mapping[str, float]) -> RecentRound:
+    return RecentRound(
+        number=record.round,
+        digest=record.digest,
+        attempt=record.attempt,
+        resample=record.resample,
+        reported=len(record.contributors),
+        contributors=tuple(sorted(item.client for item in record.contributors))[:MAX_CONTRIBUTORS],
+        refused=len(record.refused),
+        failed=len(record.failed),
+        judged=len({judgement.client for judgement in record.judgements}),
+        judgements=tuple(map(_judged, record.judgements[:MAX_JUDGEMENTS])),
+        examples=min(record.examples, MAX_SAFE_INTEGER),
+        committed_at=record.committed_at,
+        duration_seconds=record.duration_seconds,
+        metrics=tuple(Metric(name=name, value=value) for name, value in sorted(metrics.items())),
+    )
+
+
+def _judged(judgement: Judgement) -> JudgedClient:
+    numbers = [f"{name[:40]} {value:.4g}" for name, value in judgement.evidence.items()]
+    evidence = ", ".join(numbers[:MAX_NUMBERS])
+    return JudgedClient(client=judgement.client, verdict=judgement.verdict[:40], evidence=evidence)
+
+
+def missing_objective(spec: FederatedJobSpec, record: RoundRecord) -> str | None:
+    """Return a message if a complete evaluation lacks the objective's metric."""
+    wanted = spec.objective.metric if spec.objective else None
+    if record.evaluation_problem or not record.metrics or wanted is None or wanted in record.metrics:
+        return None
+    names = sorted(record.metrics)
+    return f"spec.objective.metric is {wanted!r}, but the metrics are {shortened(names, MAX_NAMES)}"

@@ -1,0 +1,201 @@
+"""Collect the answers to a statistic, from clients, hosts or parties, and update its state with them.
+
+Answers are in memory only. Each pass replays the statistic from its first question, and asks for what is missing;
+after a crash, that is everything. The caller decides whom to ask, and how long to wait.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, Generic
+
+from fedjob_operator._api.resolve import has_on_demand_pods, num_clients
+from fedjob_operator._core.state.actions import AskClients
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.observed import Exchange, PodRole, PodView, Reply
+from fedjob_operator._core.steps.csv_columns import with_columns
+from fedjob_operator._core.steps.hosts import api_of, by_pod
+from fedjob_operator._core.steps.secure_sums import Refused, refusal, sum_of, view_of
+from fedjob_operator._core.steps.secure_totals import Inputs, begin, total, unmasked
+from fedjob_protocol._codes.routes import model_path
+from fedjob_protocol._messages.client_api import ModelOrigin
+from fedjob_protocol._messages.party_api import PartyView
+from fedjob_protocol._privacy.secure_api import SumName
+from fedjob_protocol._statistics.interface import Inquiry, QuestionT, ResultT, Statistic
+from fedjob_protocol._steps.api import ClientAnswer, StepTask
+from fedjob_protocol.algorithms import Totals
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Collected:
+    """The progress of one exchange."""
+
+    values: Mapping[int, Any] = field(default_factory=dict)
+    """Without masks: the answers by client."""
+    parties: Sequence[PartyView] = ()
+    """With masks: the parties that are ready, by index."""
+    failures: Mapping[int, ClientAnswer] = field(default_factory=dict)
+    pending: Sequence[int] = ()
+    """The clients that have neither answered nor failed, with or without a pod; none once a roster is fixed."""
+    calls: tuple[AskClients, ...] = ()
+    """To those of their pods that are ready."""
+    is_sealed: bool = False
+    """True if no client can be left out any more."""
+    is_revealed: bool = False
+
+    @property
+    def answered(self) -> set[int]:
+        """The clients that have answered or failed."""
+        summed = (client for party in self.parties if party.ready for client in party.ready.examples)
+        return {*self.values, *self.failures, *summed}
+
+
+@dataclass(frozen=True)
+class Collector(Generic[QuestionT, ResultT]):
+    """One exchange of a statistic, in one pass of the decision."""
+
+    context: Context
+    statistic: Statistic[QuestionT, ResultT]
+    state: Inquiry[QuestionT, ResultT]
+    role: PodRole = PodRole.CLIENT
+
+    def intend(self) -> Step | None:
+        """Return the step that writes the intent of a secure sum; ``None`` once the clients may be asked."""
+        purpose = self.statistic.purpose
+        if not self.state.is_masked or sum_of(self.context.status, purpose, self._round) or self._revealed():
+            return None
+        return begin(self.context, purpose, self._round)
+
+    def collect(self, clients: Collection[int]) -> Collected:
+        """Return what some clients have answered, and the calls to the others."""
+        if revealed := self._revealed():
+            return revealed
+        intent = sum_of(self.context.status, self.statistic.purpose, self._round) if self.state.is_masked else None
+        assert intent or not self.state.is_masked
+        wanted = intent.clients if intent and (intent.seal or intent.roster) else sorted(clients)
+        task = self._task(intent.attempt if intent else None)
+        answers = self._answers(task, frozenset(wanted))
+        parties, calls, done = [], [], set(answers)
+        for pod, share in self._pods(wanted):
+            party = view_of(self.context, pod, task.sum_name) if task.sum_name else None
+            if party and party.ready:
+                parties.append(party)
+                done.update(share)
+            elif missing := [client for client in share if client not in answers]:
+                asked = task.model_copy(
+                    update={"clients": (*(share if intent else missing[: self.statistic.max_clients]),)}
+                )
+                asked = with_columns(self.context, pod, asked) if asked.origin else asked
+                calls.append(AskClients(pod=pod, task=asked, api=api_of(self.context, pod)))
+        is_open = intent is None or intent.roster is None
+        return Collected(
+            values={client: each.value for client, each in answers.items() if each.value is not None},
+            parties=parties,
+            failures={client: each for client, each in answers.items() if each.value is None},
+            pending=[client for client in wanted if client not in done] if is_open else (),
+            calls=tuple(calls) if is_open else (),
+            is_sealed=intent is not None and intent.seal is not None,
+        )
+
+    def update(self, collected: Collected, absent: Sequence[int] = ()) -> Inquiry[QuestionT, ResultT] | Step | Refused:
+        """Return the next state, from the clients that have answered. A secure sum takes some steps before that.
+
+        Raises:
+            AlgorithmError: The answers do not fit together.
+        """
+        statistic, roster = self.statistic, [party.ready for party in collected.parties if party.ready]
+        state = replace(
+            self.state,
+            schemas={party.ready.party: party.blank for party in collected.parties if party.ready},
+            roster=roster,
+            failures={client: f"{each.reason}: {each.message}" for client, each in collected.failures.items()},
+            absent=absent,
+        )
+        values: Mapping[str, Any] | Step | Refused = {statistic.answer_channel: collected.values}
+        weights = dict.fromkeys(collected.values, 1)
+        if state.is_masked:
+            values = self._total(collected, statistic.layout(state) if roster else ())
+            weights = {client: count for ready in roster for client, count in ready.examples.items()}
+        if isinstance(values, Step | Refused):
+            return values
+        return statistic.update(state, Totals(values, weights, num_clients(self.context.spec)))
+
+    @property
+    def _round(self) -> int:
+        return self.state.model.round if self.state.model else 0
+
+    def _task(self, attempt: int | None) -> StepTask:
+        context, model, origin = self.context, self.state.model, None
+        if model is not None:
+            url = (context.leader.url or "") + model_path(model.round)
+            origin = ModelOrigin(**dict(model), model_url=url, max_model_bytes=context.spec.model.max_bytes)
+        return StepTask(
+            job_uid=context.job.training_uid,
+            purpose=self.statistic.purpose,
+            round=self._round,
+            clients=(0,),  # each call has its own
+            origin=origin,
+            masked_attempt=attempt,
+            question=self.state.question,
+        )
+
+    def _pods(self, clients: Sequence[int]) -> Iterator[tuple[PodView, list[int]]]:
+        evaluator = self.context.pods.evaluator
+        if self.role is PodRole.CLIENT:
+            yield from by_pod(self.context, clients)
+        elif evaluator and evaluator.pod and evaluator.is_ready:
+            yield evaluator.pod, [0]
+
+    def _answers(self, task: StepTask, wanted: Collection[int]) -> dict[int, ClientAnswer]:
+        """Return the answers that count. A measurement of a model does even if its client is no longer asked."""
+        takes_all = self.statistic.measures_model and not self.state.is_masked
+        return {
+            index: reply.answer
+            for (role, index), reply in sorted(self.context.seen.replies.get(Exchange.of(task), {}).items())
+            if role is self.role and reply.answer and reply.attempt == task.masked_attempt
+            if (takes_all or index in wanted) and self._is_valid(index, reply)
+        }
+
+    def _is_valid(self, index: int, reply: Reply) -> bool:
+        """Return whether an answer still stands. A new program may have another file, or succeed where one failed."""
+        pods = self.context.pods
+        if self.statistic.measures_model and reply.answer and reply.answer.value is not None:
+            return True
+        if self.role is PodRole.EVALUATOR:
+            return bool(pods.evaluator and pods.evaluator.pod and pods.evaluator.pod.incarnation == reply.incarnation)
+        if has_on_demand_pods(self.context.spec):  # a pod goes once it has answered
+            return True
+        if index not in pods.ready:
+            return self.statistic.measures_model
+        return pods.clients[index].incarnation == reply.incarnation
+
+    def _revealed(self) -> Collected | None:
+        """Return a secure sum with all its seeds. It needs neither its pods nor the status, so another can follow."""
+        exchange = Exchange(purpose=self.statistic.purpose, round=self._round)
+        replies = sorted(self.context.seen.replies.get(exchange, {}).items()) if self.state.is_masked else []
+        attempt = max((reply.attempt or 0 for _, reply in replies), default=0)
+        last = {index: reply for (_, index), reply in replies if reply.attempt == attempt}
+        parties = [reply.party for reply in last.values() if reply.party and reply.party.seed and reply.roster_size]
+        intent = sum_of(self.context.status, exchange.purpose, exchange.round)
+        if (
+            not parties
+            or len(parties) < max(reply.roster_size for reply in last.values())
+            or (intent and not intent.seal)
+        ):
+            return None
+        failures = {index: reply.answer for index, reply in last.items() if reply.answer}
+        return Collected(parties=parties, failures=failures, is_sealed=True, is_revealed=True)
+
+    def _total(self, collected: Collected, layout: Sequence[str]) -> Step | Refused | Mapping[str, int]:
+        if collected.is_revealed:
+            return unmasked(collected.parties, layout)
+        return total(self.context, self.inputs(collected), layout)
+
+    def inputs(self, collected: Collected) -> Inputs:
+        """Return the progress of the secure sum in the status."""
+        intent = self.context.status.secure_sum
+        assert intent is not None
+        name = SumName(purpose=intent.purpose, round=intent.round, attempt=intent.attempt)
+        refusals = [refusal(each, [client]) for client, each in collected.failures.items()]
+        return Inputs(
+            name=name, views=collected.parties, refusals=refusals, pending=collected.pending, calls=collected.calls
+        )

@@ -1,0 +1,49 @@
+"""End a job when its algorithm says so. One that stops by itself is complete only then."""
+
+from typing import Final
+
+from fedjob_operator._api.resolve import traits
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._core.state.conditions import finish
+from fedjob_operator._core.state.context import Context
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._tables.fit import Fit, FitState
+from fedjob_protocol.aggregator_api import RoundRecord
+
+_REMEDY: Final = (
+    "list columns in data.parameters.ignore, or set strategy.parameters.omitInestimable to true to estimate the "
+    "others, or strategy.parameters.ridge to shrink all"
+)
+
+
+def concluded(context: Context, status: FederatedJobStatus, record: RoundRecord) -> FederatedJobStatus:
+    """Return the status after a round that was adopted."""
+    if record.conclusion is not None:
+        return finish(status, failed=False, reason=Reason.CONVERGED, message=record.conclusion, now=context.now)
+    if record.fit is not None:
+        return with_fit(context, status, record.fit)
+    if traits(context.spec).stops_itself and record.round >= context.spec.rounds:
+        message = f"{context.spec.strategy.name} has no result after {record.round} rounds; raise spec.rounds"
+        return finish(status, failed=True, reason=Reason.NOT_CONVERGED, message=message, now=context.now)
+    return status
+
+
+def with_fit(context: Context, status: FederatedJobStatus, fit: Fit) -> FederatedJobStatus:
+    """Return the status after a step of a regression."""
+    steps = status.rounds.committed
+    match fit.state:
+        case FitState.CONVERGED:
+            reason, message = Reason.CONVERGED, f"converged after {steps} steps"
+        case FitState.COLLINEAR:
+            found = "these columns are constant or follow from one another, so their effects cannot be told apart"
+            reason, message = Reason.COLLINEAR_COLUMNS, f"{found} (collinear): {fit.message}; {_REMEDY}"
+        case FitState.SEPARATED:
+            found = "these columns predict the outcome of some rows perfectly, so their estimates have no limit"
+            reason, message = Reason.SEPARATION, f"{found} (separation): {fit.message}; {_REMEDY}"
+        case FitState.MOVING if steps >= context.spec.rounds:
+            found = f"no convergence within {steps} steps; still moving: {fit.message}"
+            more = max(40, 2 * steps)
+            reason, message = Reason.NOT_CONVERGED, f"{found}; raise spec.rounds to {more}; if they separate, {_REMEDY}"
+        case FitState.MOVING:
+            return status
+    return finish(status, failed=reason is not Reason.CONVERGED, reason=reason, message=message, now=context.now)

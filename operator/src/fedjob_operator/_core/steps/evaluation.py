@@ -1,0 +1,232 @@
+"""Evaluate a committed round, by an evaluator or by the clients."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from functools import partial
+from typing import Final
+
+from fedjob_operator._api.resolve import (
+    evaluation_modes,
+    has_on_demand_pods,
+    is_secure,
+    min_reports,
+    takes_mean,
+    weight_limit,
+)
+from fedjob_operator._api.status import (
+    FederatedJobStatus,
+)
+from fedjob_operator._api.types import EvaluationMode, IntentState
+from fedjob_operator._core.scheduling.on_demand_pods import last_progress, skipped_clients
+from fedjob_operator._core.state.actions import Action, RecordEvaluation
+from fedjob_operator._core.state.clients import needs_evaluator
+from fedjob_operator._core.state.conditions import departed_members, missing_clients, progressing, quorum_remedy
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.inventory import EVALUATOR
+from fedjob_operator._core.state.observed import MAX_MESSAGE, Direction, PodRole, after
+from fedjob_operator._core.steps.collector import Collected, Collector
+from fedjob_operator._core.steps.secure_sums import FINISH_SECONDS, Refused
+from fedjob_operator._core.steps.secure_totals import described
+from fedjob_operator._core.steps.stopping import improves, usable_metrics
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import (
+    NON_FINITE_METRICS,
+    non_finite_metrics,
+)
+from fedjob_protocol._statistics.evaluation import (
+    LARGEST_METRIC,
+    Evaluation,
+    EvaluationInquiry,
+    EvaluationSettings,
+    PooledMetrics,
+)
+from fedjob_protocol._statistics.interface import Inquiry
+from fedjob_protocol.aggregator_api import (
+    EvaluationReport,
+    ModelReference,
+    RoundRecord,
+)
+
+CLIENTS_PREFIX: Final = "clients/"
+"""Prefix of the clients' metrics in a job that also has an evaluator."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Result(PooledMetrics):
+    """Result of one evaluation mode."""
+
+    actions: tuple[Action, ...] = ()
+    """Calls that are still needed."""
+    progress: str = ""
+
+
+def evaluate(context: Context, record: RoundRecord) -> Step:
+    """Collect the metrics of a round and record them; after the time limit without them, unless ``stop`` needs them."""
+    state = _inquiry(context, record)
+    if direction := context.seen.direction:
+        return _directed(context, direction, record, state)
+    limit = _time_limit(context, record)
+    by_clients = EvaluationMode.CLIENTS in evaluation_modes(context.spec)
+    results = [_by_evaluator(context, state, limit)] if needs_evaluator(context.job) or not by_clients else []
+    if by_clients:
+        outcome = _by_clients(context, record, replace(state, is_masked=is_secure(context.spec)), limit)
+        if isinstance(outcome, Step):
+            return outcome.acting(*(action for result in results for action in result.actions))
+        results.append(outcome)
+    problem = next((result.problem for result in results if result.metrics is None and result.problem), None)
+    is_pending = any(result.metrics is None and result.problem is None for result in results)
+    if not is_pending and (problem is None or context.spec.stop is None):
+        return _recorded(context, record, results)
+    if is_pending:
+        status = _evaluating(context, record.round, [result.progress for result in results if result.progress])
+    else:
+        message = f"round {record.round}: {problem}; `stop` needs its metrics"
+        status = progressing(context, context.status, Reason.EVALUATION_FAILED, message, holds=False)
+    actions = tuple(action for result in results for action in result.actions)
+    moments = (limit, after(limit, FINISH_SECONDS)) if is_secure(context.spec) else (limit,)
+    return Step(status=status, actions=actions, wake_at=next((at for at in moments if context.now < at), None))
+
+
+def client_answers(context: Context, record: RoundRecord) -> Collected:
+    """Return the progress of the clients in an evaluation without masks."""
+    return Collector(context, Evaluation(), _inquiry(context, record)).collect(_expected(context, record))
+
+
+def _inquiry(context: Context, record: RoundRecord) -> EvaluationInquiry:
+    return Inquiry(
+        question=EvaluationSettings(batch_size=context.spec.training.batch_size),
+        model=ModelReference(round=record.round, digest=record.digest),
+    )
+
+
+def _expected(context: Context, record: RoundRecord) -> frozenset[int]:
+    """Return the clients that are to evaluate a round, also lost ones."""
+    pods = context.pods
+    if direction := context.seen.direction:
+        return frozenset(direction.evaluators if direction.round == record.round else ())
+    if EvaluationMode.CLIENTS not in evaluation_modes(context.spec):
+        return frozenset()
+    if has_on_demand_pods(context.spec):
+        return frozenset(pods.wanted)
+    # Clients without a pod are awaited only if their update is in the model: one may never start.
+    return (pods.ready | {item.client for item in record.contributors}).intersection(pods.wanted)
+
+
+def _directed(context: Context, direction: Direction, record: RoundRecord, state: EvaluationInquiry) -> Step:
+    """Ask the clients that the direction names, and record the metrics that it makes of their answers."""
+    collector = Collector(context, Evaluation(recordable=partial(usable_metrics, context.spec)), state)
+    collected = collector.collect(_expected(context, record))
+    if direction.reported != record.round:
+        return Step(status=_evaluating(context, record.round, []), actions=collected.calls)
+    outcome = collector.update(collected)
+    assert isinstance(outcome, Inquiry)  # without masks
+    result = Result(**vars(outcome.result))
+    finite = {name: value for name, value in direction.metrics.items() if abs(value) <= LARGEST_METRIC}
+    others = sorted(direction.metrics.keys() - finite.keys())
+    problem = NON_FINITE_METRICS + ", ".join(others) if others else result.problem
+    return _recorded(context, record, [replace(result, metrics=finite, problem=problem)])
+
+
+def _time_limit(context: Context, record: RoundRecord) -> datetime:
+    """Return the end of the evaluation. Time in which no program could ask or evaluate does not count."""
+    pods = context.pods
+    if needs_evaluator(context.job):
+        ready = [pods.evaluator.pod.since] if pods.evaluator and pods.evaluator.pod else []
+    else:
+        ready = [pods.clients[index].since for index in pods.ready]
+    began = last_progress(context, record.committed_at, min(ready, default=None))
+    return after(began, context.spec.evaluation.deadline_seconds)
+
+
+def _by_evaluator(context: Context, state: EvaluationInquiry, limit: datetime) -> Result:
+    collected, evaluator = (
+        Collector(context, Evaluation(), state, PodRole.EVALUATOR).collect([0]),
+        context.pods.evaluator,
+    )
+    if answer := collected.values.get(0):
+        return Result(metrics=answer.metrics, examples=answer.examples, problem=answer.message, sums=answer.sums)
+    if failure := collected.failures.get(0):  # it is not repeated until another evaluator takes over
+        return Result(problem=f"evaluation failed: {failure.reason}: {failure.message}")
+    problem, pod = None, evaluator.pod if evaluator else None
+    if evaluator and evaluator.is_lost and pod and pod.exit:
+        problem = f"the evaluator is lost: {pod.exit.reason}: {pod.exit.message}"
+    elif context.now >= limit:
+        problem = f"no evaluation within {context.spec.evaluation.deadline_seconds} s"
+        if (found := context.pods.not_ready.get(EVALUATOR)) and found.reason:
+            problem = f"{problem}; the evaluator: {found.message}"
+    return Result(problem=problem, actions=collected.calls)
+
+
+def _by_clients(context: Context, record: RoundRecord, state: EvaluationInquiry, limit: datetime) -> Result | Step:
+    """Return the clients' result, or the step that writes the next intent of its secure sum."""
+    spec, pods = context.spec, context.pods
+    algorithm = Evaluation(
+        takes_mean=takes_mean(spec.strategy),
+        weight_limit=partial(weight_limit, spec.strategy),
+        recordable=partial(usable_metrics, spec),
+    )
+    collector = Collector(context, algorithm, state)
+    if step := collector.intend():
+        return step
+    expected = _expected(context, record)
+    collected = collector.collect(expected - pods.lost)
+    answered = collected.answered
+    departed = (expected & departed_members(context)) - answered
+    remaining = len((expected - pods.lost - departed) | answered)
+    skipped = departed if remaining >= min_reports(spec) and not collected.is_sealed else frozenset()
+    has_time = has_on_demand_pods(spec) or context.now < limit  # each turn has a limit of its own
+    if (pending := set(collected.pending) - skipped - skipped_clients(context)) and has_time:
+        progress = f"{len(answered)} of {len(answered) + len(pending)} clients have evaluated it"
+        if departed - skipped:
+            parts = [progress, missing_clients(context), quorum_remedy(context.job, remaining)]
+            progress = "; ".join(filter(None, parts))
+        return Result(actions=collected.calls, progress=progress)
+    outcome = collector.update(collected, absent=sorted(((expected - pods.lost) | skipped) - answered))
+    if isinstance(outcome, Refused):
+        return Result(problem=f"no masked sum of the metrics: {described(context, outcome)}", actions=collected.calls)
+    if isinstance(outcome, Step):
+        problem = "the masked sum of the metrics has not ended" if context.now >= after(limit, FINISH_SECONDS) else None
+        return Result(problem=problem, actions=outcome.actions) if outcome.status is context.status else outcome
+    result = Result(**vars(outcome.result))
+    if result.metrics or non_finite_metrics(result.problem):
+        return result
+    problem = f"no client evaluated it: {result.problem or 'no client has held-out examples'}"
+    return Result(problem=problem, actions=collected.calls)
+
+
+def _evaluating(context: Context, number: int, progress: Sequence[str]) -> FederatedJobStatus:
+    status = context.status
+    if status.current_round is not None:
+        current = status.current_round.model_copy(update={"state": IntentState.EVALUATING})
+        status = status.model_copy(update={"current_round": current})
+    reason, message = Reason.EVALUATING, "; ".join([f"round {number} is committed and being evaluated", *progress])
+    found = context.pods.not_ready.get(EVALUATOR)
+    if found and found.reason and (found.is_actionable or found.reason is Reason.WAITING_FOR_CONTAINER):
+        reason, message = found.reason, f"round {number} is committed; its evaluator: {found.message}"
+    return progressing(context, status, reason, message)
+
+
+def _recorded(context: Context, record: RoundRecord, results: Sequence[Result]) -> Step:
+    """Return the step that sends the metrics to the aggregator. Those of a second mode have a prefix."""
+    first, *others = results
+    metrics = dict(first.metrics or {})
+    for result in others:
+        metrics |= {f"{CLIENTS_PREFIX}{name}": value for name, value in (result.metrics or {}).items()}
+    metrics = usable_metrics(context.spec, metrics)
+    problem = next((result.problem for result in results if result.problem), None)
+    spread = next((result.spread for result in results if result.spread), {})
+    evaluation = EvaluationReport(
+        job_uid=context.job.training_uid,
+        term=context.status.term,
+        digest=record.digest,
+        metrics=metrics,
+        examples=first.examples,
+        best=improves(context.spec, metrics, context.status.best),
+        problem=problem[:MAX_MESSAGE] if problem else None,
+        clients=tuple(item for result in results for item in result.clients),
+        spread=dict(spread),
+        sums=first.sums if context.status.survey else None,
+    )
+    action = RecordEvaluation(pod=context.leader, round=record.round, evaluation=evaluation)
+    return Step(status=context.status, actions=(action,))

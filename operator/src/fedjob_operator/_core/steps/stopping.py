@@ -1,0 +1,81 @@
+"""Compare the metrics of rounds, and decide when a job is complete."""
+
+from collections.abc import Mapping
+
+from fedjob_operator._api.resolve import has_trees, traits
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import (
+    BestModel,
+    CommittedModel,
+    FederatedJobStatus,
+)
+from fedjob_operator._api.types import ObjectiveMode
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.observed import Direction
+from fedjob_operator._core.steps.budget import exhaustion
+from fedjob_protocol._codes.metric_names import foremost
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol.wire import MAX_METRIC_NAME
+
+
+def improves(
+    spec: FederatedJobSpec, metrics: Mapping[str, float], best: BestModel | None, *, min_delta: float = 0.0
+) -> bool:
+    """Return whether metrics are better than those of the best model by more than a value; false if none decides."""
+    if spec.objective is None or spec.objective.metric not in metrics:
+        return False
+    value = metrics[spec.objective.metric]
+    if best is None or traits(spec).stops_itself:  # only its last model is the estimate
+        return True
+    gain = value - best.value if spec.objective.mode is ObjectiveMode.MAX else best.value - value
+    return gain > min_delta
+
+
+def resulting_model(job: FederatedJob) -> BestModel | CommittedModel | None:
+    """Return the model that the report describes: the newest, but without the trees that have made it worse."""
+    return (job.status.best if has_trees(job.spec) else None) or job.status.model
+
+
+def better_model(job: FederatedJob) -> BestModel | None:
+    """Return the best model if it is not the one that commands take by default."""
+    best, default = job.status.best, resulting_model(job)
+    return best if best and default and best.round != default.round and not traits(job.spec).stops_itself else None
+
+
+def usable_metrics(spec: FederatedJobSpec, metrics: Mapping[str, float]) -> dict[str, float]:
+    """Return the metrics that fit into a status, by number and length of their names; the objective's comes first."""
+    wanted = spec.objective.metric if spec.objective else None
+    names = sorted(metrics, key=lambda name: (name != wanted, name))
+    usable = [name for name in names if 1 <= len(name) <= MAX_METRIC_NAME]
+    return {name: metrics[name] for name in foremost(usable, wanted)}
+
+
+def completion(
+    spec: FederatedJobSpec, status: FederatedJobStatus, direction: Direction | None = None
+) -> tuple[Reason, str] | None:
+    """Return why the job is complete, judging by committed and evaluated rounds; ``None`` if it is not."""
+    if early := _stops_early(spec, status):
+        return early
+    if status.rounds.committed >= spec.rounds:
+        return Reason.ROUNDS_COMPLETED, f"all {spec.rounds} rounds are committed"
+    if direction and direction.has_ended:
+        return Reason.ROUNDS_COMPLETED, f"the strategy ended after {status.rounds.committed} of {spec.rounds} rounds"
+    return exhaustion(spec, status)
+
+
+def _stops_early(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Reason, str] | None:
+    stop, objective = spec.stop, spec.objective
+    if stop is None or objective is None:
+        return None
+    reached = {metric.name: metric.value for metric in status.metrics}.get(objective.metric)
+    if stop.target is not None and reached is not None:
+        ahead = reached - stop.target if objective.mode is ObjectiveMode.MAX else stop.target - reached
+        if ahead >= 0:
+            return Reason.TARGET_REACHED, f"{objective.metric} {reached:.6g} reached the target {stop.target:g}"
+    last = status.last_improvement
+    waited = status.rounds.committed - last.round if last else 0
+    if last and stop.patience_rounds is not None and waited >= stop.patience_rounds:
+        found = f"{objective.metric} has not improved on {last.value:.6g} of round {last.round} for {waited} rounds"
+        margin = f" by more than {stop.min_delta:g} (minDelta)" if stop.min_delta else ""
+        return Reason.NO_IMPROVEMENT, found + margin
+    return None

@@ -1,0 +1,103 @@
+"""Let clients with on-demand pods take turns at the survey and at an evaluation.
+
+The clients that the collector waits for get pods, as the participants of a round do. Time limits count from the last
+progress, so waiting for a turn costs a client nothing. One that exceeds its limit is skipped, which frees its GPUs.
+"""
+
+from dataclasses import dataclass, replace
+from datetime import datetime
+
+from fedjob_operator._api.resolve import has_on_demand_pods, min_clients, min_reports
+from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, Turns
+from fedjob_operator._core.scheduling.on_demand_pods import last_progress
+from fedjob_operator._core.scheduling.pods import plan_pods
+from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.inventory import NOT_CREATED
+from fedjob_operator._core.state.observed import PodPhase, after, earliest
+from fedjob_operator._core.steps.evaluation import client_answers
+from fedjob_operator._core.steps.survey import conduct
+from fedjob_protocol._records.round_states import RoundState
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Backlog:
+    """The answers that a survey or an evaluation lacks."""
+
+    clients: frozenset[int] = frozenset()
+    deadline_seconds: int = 0
+    spare: int = 0
+    """The number of clients beyond the quorum."""
+    awaits_skipped: bool = False
+    """True if skipped clients get another turn, after all others."""
+
+
+def take_turns(context: Context) -> Context | Step:
+    """Return the context with pods for the clients whose answers are missing, or the step that skips some."""
+    current = context.status.current_round
+    if current is None or not has_on_demand_pods(context.spec) or (backlog := _backlog(context, current)) is None:
+        return context
+    if not backlog.clients and current.turns is None:
+        return context
+    turns = current.turns or Turns(since=context.now)
+    missing = backlog.clients.intersection(context.pods.wanted) - context.pods.lost
+    skipped = missing.intersection(turns.skipped)
+    pending = missing - skipped
+    since = turns.since if len(pending) == turns.pending else context.now
+    turns = Turns(pending=len(pending), since=since, skipped=tuple(sorted(skipped)))
+    context = replace(context, job=context.job.model_copy(update={"status": _with_turns(context, current, turns)}))
+    context = replace(context, pods=plan_pods(context, missing if backlog.awaits_skipped and not pending else pending))
+    if not pending:
+        return context
+    late, limit = _next_to_skip(context, backlog.deadline_seconds, backlog.spare - len(skipped))
+    if limit is None or context.now < limit:
+        return replace(context, pods=replace(context.pods, wake_at=earliest(context.pods.wake_at, limit)))
+    turns = Turns(pending=len(pending - late), since=context.now, skipped=tuple(sorted(skipped | late)))
+    return Step(status=_with_turns(context, current, turns))
+
+
+def _with_turns(context: Context, current: CurrentRound, turns: Turns) -> FederatedJobStatus:
+    return context.status.model_copy(update={"current_round": current.model_copy(update={"turns": turns})})
+
+
+def _backlog(context: Context, current: CurrentRound) -> _Backlog | None:
+    """Return the answers that are missing; ``None`` until the aggregator has told how far the round is."""
+    spec, pods, survey, view = context.spec, context.pods, context.status.survey, context.view(current.number)
+    if context.state is None:
+        return None
+    if context.committed()[0] < current.number:
+        if current.number > 0 or survey is None or (step := conduct(context, current)) is None:
+            return _Backlog()
+        return _Backlog(
+            clients=step.unanswered,
+            deadline_seconds=spec.round_policy.deadline_seconds,
+            spare=len(survey.clients) - min_clients(spec),
+            awaits_skipped=True,  # the survey drops those that it can do without
+        )
+    if view is None or view.record is None:
+        return None
+    if not view.record.expects_evaluation or view.state is RoundState.EVALUATED:
+        return _Backlog()
+    collected = client_answers(context, view.record)
+    has_metrics = any(answer.metrics for answer in collected.values.values())
+    return _Backlog(
+        clients=frozenset(collected.pending),
+        deadline_seconds=spec.evaluation.deadline_seconds,
+        spare=len(pods.wanted) - len(pods.lost) - min_reports(spec),
+        awaits_skipped=context.seen.direction is not None or (spec.stop is not None and not has_metrics),
+    )
+
+
+def _next_to_skip(context: Context, deadline_seconds: int, spare: int) -> tuple[frozenset[int], datetime | None]:
+    """Return the clients that hold up the others, and when they are skipped; ``None`` if they are waited for."""
+    plan = context.pods
+    pods = {index: plan.clients[index] for index in plan.needed if index in plan.clients}
+    # A node without a healthy GPU ends one pod after the other, which is no progress.
+    changes = (pod.since for index, pod in pods.items() if pod.phase is not PodPhase.EXITED or index not in plan.queued)
+    since = last_progress(context, *changes)
+    # A busy trainer may fail its readiness probe, so a client works once it has introduced itself.
+    running = {index for index, pod in pods.items() if pod.phase in (PodPhase.STARTING, PodPhase.READY)}
+    if working := frozenset(index for index in running if pods[index].incarnation in context.seen.infos):
+        return working, after(since, deadline_seconds)
+    late = (plan.needed - plan.queued) or (plan.queued if len(plan.queued) <= spare else frozenset())
+    is_creating = any(problem.message == NOT_CREATED for problem in plan.not_ready.values())
+    return late, after(since, context.spec.startup_deadline_seconds) if late and not is_creating else None

@@ -1,0 +1,268 @@
+"""Remember the latest answers of a job's programs."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from datetime import datetime
+from typing import Any, TypeVar
+
+from fedjob_operator._core.state import actions
+from fedjob_operator._core.state.actions import Action, Call
+from fedjob_operator._core.state.observed import (
+    CallFailure,
+    Exchange,
+    ModelServersSeen,
+    Observed,
+    OriginSeen,
+    PodCheck,
+    PodLog,
+    PodPhase,
+    PodView,
+    ReplicaSeen,
+    Reply,
+    SharedReport,
+    incarnation_of,
+)
+from fedjob_operator._ports import (
+    Answer,
+)
+from fedjob_protocol._codes.errors import ErrorCode
+from fedjob_protocol._compat.old_names import moved
+from fedjob_protocol._federation.admin_api import FederationView, JobView
+from fedjob_protocol._messages.client_api import ClientInfo, EvaluationView, SurveyView, TaskView
+from fedjob_protocol._messages.host_api import Counts, HostEvaluations, Summaries
+from fedjob_protocol._messages.party_api import PartyView, RosterTask
+from fedjob_protocol._steps.api import StepTask, StepView
+from fedjob_protocol.aggregator_api import (
+    AggregatorState,
+    CheckpointInfo,
+    ClientReplacements,
+    Member,
+    ReplacedClients,
+    RoundLog,
+    RoundView,
+)
+
+Item = TypeVar("Item")
+
+_ON_ROUNDS = (actions.OpenRound, actions.WatchRound, actions.ReportFailure, actions.RecordEvaluation, actions.SendSeeds)
+_OUT_OF_DATE = frozenset(
+    {
+        ErrorCode.NOT_FOUND,
+        ErrorCode.WRONG_BOOT,
+        ErrorCode.WRONG_ROUND,
+        ErrorCode.WRONG_BASE,
+        ErrorCode.ROUND_CLOSED,
+        ErrorCode.ROUND_CONFLICT,
+        ErrorCode.STALE_ATTEMPT,
+        ErrorCode.NOT_LEADER,
+    }
+)
+"""Answers that show that the cached state of an aggregator is out of date: it was restarted in place, or an earlier
+answer was lost. The state is read again, as after ``stale-term``, which shows that another operator is active."""
+
+
+class Observations:
+    """Answers and failures since ``began_at``."""
+
+    def __init__(self, began_at: datetime | None = None, *, has_rival: bool = False) -> None:
+        self._seen = Observed(began_at=began_at, has_rival=has_rival)
+        self._members: frozenset[str] = frozenset()
+        self._had_programs = False
+
+    def look(self, pods: tuple[PodView, ...], *, others_lack_room: bool = False) -> Observed:
+        """Return all observations together with the current pods; drop those of programs that are gone."""
+        running = {pod.incarnation for pod in pods} | self._members
+        if not running.issuperset(self._seen.replicas):
+            self.update(replicas={key: replica for key, replica in self._seen.replicas.items() if key in running})
+        if not running.issuperset(self._seen.infos):
+            self.update(infos={key: info for key, info in self._seen.infos.items() if key in running})
+            self.update(rechecked=self._seen.rechecked & running)
+        if not running.issuperset(self._seen.logs):
+            self.update(logs={key: log for key, log in self._seen.logs.items() if key in running})
+        self._keep_failures(lambda _, failure: failure.incarnation is None or failure.incarnation in running)
+        has_programs = bool(self._members) or any(pod.phase is not PodPhase.EXITED for pod in pods)
+        if self._had_programs and not has_programs:
+            # Answers outlive on-demand pods, but not a suspension, in which files and images may be corrected.
+            self.update(replies={key: each for key, each in self._seen.replies.items() if key.question is None})
+        self._had_programs = has_programs
+        if (pods, others_lack_room) != (self._seen.pods, self._seen.others_lack_room):
+            self.update(pods=pods, others_lack_room=others_lack_room)
+        return self._seen
+
+    def update(self, **fields: Any) -> None:
+        """Replace some of the observations."""
+        self._seen = replace(self._seen, **fields)
+
+    def learn(self, action: Action, answer: Answer) -> None:  # noqa: C901, PLR0912 - one case per answer
+        """Record the answer to an action."""
+        self._forget_failures(action)
+        match action, answer:
+            case _, PodCheck():
+                self.update(pod_check=answer)
+            case _, RoundLog():
+                self.update(round_log={action.key: answer})
+            case actions.ReadLog(), PodLog():
+                self.update(logs={**self._seen.logs, action.pod.incarnation: answer.text})
+            case _, ModelServersSeen():
+                self.update(model_servers=answer)
+            case _, FederationView() | JobView() | SharedReport():
+                self._learn_hub(action, answer)
+            case _, OriginSeen():
+                self.update(origin=answer)
+            case ((actions.ReadState() | actions.Appoint()), AggregatorState()):
+                self._set(action.pod.incarnation, ReplicaSeen(state=answer, round=answer.current))
+            case actions.ListReplaced(), ReplacedClients():
+                self._learn_replaced(answer.clients)
+                self._learn_members(answer.members)
+            case actions.CountExamples(), Counts():
+                self.update(counts=self._with_clients(self._seen.counts, action.pod, answer.clients))
+            case actions.AskClients(), StepView():
+                self._learn_answers(action, answer)
+            case actions.AskClients(), EvaluationView() | HostEvaluations() | SurveyView() | Summaries():
+                self._learn_answers(*moved(actions.__name__, "as_step")(action, answer))
+            case actions.AskParty(), PartyView():
+                self._learn_party(action, answer)
+            case actions.Dismiss(), ClientInfo():
+                self.update(dismissed=self._seen.dismissed | {action.pod.incarnation})
+            case actions.FetchInfo(), ClientInfo() if action.is_recheck:
+                self._learn_device(action.pod.incarnation, answer)
+            case ((actions.FetchInfo() | actions.ConfigureClient()), ClientInfo()):
+                self.update(infos={**self._seen.infos, action.pod.incarnation: answer})
+            case Call(), RoundView():
+                self._learn_round(action.pod.incarnation, answer)
+            case actions.StartTask(), TaskView():
+                self.update(accepted={**self._seen.accepted, action.pod.index: action.key})
+            case _:
+                pass
+
+    def fail(self, action: Action, *, code: str | None, message: str, now: datetime) -> None:
+        """Record a failed action; of several failures in a row, the first one sets the time."""
+        before = self._seen.failures.get(action.key)
+        failure = CallFailure(
+            code=code,
+            message=message,
+            since=before.since if before else now,
+            incarnation=action.pod.incarnation if isinstance(action, Call | actions.ReadLog) else None,
+            round=_round_of(action),
+        )
+        self.update(failures={**self._seen.failures, action.key: failure})
+        if code == ErrorCode.STALE_TERM and isinstance(action, Call) and action.pod.relay is None:
+            self.update(replicas={})
+        elif code in _OUT_OF_DATE and isinstance(action, _ON_ROUNDS):
+            self._set(action.pod.incarnation, None)
+
+    def _keep_failures(self, is_kept: Callable[[str, CallFailure], bool]) -> None:
+        if not (failures := self._seen.failures):
+            return
+        left = {key: failure for key, failure in failures.items() if is_kept(key, failure)}
+        if len(left) < len(failures):
+            self.update(failures=left)
+
+    def _forget_failures(self, action: Action) -> None:
+        """Drop failures of an action that succeeded, and missing answers of the program that answered it."""
+        answered = action.pod.incarnation if isinstance(action, Call) else None
+        self._keep_failures(
+            lambda key, failure: (
+                key != action.key and (failure.code is not None or answered is None or failure.incarnation != answered)
+            )
+        )
+
+    def _with_clients(
+        self, known: Mapping[str, Mapping[int, Item]], host: PodView, answers: Mapping[int, Item]
+    ) -> dict[str, Mapping[int, Item]]:
+        """Return the answers of running hosts, with further ones."""
+        running = {key: each for key, each in known.items() if key in self._seen.infos}
+        return running | {host.incarnation: {**running.get(host.incarnation, {}), **answers}}
+
+    def _learn_answers(self, action: actions.AskClients, view: StepView) -> None:
+        """Keep the answers of the clients that were asked: a member must not speak for others."""
+        pod, task = action.pod, action.task
+        if view.purpose is not task.purpose or (task.sum_name and any(at.value for at in view.answers.values())):
+            return
+        empty = Reply(task=task, incarnation=pod.incarnation, attempt=task.masked_attempt)
+        replies = {index: replace(empty, answer=view.answers[index]) for index in task.clients if index in view.answers}
+        if view.party is not None and view.party.sum == task.sum_name:
+            replies[pod.index] = replace(replies.get(pod.index, empty), party=view.party)
+        self._add_replies(Exchange.of(task), pod, replies)
+
+    def _learn_party(self, action: actions.AskParty, view: PartyView) -> None:
+        pod, name = action.pod, action.sum
+        exchange = Exchange(purpose=name.purpose, round=name.round)
+        reply = self._seen.replies.get(exchange, {}).get((pod.role, pod.index))
+        if reply is None or (reply.incarnation, reply.attempt) != (pod.incarnation, name.attempt):
+            reply = Reply(incarnation=pod.incarnation, attempt=name.attempt)
+        party = (reply.party or view).model_copy(update={key: value for key, value in view if value} | {"sum": name})
+        size = len(action.task.roster) if isinstance(action.task, RosterTask) else reply.roster_size
+        self._add_replies(exchange, pod, {pod.index: replace(reply, party=party, roster_size=size)})
+
+    def _add_replies(self, exchange: Exchange, pod: PodView, replies: Mapping[int, Reply]) -> None:
+        known = {key: each for key, each in self._seen.replies.items() if key.round >= exchange.round}
+        if all(key.round == exchange.round for key in known):  # otherwise it is a late answer
+            added = {(pod.role, index): reply for index, reply in replies.items()}
+            self.update(replies=known | {exchange: {**known.get(exchange, {}), **added}})
+
+    def _learn_hub(self, action: Action, answer: Answer) -> None:
+        hub = self._seen.hub
+        if isinstance(answer, FederationView):
+            self.update(hub=replace(hub, sites=answer.sites))
+        elif isinstance(answer, SharedReport):
+            self.update(hub=replace(hub, report=answer))
+        elif isinstance(answer, JobView):
+            self.update(hub=replace(hub, job=answer, announced=action))
+            if not answer.is_admitted:  # the agents stop these members
+                self.update(members=None)
+
+    def _learn_device(self, incarnation: str, answer: ClientInfo) -> None:
+        """Keep the rest of the first answer: weights depend on it."""
+        if first := self._seen.infos.get(incarnation):
+            fields = ("backend", "device_problem", "idle_gpus", "is_backend_unknown")
+            info = first.model_copy(update={name: getattr(answer, name) for name in fields})
+            self.update(infos={**self._seen.infos, incarnation: info}, rechecked=self._seen.rechecked | {incarnation})
+
+    def _learn_replaced(self, clients: list[ClientReplacements]) -> None:
+        requested = {entry.client: entry.generation for entry in clients}
+        if requested:
+            self.update(replaced={**self._seen.replaced, **requested})
+
+    def _learn_members(self, listed: tuple[Member, ...]) -> None:
+        members = {member.client: member for member in listed}
+        if members != self._seen.members:
+            self._members = frozenset(incarnation_of(member) for member in listed)
+            self.update(members=members, dismissed=self._seen.dismissed & self._members)
+
+    def _set(self, incarnation: str, replica: ReplicaSeen | None) -> None:
+        """Replace an aggregator's state, or forget it."""
+        others = {key: other for key, other in self._seen.replicas.items() if key != incarnation}
+        self.update(replicas=others if replica is None else {**others, incarnation: replica})
+
+    def _learn_round(self, incarnation: str, view: RoundView) -> None:
+        replica = self._seen.replicas.get(incarnation)
+        if replica is None:
+            return
+        self._learn_replaced(view.replaced)
+        if replica.state.boot_id != view.boot_id:
+            self._set(incarnation, None)  # restarted in place: read its state again
+            return
+        before = replica.round
+        is_newer = before is None or (view.round, view.attempt) >= (before.round, before.attempt)
+        self._set(incarnation, ReplicaSeen(state=_committed(replica.state, view), round=view if is_newer else before))
+        if is_newer:
+            # Calls about earlier rounds are never repeated.
+            self._keep_failures(lambda _, failure: failure.round is None or failure.round >= view.round)
+
+
+def _round_of(action: Action) -> int | None:
+    if isinstance(action, actions.AskParty):
+        return action.sum.round
+    if isinstance(action, actions.AskClients):
+        return action.task.round if isinstance(action.task, StepTask) else None
+    return action.round if isinstance(action, (*_ON_ROUNDS, actions.StartTask)) else None
+
+
+def _committed(state: AggregatorState, view: RoundView) -> AggregatorState:
+    """Update a state, which is read once per boot, with a round that was committed since."""
+    record = view.record
+    if record is None or (state.committed and state.committed.round >= record.round):
+        return state
+    newest = CheckpointInfo(round=record.round, digest=record.digest, parent=record.parent, bytes=record.model_bytes)
+    return state.model_copy(update={"committed": newest})

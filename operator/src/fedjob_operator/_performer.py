@@ -1,0 +1,204 @@
+"""Perform the actions of a decision in the background, with pauses between retries."""
+
+import asyncio
+import logging
+import random
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass
+from datetime import datetime
+
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state import actions
+from fedjob_operator._core.state.actions import Action
+from fedjob_operator._core.state.observed import (
+    PodCheck,
+)
+from fedjob_operator._core.steps.hosts import MAX_ASKED
+from fedjob_operator._observations import Observations
+from fedjob_operator._ports import (
+    Answer,
+    CallError,
+    NameInUseError,
+)
+from fedjob_protocol._codes.errors import backoff_seconds
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._federation.admin_api import JobView
+from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol._messages.host_api import Counts
+from fedjob_protocol._messages.party_api import PartyView, RevealTask, RosterTask
+from fedjob_protocol._records.round_states import RoundState
+from fedjob_protocol._runtime.concurrency import cancel_all
+from fedjob_protocol.aggregator_api import RoundView
+
+log = logging.getLogger(__name__)
+
+FIRST_DELAY_SECONDS = 0.1
+"""Back-off after the first failure of an action; doubled with each further one."""
+MAX_DELAY_SECONDS = 5.0
+MAX_POD_DELAY_SECONDS = 30.0
+"""Longest back-off of actions on pods: the API server is shared, and a quota does not change in seconds."""
+NAME_RETRIES = 20
+NAME_DELAY_SECONDS = 0.25
+"""Pause of the first `NAME_RETRIES` for a name of a replaced job: a back-off would nearly double the wait."""
+HANDOVER_SECONDS = 3.0
+"""Pause before a volume that is in use is requested again."""
+RECHECK_SECONDS = 30.0
+"""Interval between checks of pods that were refused."""
+ASK_SECONDS = 5.0
+"""Interval between requests for the list of clients."""
+URGENT_SECONDS = 0.15
+"""The same interval while members are expected."""
+MAX_HUB_DELAY_SECONDS = 1.0
+"""Longest back-off of an active job's announcement: its sites may be waiting to hear of the aggregator."""
+ORIGIN_SECONDS = 2.0
+"""Interval between searches for another job's checkpoint."""
+SEEN_SECONDS = 1.0
+"""Time for a created or deleted pod to show up, during which the action is not repeated."""
+CREATIONS_AT_ONCE = 8
+GATHER_SECONDS = 0.05
+"""Time for which a client's answer to a statistic waits for those of the others, so that one pass takes them all."""
+
+
+@dataclass(eq=False)
+class Performer:
+    """Runs actions in the background, each one once at a time, with a back-off after failures."""
+
+    perform: Callable[[FederatedJob, Action], Awaitable[Answer]]
+    observations: Observations
+    wake: Callable[[], None]
+    """Called after each answer or failure, and when an action may be repeated."""
+    clock: Callable[[], datetime]
+
+    def __post_init__(self) -> None:
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        """By key; each ends when the action may be repeated."""
+        self._failures: dict[str, int] = {}
+        self._wanted: dict[str, Action] = {}
+        self._announced: Action | None = None
+        self._superseded: set[asyncio.Task[None]] = set()
+        self._creating = asyncio.Semaphore(CREATIONS_AT_ONCE)
+        self._gathering: asyncio.TimerHandle | None = None
+
+    def start(self, job: FederatedJob, wanted: Iterable[Action]) -> None:
+        """Start the actions of a decision, except those that are running or held back."""
+        self._stop_gathering()
+        self._wanted = {action.key: action for action in wanted}
+        self._supersede(self._wanted.get(actions.Announce.KEY))
+        for key, action in self._wanted.items():
+            if key not in self._tasks:
+                self._tasks[key] = asyncio.get_running_loop().create_task(self._run(job, action), name=key)
+
+    def _stop_gathering(self) -> None:
+        if self._gathering is not None:
+            self._gathering.cancel()
+            self._gathering = None
+
+    def _supersede(self, announcement: Action | None) -> None:
+        """Cancel the long poll or the back-off of an announcement that is out of date."""
+        if announcement is None or announcement == self._announced:
+            return
+        self._announced = announcement
+        if task := self._tasks.pop(announcement.key, None):
+            task.cancel()
+            self._superseded.add(task)
+            task.add_done_callback(self._superseded.discard)
+
+    async def close(self) -> None:
+        """Cancel all actions and wait until they have ended.
+
+        Raises:
+            TimeoutError: Some did not end, which is a bug.
+        """
+        self._stop_gathering()
+        if left := await cancel_all([*self._tasks.values(), *self._superseded], CANCEL_SECONDS):
+            raise TimeoutError(f"actions did not end: {', '.join(left)}")
+
+    async def _run(self, job: FederatedJob, action: Action) -> None:
+        key, answer = action.key, None
+        try:
+            answer = await (self._create if isinstance(action, actions.CreatePod) else self.perform)(job, action)
+            self.observations.learn(action, answer)
+        except CallError as error:
+            quick = NAME_RETRIES if isinstance(error, NameInUseError) else 0
+            seconds = self._fail(action, error.code, str(error), quick)
+        except Exception as error:
+            # A bug or a broken environment; retry and report it instead of stopping the job silently.
+            log.exception("action %s failed", key)
+            seconds = self._fail(action, None, f"{type(error).__name__}: {error}")
+        else:
+            self._failures.pop(key, None)
+            seconds = _pause_after(action, answer)
+        if seconds:
+            self.wake()
+            await asyncio.sleep(seconds)
+        del self._tasks[key]
+        if not seconds and isinstance(action, actions.AskClients) and self._awaits(actions.AskClients, None):
+            self._gathering = self._gathering or asyncio.get_running_loop().call_later(GATHER_SECONDS, self.wake)
+        elif seconds or self._is_news(action, answer):
+            self.wake()
+
+    def _is_news(self, action: Action, answer: Answer) -> bool:
+        """Return whether an answer needs a pass. It needs none if the next step waits for a call that is running."""
+        match action, answer:
+            case actions.StartTask(), _:  # an accepted task changes nothing until the round ends
+                return False
+            case actions.CountExamples(request=request), Counts(clients=counts) if request.is_ahead:
+                is_complete = len(request.clients) < MAX_ASKED and counts.keys() >= set(request.clients)
+                return not (is_complete and self._wanted.get(action.key) == action)
+            case actions.AskParty(task=RosterTask()), PartyView(reason=None, is_masked=True):
+                return not self._awaits(actions.AskParty, RoundState.MASKING)
+            case actions.AskParty(task=RevealTask()), PartyView(reason=None, seed=str()):
+                return not self._awaits(actions.AskParty, None)
+            case actions.SendSeeds(), RoundView(state=RoundState.COMMITTING, storage=None):
+                return not self._awaits(actions.SendSeeds, RoundState.UNMASKING)
+            case _:
+                return True
+
+    def _awaits(self, kind: type[Action], phase: RoundState | None) -> bool:
+        """Return whether a wanted call of a kind is running, or the watch of a round in a phase."""
+        running = (action for key, action in self._wanted.items() if key in self._tasks)
+        return any(
+            action.phase == phase if isinstance(action, actions.WatchRound) else isinstance(action, kind)
+            for action in running
+        )
+
+    async def _create(self, job: FederatedJob, action: Action) -> Answer:
+        """Create a pod when it is its turn, unless the newest decision no longer wants it."""
+        async with self._creating:
+            return await self.perform(job, action) if action.key in self._wanted else None
+
+    def _fail(self, action: Action, code: str | None, message: str, quick: int = 0) -> float:
+        """Record a failure; return how long not to repeat the action. The back-off begins after ``quick`` failures."""
+        key = action.key
+        count = self._failures[key] = self._failures.get(key, 0) + 1
+        log.debug("%s failed, %d times in a row: %s", key, count, message)
+        self.observations.fail(action, code=code, message=message, now=self.clock())
+        if count <= quick:
+            return NAME_DELAY_SECONDS
+        most = MAX_DELAY_SECONDS if isinstance(action, actions.Call | actions.HubCall) else MAX_POD_DELAY_SECONDS
+        if isinstance(action, actions.Announce) and action.state is JobState.ACTIVE:
+            most = MAX_HUB_DELAY_SECONDS
+        return backoff_seconds(count - quick, FIRST_DELAY_SECONDS, most) * random.uniform(0.5, 1.0)  # noqa: S311 - jitter
+
+
+def _pause_after(action: Action, answer: Answer) -> float:
+    """Return how long not to repeat a successful action that the decision may request again at once."""
+    match action:
+        case actions.CheckPods() if isinstance(answer, PodCheck) and answer.problem is not None:
+            return HANDOVER_SECONDS if answer.reason is Reason.VOLUME_IN_USE else RECHECK_SECONDS
+        case actions.FindOrigin() | actions.ListSites():
+            return ORIGIN_SECONDS
+        case actions.ListReplaced():
+            return URGENT_SECONDS if action.is_urgent else ASK_SECONDS
+        case actions.Announce() if isinstance(answer, JobView) and answer.tag == action.seen:
+            return URGENT_SECONDS  # a hub that is stopping does not wait
+        case actions.CreatePod() | actions.DeletePod() | actions.DeleteJob() | actions.Appoint():
+            return SEEN_SECONDS
+        case actions.ShareCode() | actions.ShareReport():
+            return SEEN_SECONDS
+        case _:
+            return 0.0
+
+
+CANCEL_SECONDS = 60.0
+"""Time for cancelled actions to end."""

@@ -1,0 +1,363 @@
+"""The reconcile loop: observe, decide, perform, write the status once, and start again when something changes.
+
+The loop never waits for a call, so that one dead client cannot block the others. Correctness does not depend on the
+answers that it remembers: after a restart all programs are asked again, and every call is idempotent.
+"""
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import datetime
+
+from fedjob_operator._api.resolve import sites_of
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import client_config
+from fedjob_operator._build.job_scope import analysis_of, pins_of
+from fedjob_operator._build.key_ids import job_key_id
+from fedjob_operator._core.decide import decide
+from fedjob_operator._core.lifecycle.acceptance import as_accepted
+from fedjob_operator._core.scheduling.startup import claimed
+from fedjob_operator._core.state import actions
+from fedjob_operator._core.state.actions import Action
+from fedjob_operator._core.state.conditions import is_finished, is_progress_only
+from fedjob_operator._core.state.context import LOCAL, Platform, Step
+from fedjob_operator._core.state.observed import (
+    Direction,
+    ModelServersSeen,
+    Observed,
+    PodLog,
+    PodPhase,
+    PodRole,
+    PodView,
+)
+from fedjob_operator._observations import Observations
+from fedjob_operator._performer import Performer
+from fedjob_operator._ports import (
+    Answer,
+    CallError,
+    Hub,
+    JobStore,
+    Pods,
+    Programs,
+    StatusConflictError,
+    StoreUnavailableError,
+    UnreadableJobError,
+)
+from fedjob_protocol._codes.errors import backoff_seconds
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._runtime.concurrency import wait_while
+
+log = logging.getLogger(__name__)
+
+RESYNC_SECONDS = 60.0
+"""Longest time between two passes, or two reads of an invalid resource, in case an event was lost."""
+FIRST_PAUSE_SECONDS = 0.1
+"""Pause after the resource could not be read or written; doubled with each further failure."""
+MAX_PAUSE_SECONDS = 5.0
+STAND_DOWN_SECONDS = 15.0
+"""Pause after another operator took the job over, so that two operators do not keep taking it from each other."""
+STAND_DOWN_GROWTH = 4.0
+MAX_STAND_DOWN_SECONDS = 600.0
+QUIET_SECONDS = 1800.0
+"""Time without a takeover after which the pause starts over."""
+CLOCK_SECONDS = 0.001
+"""Shortest wait; timers are not more precise."""
+KNOWN_VERSIONS = 32
+STALE = "the API server returned an outdated version"
+"""An outdated version is not used: a write based on it would be refused again and again."""
+OnChange = Callable[[FederatedJob, FederatedJobStatus], None]
+"""Called after each status write with the new version of the job and the status before."""
+
+
+@dataclass(slots=True)
+class Takeovers:
+    """Recent takeovers of the job by another operator: two operators without a common Lease repeat them forever."""
+
+    count: int = 0
+    last: datetime | None = None
+
+    def stand_down_seconds(self, now: datetime) -> float:
+        """Count a takeover; return how long to leave the job alone."""
+        if self.last is not None and (now - self.last).total_seconds() > QUIET_SECONDS:
+            self.count = 0
+        self.last = now
+        self.count += 1
+        return min(STAND_DOWN_SECONDS * STAND_DOWN_GROWTH ** min(self.count - 1, 16), MAX_STAND_DOWN_SECONDS)
+
+
+@dataclass(eq=False, kw_only=True)
+class Reconciler:
+    """Drives one job."""
+
+    store: JobStore
+    pods: Pods
+    programs: Programs
+    clock: Callable[[], datetime]
+    on_change: OnChange
+    on_pass: Callable[[float], None] = lambda _: None
+    """Called after each pass with its duration in seconds, including the status write."""
+    platform: Platform = LOCAL
+    others_lack_room: Callable[[], bool] = lambda: False
+    """Returns whether a pod of any job waits for resources that others hold."""
+    read_log: Callable[[PodView], Awaitable[PodLog]] | None = None
+    """Returns the end of a pod's log; only pods with several containers need it."""
+    save_log: Callable[[FederatedJob, PodView], Awaitable[None]] | None = None
+    """Called before a pod is deleted, if its log would go with it."""
+    direct: Callable[[FederatedJob, Observed], Direction] | None = None
+    """Called before each decision if another program directs the rounds."""
+    hub: Hub | None = None
+    """Only jobs of a federation need it."""
+
+    def __post_init__(self) -> None:
+        self._woken = asyncio.Event()
+        self._takeovers = Takeovers()
+        self._leaving: dict[str, datetime] = {}
+        """Incarnations of the pods whose deletion waits for their log, and since when."""
+        self._store_failures = 0
+        self._job: FederatedJob | None = None
+        """The job as last read or written; ``None`` before it is claimed."""
+        self._must_read = True
+        self._versions: deque[str] = deque(maxlen=KNOWN_VERSIONS)
+        self._refused: str | None = None
+        """Version on which the last refused write was based."""
+        self._reported: str | None = None
+        self._last_write: float | None = None
+        self._built: tuple[object, JobScope | None] = None, None
+        self._begin()
+
+    def _begin(self) -> None:
+        """Start without observations and without running actions."""
+        self._observations = Observations(self.clock(), has_rival=self._takeovers.count > 0)
+        self._performer = Performer(self.perform, self._observations, self.wake, self.clock)
+
+    def wake(self) -> None:
+        """Start a pass: something about the job's pods changed."""
+        self._woken.set()
+
+    def changed(self, version: str = "") -> None:
+        """Read the resource again, unless this ``resourceVersion`` was read or written here; empty is unknown."""
+        self._reported = version
+        self._woken.set()
+
+    def want_model(self) -> None:
+        """Record that another job is about to fetch this job's model."""
+        self._observations.update(model_wanted_at=self.clock())
+        self.wake()
+
+    def stop(self) -> None:
+        """End the job with its last model."""
+        self._observations.update(is_stopped=True)
+        self.wake()
+
+    async def run(self) -> FederatedJob | None:
+        """Drive the job until it is finished and its clients are gone, or, on a cluster, until it is deleted.
+
+        Return the finished job, or ``None`` when the resource is gone.
+        """
+        try:
+            while True:
+                try:
+                    return await self._drive()
+                except StatusConflictError:
+                    log.info("the job changed since it was read; reading it again")
+                    self._must_read = True
+                except StoreUnavailableError as error:
+                    await self._pause(str(error))
+                except UnreadableJobError as error:
+                    await self._until_changed(error)
+        finally:
+            await self._performer.close()
+
+    async def _drive(self) -> FederatedJob | None:
+        """Drive the job as `run` does, until the store raises an error."""
+        loop = asyncio.get_running_loop()
+        while True:
+            self._woken.clear()
+            if self._is_outdated() or self._must_read:
+                self._must_read = True  # until it succeeds
+                self._job = await self._read()
+                self._must_read = False
+                continue
+            job = self._job
+            if job is None:
+                return None
+            started, now = loop.time(), self.clock()
+            seen = self._observations.look(self._pods(), others_lack_room=self.others_lack_room())
+            seen = replace(seen, direction=self.direct(job, seen)) if self.direct else seen
+            seen = replace(seen, analysis=self._analysis(job)) if job.status.federation else seen
+            key_id = job_key_id(job, self.platform.key_id)
+            platform = self.platform if key_id == self.platform.key_id else replace(self.platform, key_id=key_id)
+            decision = decide(job, seen, now, platform=platform)
+            self._performer.start(job, decision.actions)
+            is_changed = decision.status is not job.status and decision.status != job.status
+            held_back = self._held_back(job.status, decision.status) if is_changed else 0.0
+            if is_changed and held_back <= 0.0:
+                try:
+                    self._job = await self._write(job, decision.status)
+                finally:
+                    self.on_pass(loop.time() - started)
+                self._last_write = loop.time()
+                self.on_change(self._job, job.status)
+                continue
+            self.on_pass(loop.time() - started)
+            if is_finished(decision.status) and not decision.actions and not self.platform.looks_after_finished:
+                return job
+            await self._wait(decision, now, held_back)
+
+    def _pods(self) -> tuple[PodView, ...]:
+        """Return the pods. One whose deletion has begun is stopping, so that it gets no further task."""
+        if not self._leaving:
+            return self.pods.pods()
+        return tuple(
+            replace(
+                pod, phase=PodPhase.STOPPING, since=self._leaving[pod.incarnation], url=None, exit=None, waiting=None
+            )
+            if pod.incarnation in self._leaving and pod.phase in (PodPhase.STARTING, PodPhase.READY)
+            else pod
+            for pod in self.pods.pods()
+        )
+
+    async def _delete(self, job: FederatedJob, action: actions.DeletePod) -> None:
+        try:
+            if self.save_log:
+                self._leaving[action.pod.incarnation] = self.clock()
+                await self.save_log(job, action.pod)
+            await self.pods.delete(action)
+        finally:
+            self._leaving.pop(action.pod.incarnation, None)
+
+    async def perform(self, job: FederatedJob, action: Action) -> Answer:
+        """Perform an action through its port."""
+        match action:
+            case actions.CreatePod():
+                await self.pods.create(job, action)
+                return None
+            case actions.DeletePod():
+                await self._delete(job, action)
+                return None
+            case actions.ReadLog():
+                return await self.read_log(action.pod) if self.read_log else PodLog(text="")
+            case actions.CheckPods():
+                return await self.pods.check(as_accepted(job, self.platform))
+            case actions.ServeModel():
+                assert job.status.serving is not None
+                await self.pods.serve(job, job.status.serving)
+                return ModelServersSeen(replicas=action.replicas, at=self.clock())
+            case actions.DeleteJob():
+                await self.store.delete(job)
+                return None
+            case actions.ConfigureClient():
+                config = client_config(job, role=PodRole.CLIENT, index=action.pod.index)
+                return await self.programs.perform(replace(action, config=config))
+            case actions.OpenRound() if action.round > 0:
+                await self.pods.keep_volumes(job)
+                return await self.programs.perform(action)
+            case actions.FindOrigin():
+                return await self.store.find_origin(action)
+            case actions.ListSites() | actions.Announce() | actions.ShareCode() | actions.ShareReport():
+                return await self._call_hub(job, action)
+            case actions.Call():
+                return await self.programs.perform(action)
+
+    async def _call_hub(self, job: FederatedJob, action: actions.HubCall) -> Answer:
+        if self.hub is None:
+            raise CallError("this program has no access to federations", code=Reason.FEDERATION_NOT_FOUND)
+        return await self.hub.perform(job, action)
+
+    def _analysis(self, job: FederatedJob) -> JobScope | None:
+        """Return the analysis of a job in a federation, which is built once for each version of the spec."""
+        pins = pins_of(job, self.hub.code_digest, self.hub.init_digest) if self.hub else pins_of(job)
+        key = job.metadata.generation, job.training_uid, job.status.layout, sites_of(job.spec), pins
+        if key != self._built[0]:
+            self._built = key, None
+            with suppress(ValueError, LookupError):  # the decision reports an invalid spec
+                self._built = key, analysis_of(job, pins) if pins else None
+        return self._built[1]
+
+    def _is_outdated(self) -> bool:
+        """Return whether a version was reported that was neither read nor written here."""
+        reported, self._reported = self._reported, None
+        return reported is not None and reported not in self._versions
+
+    def _held_back(self, before: FederatedJobStatus, after: FederatedJobStatus) -> float:
+        """Return the seconds until a new status may be written: mere progress is not written at every step."""
+        if self._last_write is None or before.rounds != after.rounds or not is_progress_only(before, after):
+            return 0.0
+        left = self._last_write + self.platform.progress_seconds - asyncio.get_running_loop().time()
+        return left if left > CLOCK_SECONDS else 0.0
+
+    async def _read(self) -> FederatedJob | None:
+        """Read the job; start a new term, which fences off the previous operator, before acting on it."""
+        known, fresh = self._job, await self.store.read()
+        if fresh is None:
+            if known and self.hub:
+                await self.hub.forget(known)
+            return None
+        version = fresh.metadata.resource_version
+        if known and version != known.metadata.resource_version and version in self._versions:
+            raise StoreUnavailableError(STALE)
+        if version == self._refused:
+            await self._pause(STALE)
+        self._versions.append(version)
+        if known and fresh.status.term <= known.status.term:
+            if not fresh.status.layout and fresh.metadata.generation != known.metadata.generation:
+                # The answers so far may be about another federation than the corrected spec names.
+                await self._performer.close()
+                self._begin()
+            return fresh
+        if known:
+            await self._stand_down(fresh.status.term)
+            return await self._read()
+        key_id = job_key_id(fresh, self.platform.key_id)
+        if is_finished(fresh.status) and fresh.status.key_id == key_id:
+            return fresh
+        return await self._write(fresh, claimed(fresh.status, self.clock(), key_id))
+
+    async def _write(self, job: FederatedJob, status: FederatedJobStatus) -> FederatedJob:
+        """Write a status; return the new version of the job."""
+        try:
+            written = await self.store.write_status(job, status)
+        except StatusConflictError:
+            self._refused = job.metadata.resource_version
+            raise
+        self._versions.append(written.metadata.resource_version)
+        self._store_failures = 0
+        return written
+
+    async def _stand_down(self, term: int) -> None:
+        """Leave the job to another operator for a while, and forget all observations.
+
+        They may be older than the other operator's status: compared with it, an old state of the aggregator would look
+        like lost checkpoints.
+        """
+        await self._performer.close()
+        seconds = self._takeovers.stand_down_seconds(self.clock())
+        log.warning("another operator runs this job in term %d, pausing for %g s", term, seconds)
+        await asyncio.sleep(seconds)
+        self._job = None
+        self._begin()
+
+    async def _pause(self, why: str) -> None:
+        self._store_failures += 1
+        log.warning("cannot read or write the job: %s; trying again", why)
+        await asyncio.sleep(backoff_seconds(self._store_failures, FIRST_PAUSE_SECONDS, MAX_PAUSE_SECONDS))
+
+    async def _until_changed(self, error: UnreadableJobError) -> None:
+        """Wait until an invalid resource is changed."""
+        log.warning("the job is invalid: %s; waiting until it is changed", error)
+        self._reported = None
+        await wait_while(lambda: self._reported is None, self._woken, RESYNC_SECONDS)
+
+    async def _wait(self, decision: Step, now: datetime, held_back: float) -> None:
+        """Wait for an event, but not beyond the time that the decision names."""
+        seconds = RESYNC_SECONDS
+        if decision.wake_at is not None:
+            seconds = min(max((decision.wake_at - now).total_seconds(), 0.0), seconds)
+        if held_back > 0.0:
+            seconds = min(seconds, held_back)
+        await wait_while(lambda: not self._woken.is_set(), self._woken, seconds)

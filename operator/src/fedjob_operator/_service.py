@@ -1,0 +1,303 @@
+"""The operator's process: create all parts, run them, and stop them in order."""
+
+import asyncio
+import base64
+import binascii
+import hashlib
+import hmac
+import logging
+import os
+import secrets
+import socket
+import time
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Final, Literal
+
+import aiohttp
+from cyclopts import Parameter, Token
+from pydantic import ValidationError
+
+from fedjob_operator._adapters.http import HttpPrograms
+from fedjob_operator._adapters.kube.client import KubeClient, Login, log_in
+from fedjob_operator._adapters.kube.documents import SECRETS, text
+from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
+from fedjob_operator._adapters.kube.events import EventWriter
+from fedjob_operator._adapters.kube.federations import Federations
+from fedjob_operator._adapters.kube.hub_keeper import HubKeeper
+from fedjob_operator._adapters.kube.hubs import Hubs
+from fedjob_operator._adapters.kube.lease import LeaseKeeper
+from fedjob_operator._adapters.kube.pods import KubePods, through_api_server
+from fedjob_operator._adapters.metrics import OperatorMetrics
+from fedjob_operator._api.problems import problems_of
+from fedjob_operator._api.settings import JobSettings
+from fedjob_operator._api.status import Images
+from fedjob_operator._api.types import Document, as_object
+from fedjob_operator._build.names import MANAGED_BY_LABEL, MANAGER
+from fedjob_operator._core.state.context import Platform
+from fedjob_operator._driver import END_SECONDS, Dependencies, JobDriver, Supervisor, Watches
+from fedjob_operator._health import HealthServer, Heart, ProbeResult
+from fedjob_operator._ports import Programs
+from fedjob_protocol._codes.errors import FedJobError
+from fedjob_protocol._codes.routes import METRICS_PORT
+from fedjob_protocol._http.metrics import serve_metrics
+from fedjob_protocol._runtime.concurrency import background
+from fedjob_protocol._runtime.options import CommandSettings, CommaSeparated, Port
+from fedjob_protocol._runtime.process import utc_now
+
+log = logging.getLogger(__name__)
+HEALTH_PORT: Final = 8080
+KEY_BYTES: Final = 32
+_KEY_ENTRY: Final = "key"
+KEY_SECONDS: Final = 30.0
+"""Interval at which the leading operator checks that the Secret still contains its key."""
+KEY_RETRY_SECONDS: Final = 2.0
+FLUSH_SECONDS: Final = 0.5
+CONNECTIONS: Final = 500
+
+
+def job_settings(_type: type, tokens: Sequence[Token]) -> JobSettings:
+    """Parse the settings of all jobs."""
+    try:
+        return JobSettings.model_validate_json(tokens[-1].value, by_alias=True, by_name=False)
+    except ValidationError as error:
+        raise ValueError("; ".join(map(str, problems_of(error, JobSettings)))) from error
+
+
+AS_JSON: Final = Parameter(converter=job_settings, accepts_keys=False, show_default=False)
+
+
+def own_namespace(file: Path = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")) -> str:
+    """Return the namespace of the pod that this runs in, or ``default`` outside of one."""
+    try:
+        return file.read_text(encoding="utf-8").strip() or "default"
+    except OSError:
+        return "default"
+
+
+def own_identity() -> str:
+    """Return a unique name for this process."""
+    return f"{socket.gethostname()}_{os.getpid()}_{secrets.token_hex(4)}"
+
+
+@dataclass(frozen=True, kw_only=True)
+class OperatorSettings(CommandSettings):
+    """Settings of an operator."""
+
+    log_format: Literal["text", "json"] = "text"
+    """Format of log lines."""
+    jobs: Annotated[JobSettings, AS_JSON] = field(default_factory=JobSettings)
+    """Settings for all jobs as JSON: the chart's value jobs."""
+    namespaces: CommaSeparated = ()
+    """Comma-separated namespaces to watch for jobs. [default: all]"""
+    namespace: Annotated[str, Parameter(show_default=False)] = field(default_factory=own_namespace)
+    """Namespace of the operator, with its Lease and key. [default: that of the pod, or default]"""
+    identity: Annotated[str, Parameter(show_default=False)] = field(default_factory=own_identity)
+    """Unique name of this operator in the Lease, such as that of its pod. [default: host name and a random part]"""
+    key_secret: str = "fedjob-operator-key"  # noqa: S105 - its name
+    """Secret with the key for the credentials of jobs; created if it does not exist."""
+    lease: str = "fedjob-operator"
+    """Lease for the leader election."""
+    host: str = "0.0.0.0"  # noqa: S104 - a pod
+    """Address to listen on for health checks and metrics."""
+    health_port: Port = HEALTH_PORT
+    """Port of /healthz and /readyz; 0 picks a free one."""
+    metrics_port: Port = METRICS_PORT
+    """Port of /metrics; 0 picks a free one."""
+    reach: Literal["direct", "api-proxy"] = "direct"
+    """Reach pods directly, or from outside the cluster through the API server."""
+    kubeconfig: str | None = None
+    """Kubeconfig file. [default: KUBECONFIG, the pod's ServiceAccount, or ~/.kube/config]"""
+    context: str | None = None
+    """Context of the kubeconfig. [default: the current one]"""
+
+
+async def serve(settings: OperatorSettings) -> None:
+    """Run the operator until cancelled; stopping takes a few seconds at most.
+
+    It ends the jobs, the Lease, the watches, the Events and the connections, in this order. Return if another operator
+    must follow, because the key has changed.
+
+    Raises:
+        LoginError: There are no usable credentials for an API server.
+        OSError: A port cannot be listened on.
+    """
+    login = await log_in(settings.kubeconfig, settings.context)
+    # Separate clients: whatever blocks the first one, the Lease is renewed.
+    api, own_api, lease_api = (KubeClient(login, at_once=at_once) for at_once in (20, 2, 2))
+    supervisor = Supervisor(drive=lambda job: JobDriver(job, shared))  # set before the watches start
+    federations = Federations(
+        keep=lambda each: HubKeeper(key=each, hubs=hubs, settings=settings.jobs, key_id=key_id(key), clock=utc_now)
+    )
+    metrics = OperatorMetrics(
+        pods=supervisor.pods,
+        phases=supervisor.phases,
+        jobs=supervisor.jobs,
+        is_leading=lambda: supervisor.is_leading,
+    )
+    events = EventWriter(own_api, instance=settings.identity, clock=utc_now)
+    lease = LeaseKeeper(
+        lease_api,
+        namespace=settings.namespace,
+        name=settings.lease,
+        identity=settings.identity,
+        on_change=partial(_lead, supervisor, federations),
+        clock=utc_now,
+        monotonic=time.monotonic,
+    )
+
+    async def same_login() -> Login:
+        return login  # a new one would follow the current context to another cluster
+
+    watches = Watches(same_login, supervisor, namespaces=settings.namespaces, federations=federations)
+    heart = Heart(unsettled=lease.unsettled_seconds, deaf=watches.failing_seconds, monotonic=time.monotonic)
+
+    async with AsyncExitStack() as stack:
+        ready = partial(_readiness, watches, lease)
+        health = HealthServer(settings.host, settings.health_port, alive=heart.verdict, ready=ready)
+        stack.callback(health.close)
+        scraped = stack.enter_context(serve_metrics(metrics.registry, settings.host, settings.metrics_port))
+        stack.callback(scraped.shutdown)
+        _ = await stack.enter_async_context(background(heart.run(), "heart"))
+        log.info("health on port %d of %s", health.server_port, health.server_name)
+        for client in (api, own_api, lease_api):
+            stack.push_async_callback(client.close)
+        key = await _fetch_key(own_api, settings)
+        session = await stack.enter_async_context(_pod_session(settings, login))
+        proxy = None if settings.reach == "direct" else login.server
+        hubs: Hubs = Hubs(api=api, session=session, key_of=partial(job_key, key), proxy=proxy)
+        images = Images(client=settings.jobs.client.image, aggregator=settings.jobs.aggregator.image)
+        shared: Dependencies = Dependencies(
+            api=api,
+            login=login,
+            programs=partial(_programs, session, proxy),
+            hub=hubs.of_job,
+            job_key=partial(job_key, key),
+            platform=Platform(
+                jobs=settings.jobs, images=images, looks_after_finished=True, kept_pods=3, key_id=key_id(key)
+            ),
+            clock=utc_now,
+            on_change=events.report,
+            want_model=supervisor.want_model,
+        )
+        stack.push_async_callback(events.close, FLUSH_SECONDS)
+        watches.start()
+        stack.push_async_callback(asyncio.to_thread, watches.stop)
+        stack.push_async_callback(lease.release)
+        stack.push_async_callback(_lead, supervisor, federations, False)
+        keeping = await stack.enter_async_context(background(lease.run(), "lease"))
+        guarding = await stack.enter_async_context(background(_guard_key(own_api, settings, supervisor, key), "key"))
+        stack.callback(log.info, "stopping")
+        ended, _ = await asyncio.wait({keeping, guarding}, return_when=asyncio.FIRST_COMPLETED)
+        ended.pop().result()
+
+
+def _readiness(watches: Watches, lease: LeaseKeeper) -> ProbeResult:
+    """Return the answer to a readiness probe; called from another thread."""
+    if not watches.is_ready:
+        return ProbeResult(ok=False, message="the watches have not started")
+    if lease.is_held is None:
+        return ProbeResult(ok=False, message="the Lease has not been read yet")
+    return ProbeResult(ok=True, message="holding the Lease" if lease.is_held else "waiting for the Lease")
+
+
+async def _lead(supervisor: Supervisor, federations: Federations, leads: bool) -> None:  # noqa: FBT001 - a callback
+    """Start or stop driving jobs; exit if that fails, since another operator is about to drive them."""
+    if left := await federations.lead(leads, END_SECONDS) or await supervisor.lead(leads):
+        log.critical("exiting, tasks did not stop within %g s: %s", END_SECONDS, ", ".join(left[:10]))
+        os._exit(os.EX_SOFTWARE)
+
+
+async def _fetch_key(api: KubeClient, settings: OperatorSettings) -> bytes:
+    while True:
+        try:
+            return await operator_key(api, settings.namespace, settings.key_secret, secrets.token_bytes(KEY_BYTES))
+        except ApiError as error:
+            log.warning("cannot read or create the Secret %s: %s", settings.key_secret, error)
+            await asyncio.sleep(KEY_RETRY_SECONDS)
+
+
+async def _guard_key(api: KubeClient, settings: OperatorSettings, supervisor: Supervisor, key: bytes) -> None:
+    """Restore the key if its Secret is deleted while this operator leads; return if the Secret has another key."""
+    found = key
+    while found == key:
+        await asyncio.sleep(KEY_SECONDS)
+        if supervisor.is_leading:
+            try:
+                found = await operator_key(api, settings.namespace, settings.key_secret, key)
+            except (ApiError, KeyUnusableError) as error:
+                log.warning("cannot check the Secret %s: %s", settings.key_secret, error)
+    log.error("the key in Secret %s has changed, restarting the operator", settings.key_secret)
+
+
+def _pod_session(settings: OperatorSettings, login: Login) -> aiohttp.ClientSession:
+    """Open the session for calls to pods."""
+    if settings.reach == "direct":
+        return aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=CONNECTIONS, keepalive_timeout=60))
+    return login.open_session()
+
+
+def _programs(session: aiohttp.ClientSession, proxy: str | None, pods: KubePods) -> Programs:
+    """Return the HTTP adapter of a job; ``proxy`` is the API server, if pods are reached through it."""
+    via = partial(through_api_server, proxy, pods.cache) if proxy else None
+    return HttpPrograms(session, job_key=pods.job_key, via=via)
+
+
+class KeyUnusableError(FedJobError):
+    """The operator's Secret contains no valid key."""
+
+
+def job_key(key: bytes, job_uid: str) -> str:
+    """Return the key of a job; it does not reveal the operator's key."""
+    return hmac.new(key, job_uid.encode(), hashlib.sha256).hexdigest()
+
+
+def key_id(key: bytes) -> str:
+    """Return a fingerprint of the key; it identifies pods with credentials from another key."""
+    return job_key(key, "fingerprint")[:8]
+
+
+async def operator_key(api: KubeClient, namespace: str, name: str, new: bytes) -> bytes:
+    """Return the operator's key from its Secret, the only one that it reads; if there is none, create it with `new`.
+
+    Raises:
+        KeyUnusableError: The Secret exists and contains no valid key.
+        ApiError: It can be neither read nor created now.
+    """
+    while True:
+        secret = await api.get(SECRETS, namespace, name)
+        if secret is not None:
+            return _key(secret, f"{namespace}/{name}")
+        log.warning("Secret %s does not exist, creating it", name)
+        try:
+            await api.create(SECRETS, namespace, _secret(name, new))
+        except ApiRefusedError as error:
+            if not error.is_conflict:  # another operator was faster: use its key
+                raise
+
+
+def _secret(name: str, key: bytes) -> Document:
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": name, "labels": {MANAGED_BY_LABEL: MANAGER}},
+        "type": "Opaque",
+        "immutable": True,
+        "data": {_KEY_ENTRY: base64.b64encode(key).decode()},
+    }
+
+
+def _key(secret: Document, where: str) -> bytes:
+    try:
+        key = base64.b64decode(text(as_object(secret.get("data")).get(_KEY_ENTRY)), validate=True)
+    except binascii.Error:
+        key = b""
+    if len(key) < KEY_BYTES:
+        raise KeyUnusableError(
+            f"Secret {where} has no {_KEY_ENTRY!r} of at least {KEY_BYTES} bytes; delete it and restart the operator, "
+            "which makes a new one and replaces the pods of running jobs"
+        )
+    return key

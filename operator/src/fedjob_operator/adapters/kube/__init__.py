@@ -1,1 +1,0 @@
-"""The API server: the only package that talks to it, besides the watches of `fedjob_operator.driver`."""

@@ -1,0 +1,609 @@
+"""Reasons for a job's state and its failures: a closed list, with the description and the traits of each."""
+
+from enum import Flag, StrEnum, auto
+from typing import Final, Self
+
+
+class Trait(Flag):
+    """Conclusions that the programs draw from a reason."""
+
+    NONE = 0
+    ROUTINE = auto()
+    """A step of every running job, which needs no explanation."""
+    UNREADY = auto()
+    """Programs are not ready yet, for no known reason. Such a reason is not a warning."""
+    NO_QUORUM = auto()
+    """Training waits until more clients are available."""
+    BEFORE_PODS = auto()
+    """The job has no pods yet."""
+    ACTIONABLE = auto()
+    """Names something to fix, and is shown before reasons that do not."""
+    NO_ROOM = auto()
+    """The pod starts once others release their resources."""
+    PERMANENT = auto()
+    """Waiting does not help."""
+    RAISED = auto()
+    """The user's code or data failed. That may be temporary, so it counts as permanent only after some retries."""
+    NAMES_CAUSE = auto()
+    """Reported as the reason for a lost client, instead of `ClientLost`."""
+    NO_MODEL = auto()
+    """The aggregator's folder has no usable model: it is not opened again."""
+    REPORTED = auto()
+    """A program may report it as the reason why it ended."""
+
+
+_PERMANENT, _FIX = Trait.PERMANENT, Trait.ACTIONABLE
+
+
+class Reason(StrEnum):
+    """Reasons of conditions and phases. Each has a description, what to do about it, and the traits."""
+
+    _value_: str
+    description: str
+    remedy: str
+    """How to fix the cause, with ``NAME`` for the job; empty for healthy reasons."""
+    traits: Trait
+
+    def __new__(cls, reason: str, description: str = "", remedy: str = "", traits: Trait = Trait.NONE) -> Self:
+        member = str.__new__(cls, reason)
+        member._value_ = reason
+        member.description = description
+        member.remedy = remedy
+        member.traits = traits
+        return member
+
+    # Healthy
+    ACCEPTED = "Accepted", "The manifest is valid, and the indices of the job's clients are fixed.", "", Trait.ROUTINE
+    STARTING = "Starting", "The aggregator and the clients are starting.", "", Trait.ROUTINE
+    ROUND_IN_PROGRESS = "RoundInProgress", "A round is open: clients train and upload.", "", Trait.ROUTINE
+    EVALUATING = "Evaluating", "The round is committed and its model is being evaluated.", "", Trait.ROUTINE
+    ROUNDS_COMPLETED = "RoundsCompleted", "All rounds are committed."
+    TARGET_REACHED = "TargetReached", "The objective reached `stop.target`."
+    NO_IMPROVEMENT = "NoImprovement", "The objective did not improve for `stop.patienceRounds` rounds."
+    CONVERGED = "Converged", "The algorithm has its result, such as the estimates of Newton."
+    PRIVACY_BUDGET_SPENT = "PrivacyBudgetSpent", "Another round could exceed the budget of differential privacy."
+    CLIENTS_READY = "ClientsReady", "Enough clients are ready."
+    AGGREGATOR_READY = "AggregatorReady", "The aggregator is ready."
+    GPUS_USED = "GpusUsed", "The pods that requested a GPU compute on it."
+    AGGREGATOR_RELEASED = (
+        "AggregatorReleased",
+        "The job is finished and its aggregator has no pod; `fedjob model pull` starts it again.",
+    )
+    SUSPENDING = "Suspending", "`spec.suspend` is true; pods are being deleted."
+    SUSPENDED = "Suspended", "`spec.suspend` is true and all pods are gone."
+    RESUMED = "Resumed", "`spec.suspend` was set to false."
+    # Waiting
+    WAITING_FOR_CLIENTS = (
+        "WaitingForClients",
+        (
+            "Fewer clients are ready than the job needs; it continues when they are back. An external client may "
+            "have a wrong address, token or certificate, which only the log at its site shows."
+        ),
+        "The message has the clients and what they wait for. See `fedjob logs NAME --role client`.",
+        Trait.UNREADY | Trait.NO_QUORUM,
+    )
+    PROVISIONING = "Provisioning", "The participants of the round are starting.", "", Trait.ROUTINE
+    INITIAL_MODEL_PENDING = (
+        "InitialModelPending",
+        "The job in `model.initFrom` does not exist yet, has not finished, or does not serve its model now.",
+        (
+            "Create or resume the other job, wait until it has finished, or use `checkpoint: Round` with a round that "
+            "it has committed."
+        ),
+        Trait.BEFORE_PODS,
+    )
+    AWAITING_APPROVAL = (
+        "AwaitingApproval",
+        (
+            "Too few sites of the federation have approved the job and have capacity to run it. No deadline runs "
+            "meanwhile."
+        ),
+        "The message says what each site lacks. A site sees the job with `fedjob-client jobs`.",
+        Trait.BEFORE_PODS,
+    )
+    HUB_UNREACHABLE = (
+        "HubUnreachable",
+        "The hub of the federation does not answer, or answers with an error; the job continues when it is back.",
+        "Start the hub with `fedjob federation serve`. On a cluster, see `kubectl get federations`.",
+        Trait.BEFORE_PODS | Trait.NO_QUORUM,
+    )
+    FEDERATION_NOT_FOUND = (
+        "FederationNotFound",
+        "The federation in `external.federation` does not exist.",
+        "Correct the name, or create it: with `fedjob federation serve`, or as a Federation in the job's namespace.",
+        Trait.BEFORE_PODS | Trait.NO_QUORUM,
+    )
+    FEDERATION_EMPTY = (
+        "FederationEmpty",
+        "The federation has no sites.",
+        "Invite sites with `fedjob federation invite`. On a cluster the job then continues.",
+        Trait.BEFORE_PODS,
+    )
+    UNKNOWN_SITE = (
+        "UnknownSite",
+        "A name in `external.members` is not a site of the federation.",
+        "Correct the name, or invite the site with `fedjob federation invite`.",
+        Trait.BEFORE_PODS,
+    )
+    AGGREGATOR_STARTING = (
+        "AggregatorStarting",
+        "The aggregator is starting.",
+        "Wait. If it keeps stopping, see `fedjob logs NAME --role aggregator`.",
+        Trait.UNREADY,
+    )
+    AGGREGATOR_UNREACHABLE = (
+        "AggregatorUnreachable",
+        "The aggregator does not answer.",
+        "See `fedjob logs NAME --role aggregator`, and whether a NetworkPolicy blocks the operator.",
+    )
+    AGGREGATOR_FAILING = (
+        "AggregatorFailing",
+        "The aggregator answers with an error; its log has the traceback.",
+        "See `fedjob logs NAME --role aggregator`. The operator keeps trying.",
+    )
+    LEADER_LOST = (
+        "LeaderLost",
+        "The leading aggregator is gone or does not answer; a standby is about to take over.",
+        "Nothing to do: a standby replaces it within seconds.",
+    )
+    WAITING_FOR_STANDBYS = (
+        "WaitingForStandbys",
+        "Too few aggregators answer, or they lack committed rounds; no standby can become the leader.",
+        "Restore the pods and volumes of the aggregators: `kubectl get pods -l fedjob.dev/role=aggregator`.",
+    )
+    REPLICATION_PENDING = (
+        "ReplicationPending",
+        "A round is stored on the leader, and waits until enough aggregators have it.",
+        "Restore the standbys in `status.aggregator.standbys`.",
+    )
+    QUORUM_LOST = (
+        "QuorumLost",
+        "A round got fewer reports than `minReports` in all its attempts.",
+        (
+            "The message has the failed clients with the reason. With `onQuorumLoss: Wait`, the job continues when "
+            "enough clients are ready. Or start a new job with a lower `minReports` or a higher `deadlineSeconds`."
+        ),
+        Trait.NO_QUORUM,
+    )
+    CHECKPOINT_FAILED = (
+        "CheckpointFailed",
+        "The checkpoint cannot be written, for example because the disk is full. The write is retried.",
+        "Free space on the disk or enlarge the volume. The aggregator tries again; the previous checkpoint is intact.",
+        Trait.REPORTED,
+    )
+    EVALUATION_FAILED = (
+        "EvaluationFailed",
+        "The evaluator failed or took too long.",
+        (
+            "See `fedjob logs NAME --role evaluator`. If it was too slow, raise `evaluation.deadlineSeconds`. Training"
+            " continues, unless `stop` needs the result."
+        ),
+    )
+    UNSCHEDULABLE = (
+        "Unschedulable",
+        "No node has room for a pod; see the scheduler's message.",
+        "Lower the requests in `template` or `gpus`, or add nodes or tolerations.",
+        _FIX | Trait.NO_ROOM,
+    )
+    GPU_UNAVAILABLE = (
+        "GpuUnavailable",
+        "A client that requested a GPU does not use it, or no node has a free GPU.",
+        (
+            "Wait for a free GPU, request fewer `gpus`, use `clientPods: PerRound`, or an image whose trainer uses "
+            "GPUs. `device: Auto` also works without a GPU. See the guide to GPUs."
+        ),
+        _FIX | Trait.NO_ROOM | Trait.REPORTED,
+    )
+    GPU_UNUSED = (
+        "GpuUnused",
+        "A pod that requested GPUs computes on the CPU, or on only some of them; the message has the cause.",
+        "Use an image and a model that work on this GPU, or lower `gpus`. See the guide to GPUs.",
+    )
+    QUOTA_EXCEEDED = (
+        "QuotaExceeded",
+        "The namespace's quota does not allow another pod, or a PersistentVolumeClaim, Secret or Service for it.",
+        "Raise the quota that the message names, free some of it, or use fewer clients or lower requests.",
+        _FIX | Trait.NO_ROOM,
+    )
+    IMAGE_PULL_FAILED = (
+        "ImagePullFailed",
+        "An image cannot be pulled: its name, its registry or the pull secret is wrong.",
+        (
+            "Correct the name of the image, or the pull secrets in `template.spec.imagePullSecrets`. On kind, run "
+            "`kind load docker-image`."
+        ),
+        _FIX,
+    )
+    CONTAINER_CANNOT_RUN = (
+        "ContainerCannotRun",
+        "A container cannot be started, for example because its image lacks the program.",
+        (
+            "Build the image `FROM` fedjob's image, or include the program. If the container would run as root, end "
+            "its Dockerfile with a numeric `USER`, or set `securityContext.runAsUser` in `template`."
+        ),
+        _FIX,
+    )
+    CONFIG_MISSING = (
+        "ConfigMissing",
+        "A container's environment needs a Secret, a ConfigMap or a key that does not exist.",
+        "Create the Secret, ConfigMap or key in the job's namespace. The pod then starts by itself.",
+        _FIX,
+    )
+    WAITING_FOR_CONTAINER = (
+        "WaitingForContainer",
+        "An init container has not finished, or a sidecar is not ready.",
+        "If this takes too long, see what that container waits for: `fedjob logs NAME`.",
+        Trait.UNREADY,
+    )
+    INIT_CONTAINER_FAILED = (
+        "InitContainerFailed",
+        "An init container ended with an error.",
+        "Correct the init container in `template`, or provide what it lacks; `fedjob logs NAME` has its log.",
+        _FIX,
+    )
+    SIDECAR_FAILED = (
+        "SidecarFailed",
+        "A sidecar has ended or keeps crashing, so its pod is not ready.",
+        (
+            "Correct the sidecar in `template`, or in the webhook that adds it; `fedjob logs NAME` has its log. A "
+            "container that is meant to end belongs in `initContainers`."
+        ),
+        _FIX,
+    )
+    VOLUME_UNAVAILABLE = (
+        "VolumeUnavailable",
+        (
+            "A PersistentVolumeClaim that a pod needs does not exist or has no volume. This is normal for a short "
+            "time while a new volume is provisioned."
+        ),
+        (
+            "Correct the name of the claim or the StorageClass. `fedjob doctor` shows whether the cluster has a "
+            "default StorageClass."
+        ),
+        _FIX,
+    )
+    VOLUME_MOUNT_FAILED = (
+        "VolumeMountFailed",
+        "A node cannot mount a volume; see the kubelet's message.",
+        "Create the missing ConfigMap or Secret, or repair the share or driver. The job continues within two minutes.",
+        _FIX,
+    )
+    NODE_UNREACHABLE = (
+        "NodeUnreachable",
+        "The node of a pod is unreachable; a pod with its own volume waits for the node.",
+        (
+            "Restore the node. If it will not return, run `kubectl delete node NODE`, or taint it with "
+            "`node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` once you are sure that it is off."
+        ),
+        _FIX,
+    )
+    POD_REFUSED = (
+        "PodRefused",
+        "The API server or the kubelet refused a pod.",
+        "The message has the rule that the pod violates. Change `template`, or ask the owner of the namespace.",
+        _FIX,
+    )
+    INVALID_POD_TEMPLATE = (
+        "InvalidPodTemplate",
+        "The API server would refuse the pods of a template.",
+        (
+            "Correct the field in the message; if the job has pods, suspend it first. An administrator can allow what "
+            "the Pod Security Standard `restricted` forbids (`jobs.podSecurity`)."
+        ),
+        _FIX,
+    )
+    # Failures of processes
+    CLIENT_LOST = (
+        "ClientLost",
+        "A client failed more than `backoffLimit` times, or an external client sent no heartbeat for 30 s.",
+        (
+            "See `fedjob logs NAME --role client`. The job continues if `minClients` are left. To replace the client, "
+            "stop and resume the job. An external client takes part again when it returns."
+        ),
+    )
+    LATE_JOINER = (
+        "LateJoiner",
+        "A client was not ready at the start of a job that refuses late joiners.",
+        "Start the client earlier, raise `joinWaitSeconds`, or accept late joiners.",
+    )
+    CRASHED = (
+        "Crashed",
+        "A process exited unexpectedly.",
+        "See `fedjob logs NAME`.",
+        Trait.REPORTED,
+    )
+    TERMINATED = (
+        "Terminated",
+        "A pod was stopped because of its own probe, hook or deadline, or it ended without an error or a known cause.",
+        (
+            "Check the probes, hooks, `activeDeadlineSeconds` and `command` in `template`. The Events of the pod may "
+            "say more: `kubectl get events`."
+        ),
+        _FIX,
+    )
+    OOM_KILLED = (
+        "OOMKilled",
+        "A process was killed because it used more memory than its limit.",
+        (
+            "Raise the memory limit in `template`. On one machine, use fewer clients or examples: each client has its "
+            "data and a few copies of the model."
+        ),
+        _FIX | Trait.NAMES_CAUSE,
+    )
+    GPU_OUT_OF_MEMORY = (
+        "GpuOutOfMemory",
+        "The memory of a GPU is too small for a client's training, even in small batches.",
+        "Use fewer clients on this GPU, or stop other programs that use it.",
+        _FIX | Trait.REPORTED,
+    )
+    GPU_FAILED = (
+        "GpuFailed",
+        "A kernel or the GPU itself failed; the client is restarted.",
+        (
+            "If it happens again, check `nvidia-smi` and the kernel log of the node (`Xid`), and use `device: CPU` "
+            "until it is solved."
+        ),
+        _FIX | Trait.REPORTED,
+    )
+    EVICTED = (
+        "Evicted",
+        "The cluster has taken a pod away, as in a drain or a node's shutdown, or the pod exceeded its storage limit.",
+        "Nothing to do: a pod that the cluster takes away does not count as a failure.",
+        _FIX,
+    )
+    FOLDER_IN_USE = (
+        "FolderInUse",
+        "Another process uses the aggregator's folder. The start is retried.",
+        (
+            "The other process may still be stopping. If waiting does not help, stop that process, or use another "
+            "folder or volume."
+        ),
+        _FIX | Trait.REPORTED,
+    )
+    UNSUPPORTED_FORMAT = (
+        "UnsupportedFormat",
+        "The aggregator's folder has a format that its version of fedjob does not read; nothing in it was changed.",
+        "Suspend the job, name the image that wrote the volume in `aggregator.template`, and resume.",
+        _FIX | Trait.REPORTED,
+    )
+    DATA_ERROR = (
+        "DataError",
+        "A client cannot read its data.",
+        (
+            "Correct the file in the message, or `data`. On a cluster the round is repeated; the job fails after "
+            "`maxAttempts` errors."
+        ),
+        _FIX | _PERMANENT | Trait.RAISED | Trait.NAMES_CAUSE | Trait.REPORTED,
+    )
+    TRAINER_ERROR = (
+        "TrainerError",
+        "A trainer raised an exception.",
+        (
+            "Correct your code: the message has file and line, `fedjob logs NAME` the traceback. On a cluster the "
+            "round is repeated with a new trainer; the job fails after `maxAttempts` exceptions."
+        ),
+        _FIX | _PERMANENT | Trait.RAISED | Trait.NAMES_CAUSE | Trait.REPORTED,
+    )
+    TOKEN_SHARED = (
+        "TokenShared",
+        (
+            "Two programs used the token of one member (an external client) at the same time; only the newer one "
+            "takes part."
+        ),
+        "If the owner did not start both programs, give the member a new token.",
+        _FIX,
+    )
+    REFUSED_BY_SITE = (
+        "RefusedBySite",
+        "The policy of a client's site does not allow the job or a training; the message names the rule.",
+        "Change the job, or ask the owner of the client to change `site.yaml` or the client's options.",
+        _FIX | _PERMANENT | Trait.NAMES_CAUSE | Trait.REPORTED,
+    )
+    # Failures of rounds
+    DEADLINE_EXCEEDED = (
+        "DeadlineExceeded",
+        "A participant sent no valid update before the deadline of the round.",
+        "With too few reports, the round is repeated. Raise `deadlineSeconds`, or set `overSelect` or `minReports`.",
+    )
+    NON_FINITE_UPDATE = (
+        "NonFiniteUpdate",
+        "A client's update has NaN or infinite values.",
+        "Lower `learningRate`, and scale the features.",
+        _PERMANENT,
+    )
+    UPDATE_REFUSED = (
+        "UpdateRefused",
+        "A client's update was refused; the message has the error code.",
+        (
+            "`value-out-of-range`: lower `learningRate`. `wrong-shape` or `wrong-names`: the clients have different "
+            "models, perhaps because their data have other numbers of features or classes (`data.parameters.classes`)."
+        ),
+        _PERMANENT,
+    )
+    STRATEGY_FAILED = (
+        "StrategyFailed",
+        "The strategy raised an exception, or returned values that are not finite.",
+        (
+            "Try a smaller `serverLearningRate`. For your own strategy, see `fedjob logs NAME --role aggregator`. "
+            "Committed models are not affected."
+        ),
+        _PERMANENT,
+    )
+    TRANSFER_FAILED = (
+        "TransferFailed",
+        "A client gave up a download or an upload; the message has the cause.",
+        (
+            "Check the network, and the log and limits of any proxy at the address in the message. If the transfer is "
+            "only slow, raise `deadlineSeconds`."
+        ),
+    )
+    NON_FINITE_METRIC = (
+        "NonFiniteMetric",
+        "A metric is not a finite number and was left out.",
+        "Usually the training diverges: lower `learningRate`.",
+    )
+    # Failures of the job
+    INVALID_SPEC = (
+        "InvalidSpec",
+        "The manifest contradicts itself.",
+        "Correct the field in the message, and start a new job. A pending job on a cluster can also be edited.",
+        _FIX | _PERMANENT | Trait.REPORTED,
+    )
+    REJECTED_BY_SITE = (
+        "RejectedBySite",
+        "A person has rejected the job at a site that the job needs.",
+        "Agree on the analysis with that site, or start a new job whose `external.members` leaves it out.",
+    )
+    SITE_REMOVED = (
+        "SiteRemoved",
+        "A site that the job needs was removed, has left, or has changed its key during secure aggregation.",
+        "Start a new job. For secure aggregation, the sites first confirm the new list of keys.",
+    )
+    CHECKPOINT_LOST = (
+        "CheckpointLost",
+        (
+            "The aggregator has fewer committed rounds than the job's status records. Committed rounds are never "
+            "repeated."
+        ),
+        "Restore the folder or volume, or start a new job, with `initFrom` if you have saved a model.",
+        Trait.NO_MODEL | Trait.REPORTED,
+    )
+    CANNOT_CONTINUE = (
+        "CannotContinue",
+        (
+            "The job has `storage.continueFrom` or was restored, but its PersistentVolumeClaim is missing, cannot be "
+            "identified, or was written with another spec."
+        ),
+        "Restore or name the claim as the message says, or create the job again with the spec of the earlier one.",
+        Trait.BEFORE_PODS,
+    )
+    VOLUME_IN_USE = (
+        "VolumeInUse",
+        (
+            "The PersistentVolumeClaim in `storage.continueFrom`, or of a restored job, still belongs to another job, "
+            "or to its aggregator."
+        ),
+        "Delete the other job if its claim is retained; this one starts when the other's aggregator has ended.",
+        Trait.BEFORE_PODS,
+    )
+    FOREIGN_VOLUME = (
+        "ForeignVolume",
+        "The aggregator's folder belongs to another job.",
+        "Use another `storage.claimName` or `--dir`. To continue the other job, use `storage.continueFrom`.",
+        _FIX | Trait.NO_MODEL | Trait.REPORTED,
+    )
+    DIVERGED = (
+        "Diverged",
+        "The training diverged for the second time, or its final loss is not finite. The best model is kept.",
+        (
+            "Start a new job with a lower `learningRate`, from the best model if there is one: `initFrom`, "
+            "`checkpoint: Best`."
+        ),
+    )
+    TABLE_MISMATCH = (
+        "TableMismatch",
+        "The survey found that the tables do not fit together; nothing was trained.",
+        "Correct the file or the setting in the message, and start a new job. `fedjob survey` lists all findings.",
+    )
+    CLIENTS_DISAGREE = (
+        "ClientsDisagree",
+        "Clients or the evaluator number their classes differently, or have different base models.",
+        (
+            "Number the classes from one list, or use the dataset `images`; give all sites the same base model. Then "
+            "start a new job."
+        ),
+        _PERMANENT,
+    )
+    COLLINEAR_COLUMNS = (
+        "CollinearColumns",
+        "Some columns are linear combinations of others, so the strategy Newton cannot estimate their effects.",
+        "Start a new job with one of them in `data.parameters.ignore`, or with `strategy.parameters.omitInestimable`.",
+    )
+    SEPARATION = (
+        "Separation",
+        (
+            "Some columns predict the outcome of some rows perfectly, so the estimates of the strategy Newton grow "
+            "without bound."
+        ),
+        "Start a new job with them in `data.parameters.ignore`, or with `strategy.parameters.omitInestimable`.",
+    )
+    PRIVACY_BUDGET_TOO_SMALL = (
+        "PrivacyBudgetTooSmall",
+        "The first round would exceed the budget of differential privacy.",
+        (
+            "Raise `noiseMultiplier` to the value that `fedjob validate` prints, or raise `maxEpsilon`. Only a site "
+            "can change the budget in its policy."
+        ),
+        _PERMANENT,
+    )
+    SEAL_BROKEN = (
+        "SealBroken",
+        (
+            "A sum of secure aggregation may have been read, but cannot be completed with the same inputs. A second "
+            "sum with other inputs would reveal too much."
+        ),
+        (
+            "Continue from the last model in a new job. Keep the clients' state folders (`spec.clientState`): a "
+            "training that is repeated, for example on another type of CPU, may give a slightly different update."
+        ),
+        _PERMANENT,
+    )
+    NOT_CONVERGED = (
+        "NotConverged",
+        "An algorithm that stops by itself, such as Newton, had not reached its result by the last round.",
+        "Start a new job with more `rounds`, or with `strategy.parameters.ridge`.",
+    )
+    INITIAL_MODEL_LOST = (
+        "InitialModelLost",
+        "The checkpoint in `model.initFrom` was deleted or has changed.",
+        "Use a checkpoint that the other job keeps: the newest, the previous one, or the best.",
+    )
+    ARCHITECTURE_MISMATCH = (
+        "ArchitectureMismatch",
+        "The checkpoint in `model.initFrom` has other tensors than the model: names, shapes or types.",
+        "Use `model.name` and `model.parameters` of the job that created the checkpoint.",
+        _PERMANENT,
+    )
+    STARTUP_DEADLINE_EXCEEDED = (
+        "StartupDeadlineExceeded",
+        "The job did not start within `startupDeadlineSeconds`.",
+        (
+            "The message has the missing pods. On a cluster the job releases its pods and GPUs for a while and tries "
+            "again."
+        ),
+        Trait.BEFORE_PODS,
+    )
+    ACTIVE_DEADLINE_EXCEEDED = (
+        "ActiveDeadlineExceeded",
+        "The job ran longer than `activeDeadlineSeconds`.",
+        "Start a new job with a higher `activeDeadlineSeconds`.",
+    )
+    STOPPED = (
+        "Stopped",
+        "The training session was stopped by a request.",
+        "Start another session: it continues with the last model.",
+    )
+    PROTOCOL_MISMATCH = (
+        "ProtocolMismatch",
+        "A program is from another version of fedjob, with a different protocol.",
+        "Use programs and images of one version.",
+        _FIX | _PERMANENT | Trait.NAMES_CAUSE | Trait.REPORTED,
+    )
+
+
+def _having(trait: Trait) -> frozenset[Reason]:
+    return frozenset(reason for reason in Reason if reason.traits & trait)
+
+
+HEALTHY: Final = frozenset(reason for reason in Reason if not reason.remedy)
+ROUTINE: Final = _having(Trait.ROUTINE)
+UNREADY: Final = _having(Trait.UNREADY)
+NO_QUORUM: Final = _having(Trait.NO_QUORUM)
+BEFORE_PODS: Final = _having(Trait.BEFORE_PODS)
+ACTIONABLE: Final = _having(Trait.ACTIONABLE)
+NO_ROOM: Final = _having(Trait.NO_ROOM)
+PERMANENT: Final = _having(Trait.PERMANENT)
+RAISED: Final = _having(Trait.RAISED)
+NAMES_CAUSE: Final = _having(Trait.NAMES_CAUSE)
+NO_MODEL: Final = _having(Trait.NO_MODEL)
+REPORTED: Final = _having(Trait.REPORTED)

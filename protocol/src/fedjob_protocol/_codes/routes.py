@@ -1,0 +1,119 @@
+"""Paths, headers, media types and ports of the HTTP APIs, and the version of the protocol."""
+
+from typing import Final
+
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
+
+__version__ = "0.4.0"
+"""Version of all packages, equal to the file VERSION. Metadata cannot tell it: several distributions hold this file."""
+
+PROTOCOL_VERSION = 1
+"""Version of the messages in this package; header ``Fedjob-Protocol`` of every request and answer."""
+
+SAFETENSORS_MEDIA_TYPE: Final = "application/vnd.safetensors"
+
+TOKEN_HEADER: Final = "Fedjob-Token"  # noqa: S105 - the header's name
+"""The caller's credential, see `_privacy.credentials`; not ``Authorization``, which the API server's pod proxy
+removes."""
+PROTOCOL_HEADER: Final = "Fedjob-Protocol"
+VERSION_HEADER: Final = "Fedjob-Version"
+"""The release of the program that answers, for error messages."""
+TERM_HEADER: Final = "Fedjob-Term"
+ATTEMPT_HEADER: Final = "Fedjob-Attempt"
+BOOT_HEADER: Final = "Fedjob-Boot-Id"
+JOB_HEADER: Final = "Fedjob-Job-Uid"
+EXAMPLES_HEADER: Final = "Fedjob-Examples"
+"""Number of training examples behind an update: a decimal integer."""
+DIGEST_HEADER: Final = "Fedjob-Digest"
+"""``xxh3-128:<hex>`` of an uploaded body; ``sha256:<hex>`` of a served model."""
+PEER_HEADER: Final = "Fedjob-Peer"
+"""Host of a member whose registration a standby passes on, as a credential of the aggregators."""
+TRAINING_HEADER: Final = "Fedjob-Training"
+"""`fedjob_protocol.aggregator_api.TrainingReport` as JSON in ASCII, at most `MAX_REPORT_BYTES`."""
+ROUND_HEADER: Final = "Fedjob-Round"
+
+MAX_REPORT_BYTES: Final = 7168
+"""Proxies accept 8 KiB for a line of a header."""
+MAX_TABLE_BYTES: Final = 256 << 20
+"""Largest table for ``fedjob predict``."""
+MAX_JSON_BODY_BYTES: Final = 4 << 20
+"""Size limit of JSON requests: enough to open a round with the most participants that a job can have."""
+
+ROUND_PATH: Final = "/v1/rounds/{round_number}"
+ROUNDS_PATH: Final = "/v1/rounds"
+UPDATE_PATH: Final = "/v1/rounds/{round_number}/updates/{client}"
+FAILURE_PATH: Final = "/v1/rounds/{round_number}/failures/{client}"
+SUM_PATH: Final = "/v1/rounds/{round_number}/sums/{clients}"
+"""``clients`` is the range of a host, such as ``250-499``."""
+QUERIES_PATH: Final = "/v1/rounds/{round_number}/queries/{clients}"
+"""``clients`` is the index of a client, or the range of a host."""
+QUERY_PATH: Final = f"{QUERIES_PATH}/{{number}}"
+PARTY_READY_PATH: Final = "/v1/rounds/{round_number}/ready/{client}"
+MASKED_PATH: Final = "/v1/rounds/{round_number}/masked/{client}"
+SEEDS_PATH: Final = "/v1/rounds/{round_number}/seeds"
+FAILURES_PATH: Final = "/v1/failures"
+EVALUATION_PATH: Final = "/v1/rounds/{round_number}/evaluation"
+MODEL_PATH: Final = "/v1/models/{which}"
+MODEL_STATE_PATH: Final = f"{MODEL_PATH}/state"
+INITIAL: Final = "initial"
+"""Name of the model that a member starts a job with."""
+STATE_PATH: Final = "/v1/state"
+CLIENTS_PATH: Final = "/v1/clients"
+CLIENT_PATH: Final = "/v1/clients/{client}"
+MEMBER_PATH: Final = "/v1/members/{client}"
+"""The aggregator passes requests to paths below it on to the member."""
+ANSWER_PATH: Final = "/v1/answers/{request}"
+REGISTER_PATH: Final = "/clients"
+TRAINING_PATH: Final = "/training"
+STOP_PATH: Final = f"{TRAINING_PATH}/stop"
+SESSIONS_PATH: Final = "/v1/sessions"
+LEADERSHIP_PATH: Final = "/v1/leadership"
+STANDBY_PATH: Final = "/v1/replication/standbys/{name}"
+COPY_PATH: Final = "/v1/replication/checkpoints/{file}"
+
+STEP_PATH: Final = "/v1/steps"
+TRAIN_PATH: Final = "/v1/rounds/{round_number}/train"
+INIT_PATH: Final = "/v1/init"
+EVALUATE_PATH: Final = "/v1/evaluate"
+SURVEY_PATH: Final = "/v1/survey"
+INFO_PATH: Final = "/v1/info"
+JOB_PATH: Final = "/v1/job"
+DISMISSAL_PATH: Final = "/v1/dismissal"
+
+HOST_TRAIN_PATH: Final = "/v1/host/rounds/{round_number}/train"
+HOST_COUNTS_PATH: Final = "/v1/host/counts"
+HOST_EVALUATE_PATH: Final = "/v1/host/evaluate"
+HOST_SURVEY_PATH: Final = "/v1/host/survey"
+SECURE_TRAIN_PATH: Final = "/v1/secure/rounds/{round_number}/train"
+SECURE_EVALUATE_PATH: Final = "/v1/secure/evaluate"
+SECURE_SURVEY_PATH: Final = "/v1/secure/survey"
+ROSTER_PATH: Final = "/v1/secure/roster"
+REVEAL_PATH: Final = "/v1/secure/reveal"
+PREDICT_PATH: Final = "/predict"
+HEALTH_PATH: Final = "/health"
+READY_PATH: Final = "/ready"
+
+AGGREGATOR_PORT: Final = 9000
+CLIENT_PORT: Final = 8000
+MEMBER_PORT: Final = 5000
+"""Default port of a member; ``docker run -p 5001:5000`` publishes it."""
+SERVER_URL: Final = "http://127.0.0.1:5000"
+"""Default address of the server that a member registers with."""
+METRICS_PORT: Final = 9090
+
+
+def check_protocol(header: str | None) -> None:
+    """Refuse a peer with another version in its ``Fedjob-Protocol``.
+
+    An absent header counts as the current version, for users of curl.
+    """
+    if header not in (None, str(PROTOCOL_VERSION)):
+        detail = f"the peer speaks protocol {quote(header)}, this program speaks {PROTOCOL_VERSION}"
+        raise Refusal(
+            ErrorCode.UNSUPPORTED_PROTOCOL, f"{detail} (fedjob {__version__}); use images of the same version"
+        )
+
+
+def model_path(which: str | int) -> str:
+    """Return the path of a model: ``latest``, ``best`` or a round's number."""
+    return MODEL_PATH.format(which=which)

@@ -1,0 +1,52 @@
+"""The analysis: all that a job may ask of a site. A site approves its digest, and compares every task with it."""
+
+from pydantic import Field
+
+from fedjob_protocol._federation.names import MAX_SITES, Label
+from fedjob_protocol._privacy.secure_api import digest_of
+from fedjob_protocol.aggregator_api import Weighting
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.training import TrainingConfig
+from fedjob_protocol.wire import Message, Name, RoundNumber, Sha256Digest
+
+
+class JobScope(Message):
+    """Unknown fields are refused, since a site cannot approve what it does not understand.
+
+    Defaults are not in the digest, so a new field with a default leaves stored approvals valid.
+    """
+
+    config: ClientConfig
+    """Data, columns, model, trainer, algorithm and privacy, as the first site gets them."""
+    sites: tuple[Label, ...] = Field(min_length=1, max_length=MAX_SITES)
+    """In the order of their indices."""
+    min_sites: int = Field(ge=1)
+    """Fewest of them with which the job runs."""
+    is_sampled: bool = False
+    """True if a round may do without some of the sites."""
+    other_clients: int = Field(default=0, ge=0)
+    """Clients that the coordinator runs itself."""
+    rounds: RoundNumber
+    """The last round that a site answers."""
+    training: TrainingConfig
+    """Of every round, apart from the seed, which follows from the job's."""
+    lowers_learning_rate: bool = False
+    """True if a schedule or a recovery may ask for a lower rate than that of `training`."""
+    strategy: Name
+    """As in the manifest. A site can verify only the part that it runs, which is in `config`."""
+    weighting: Weighting
+    evaluates: bool = False
+    """True if the sites evaluate models."""
+    code: Sha256Digest | None = None
+    """Of the archive that the sites import trainer and algorithm from."""
+    init_from: Sha256Digest | None = None
+    """Of the model that the job begins with."""
+
+    @property
+    def digest(self) -> str:
+        """The digest that a site approves."""
+        return digest_of("analysis", self)
+
+    def config_of(self, site: str) -> ClientConfig:
+        """Return the configuration that one of the sites gets."""
+        return self.config.of_client(self.config.index + self.sites.index(site)).model_copy(update={"name": site})

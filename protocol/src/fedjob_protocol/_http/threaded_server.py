@@ -1,0 +1,98 @@
+"""Small HTTP servers with a thread per connection, which work without an event loop: probes, metrics, a job's page."""
+
+import io
+import socket
+from collections.abc import Mapping
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+from typing import Any, Final
+
+from typing_extensions import override
+
+from fedjob_protocol._runtime.process import ALL_IPV4, BACKLOG, CannotListenError, listen
+
+MAX_CONNECTIONS: Final = 32
+"""Without a limit, any peer could exhaust the threads. Closing the oldest connection lets probes get through."""
+POLL_SECONDS: Final = 0.1
+"""Longest time that `ThreadedServer.close` waits."""
+MAX_HEAD_BYTES: Final = 64 << 10
+
+
+def limit_connections(server: Any) -> None:
+    """Make a `socketserver` server close its oldest connection if there are too many, and log no errors of peers."""
+    connections: list[socket.socket] = []
+
+    def admit(connection: socket.socket, _address: object) -> bool:
+        connections[:] = [other for other in (*connections, connection) if other.fileno() >= 0]
+        if len(connections) > MAX_CONNECTIONS:
+            with suppress(OSError):
+                connections.pop(0).shutdown(socket.SHUT_RDWR)
+        return True
+
+    server.socket.listen(BACKLOG)
+    server.verify_request = admit
+    server.handle_error = lambda *_: None
+
+
+class _BindError(CannotListenError, OSError):
+    """Callers of a server from `socketserver` expect an `OSError`."""
+
+
+class ThreadedServer(ThreadingHTTPServer):
+    """Serves in the background, from `start` until `close`."""
+
+    port_option = "--port"
+    """Flag that an error names if the port is in use."""
+
+    @override
+    def server_bind(self) -> None:
+        """Listen like the programs. The base class knows only IPv4, and waits for a reverse lookup of its address."""
+        host, port = self.server_address[:2]
+        self.socket.close()
+        try:
+            self.socket = listen(str(host) or ALL_IPV4, port, option=self.port_option)
+        except CannotListenError as error:
+            failure = _BindError(str(error))
+            failure.errno = getattr(error.__cause__, "errno", None)
+            raise failure from error
+        self.socket.setblocking(True)
+        self.server_name, self.server_port = self.server_address = self.socket.getsockname()[:2]
+
+    def start(self) -> None:
+        """Start serving."""
+        limit_connections(self)
+        Thread(target=self.serve_forever, args=(POLL_SECONDS,), daemon=True).start()
+
+    def close(self) -> None:
+        """Stop serving."""
+        self.shutdown()
+        self.server_close()
+
+
+class Handler(BaseHTTPRequestHandler):
+    """Answers requests without logging them, and with limits on silence and on the size of their head."""
+
+    timeout = 5
+
+    @override
+    def parse_request(self) -> bool:
+        stream, head = self.rfile, bytearray()
+        while line := stream.readline(MAX_HEAD_BYTES - len(head)).lstrip(b"\r\n"):
+            head += line
+        self.rfile = io.BytesIO(head)
+        is_valid = super().parse_request()
+        self.rfile = stream
+        return is_valid
+
+    def send(self, status: int, body: bytes, headers: Mapping[str, str]) -> None:
+        """Send a response."""
+        self.send_response(status)
+        for name, value in {**headers, "Content-Length": str(len(body))}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)
+
+    @override
+    def log_message(self, format: str, *args: Any) -> None:
+        """Log nothing."""

@@ -1,0 +1,271 @@
+"""Messages of the client's ``/v1`` API."""
+
+from enum import StrEnum
+from typing import Annotated, Any, Literal
+
+from pydantic import Field
+
+from fedjob_protocol._numerics.sums import NamedSums
+from fedjob_protocol._privacy.secure_api import Identity
+from fedjob_protocol._records.local_baseline import Baseline
+from fedjob_protocol._records.model_signature import Meaning
+from fedjob_protocol._tables.csv_columns import CsvColumns, Names
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import Question, SiteSummary
+from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, LabelCounts, ModelReference
+from fedjob_protocol.config import DataConfig
+from fedjob_protocol.training import TrainingConfig
+from fedjob_protocol.wire import (
+    Answer,
+    ClientIndex,
+    Line,
+    Message,
+    Name,
+    RoundNumber,
+    Sha256Digest,
+    ShortText,
+    Url,
+    is_absent,
+)
+
+
+class Destination(Message):
+    """Target of a task's result; a client does not train again when it changes."""
+
+    term: int = Field(ge=1)
+    attempt: int = Field(ge=1)
+    boot_id: Name
+    upload_url: Url
+    failure_url: Url
+    deadline_seconds: float = Field(gt=0, le=31_536_000)
+    """Seconds from now until the aggregator must have accepted the upload."""
+
+
+class ModelOrigin(Message):
+    """Location of a model."""
+
+    round: RoundNumber | None = None
+    """The round that committed it, if known."""
+    digest: Sha256Digest | None = None
+    """``None`` if only the aggregator has read it."""
+    model_url: Url
+    token: Annotated[str, Field(min_length=1, max_length=253, pattern=r"^[\x21-\x7e]+$")] | None = Field(
+        default=None, repr=False
+    )
+    """Credential for this one model; ``None``: the client's own, which another job's aggregator must not see."""
+    authority: Annotated[str, Field(min_length=1, max_length=2048)] | None = Field(default=None, exclude_if=is_absent)
+    """Certificate of the other job's authority, if that job has TLS."""
+    max_model_bytes: int = Field(default=DEFAULT_MAX_MODEL_BYTES, ge=1)
+
+
+class ModelTask(Message):
+    """A task that starts from a committed model."""
+
+    job_uid: Name
+    base: ModelReference
+    model_url: Url
+    max_model_bytes: int = Field(default=DEFAULT_MAX_MODEL_BYTES, ge=1)
+    columns: Names | None = Field(default=None, exclude_if=is_absent)
+    """For ``csv``: the order of the model's features, as hashes of their names."""
+
+    @property
+    def origin(self) -> ModelOrigin:
+        """Location of the committed model."""
+        size = self.max_model_bytes
+        return ModelOrigin(
+            round=self.base.round, digest=self.base.digest, model_url=self.model_url, max_model_bytes=size
+        )
+
+
+class TrainTask(ModelTask):
+    """Body of ``POST /v1/rounds/{r}/train``. Work identity: (job uid, round, base digest, config)."""
+
+    config: TrainingConfig
+    destination: Destination
+
+    @property
+    def settings(self) -> object:
+        """All that the update depends on besides job, round and model."""
+        return self.config
+
+
+class InitTask(Message):
+    """Body of ``POST /v1/init``: create the initial model, or fetch an existing one, and upload it as round 0."""
+
+    job_uid: Name
+    seed: int = Field(ge=0, le=2**63 - 1)
+    destination: Destination
+    origin: ModelOrigin | None = None
+    """The existing model, if the job starts with one."""
+    columns: Names | None = Field(default=None, exclude_if=is_absent)
+    """For ``csv``: the order of the model's features, as hashes of their names."""
+    preparation: Preparation | None = Field(default=None, exclude_if=is_absent)
+    """The result of the survey of tables, to store with the model."""
+
+    @property
+    def settings(self) -> object:
+        """All that the initial model depends on besides job and origin."""
+        return self.seed, self.preparation
+
+
+class SurveyTask(Message):
+    """Body of ``POST /v1/survey``: summarise the table. Idempotent."""
+
+    job_uid: Name
+    question: Question = Question()
+
+
+class SurveyView(Answer):
+    """Answer of ``POST /v1/survey``: the summary, or why there is none."""
+
+    question: Question
+    summary: SiteSummary | None = None
+    reason: Line | None = None
+    message: ShortText | None = None
+
+
+class Dismissal(Message):
+    """Body of ``POST /v1/dismissal`` on a client: the job is finished or continues without it."""
+
+    job_uid: Name
+    reason: Name
+    """``LateJoiner``, or the phase of the finished job: ``Complete`` or ``Failed``."""
+    message: ShortText
+    model: ModelOrigin | None = None
+    """The final model, for members, which can predict with it."""
+
+
+class TaskState(StrEnum):
+    """Progress of a client's task."""
+
+    FETCHING = "Fetching"
+    TRAINING = "Training"
+    UPLOADING = "Uploading"
+    REPORTED = "Reported"
+    """The aggregator accepted the update."""
+    FAILED = "Failed"
+
+
+class TaskView(Answer):
+    """Answer of ``POST …/train``, ``POST /v1/init`` and ``GET /v1/rounds/{r}`` on a client."""
+
+    round: RoundNumber
+    state: TaskState
+    term: int
+    attempt: int
+    epoch: int = 0
+    epochs: int = 0
+    metrics: dict[Line, float] = Field(default_factory=dict)
+    reason: Line | None = None
+    message: Line | None = None
+    trainings: int = 0
+    """Number of clients that this process has trained for this work identity."""
+    transfers_repeated: int = 0
+    """Number of repeated downloads of the model and uploads of the update."""
+
+
+class EvaluateTask(ModelTask):
+    """Body of ``POST /v1/evaluate?wait=``: evaluate a committed model. Identity: (job uid, base)."""
+
+    batch_size: int = Field(default=32, ge=1, le=10_000_000)
+    parameters: dict[str, Any] = Field(default_factory=dict)
+
+
+class EvaluationState(StrEnum):
+    """Progress of an evaluation."""
+
+    RUNNING = "Running"
+    DONE = "Done"
+    FAILED = "Failed"
+
+
+NON_FINITE_METRICS = "left out because they are not finite: "
+"""Prefix of `EvaluationView.message` and `RoundRecord.evaluation_problem` before the names of omitted metrics."""
+
+
+def non_finite_metrics(problem: str | None) -> list[str]:
+    """Return the names of the metrics that an evaluation problem reports as not finite."""
+    text = problem or ""
+    return text.removeprefix(NON_FINITE_METRICS).split(", ") if text.startswith(NON_FINITE_METRICS) else []
+
+
+class EvaluationView(Answer):
+    """Answer of ``POST /v1/evaluate``; posting the same task again reads it."""
+
+    base: ModelReference
+    state: EvaluationState
+    metrics: dict[Line, float] = Field(default_factory=dict)
+    examples: int | None = None
+    seconds: float | None = None
+    reason: Line | None = None
+    message: Line | None = None
+    """Error, or the names of metrics that are not finite."""
+    sums: NamedSums | None = Field(default=None, exclude_if=is_absent)
+    """For metrics over the examples of all clients, see `fedjob_protocol._numerics.scores`."""
+    meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
+    """The classes of the held-out examples, and the base."""
+    baseline: Baseline | None = Field(default=None, exclude_if=is_absent)
+    """With ``training.localBaseline``: the comparison with the model that the client has trained alone."""
+
+
+class ClientInfo(Answer):
+    """Answer of ``GET /v1/info``."""
+
+    job_uid: str | None
+    role: Line
+    index: int
+    name: Line
+    backend: Literal["cpu", "gpu"]
+    examples: int | None = None
+    """Number of training examples; the median over the clients limits the weight of updates."""
+    labels: LabelCounts | None = None
+    """Training examples of each class, if the clients share one data set; absent for a client's own data."""
+    has_table: bool = Field(default=False, exclude_if=is_absent)
+    """True if the client needs a survey before it can train."""
+    columns: CsvColumns | None = Field(default=None, exclude_if=is_absent)
+    """For ``csv``: the columns of its file. Only a client that tells them gets tasks with an order."""
+    meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
+    """Its classes and base, as far as they are known before its first step."""
+    device_problem: Line | None = Field(default=None, exclude_if=is_absent)
+    """The reason why the client trains on the CPU although ``device`` allows a GPU."""
+    idle_gpus: Line | None = Field(default=None, exclude_if=is_absent)
+    """If it leaves some of several requested GPUs idle: how many it uses, and the remedy."""
+    is_backend_unknown: bool = Field(default=False, exclude_if=is_absent)
+    """True if `backend` is ``cpu`` only because the trainer does not say where it computes."""
+    identity: Identity | None = Field(default=None, exclude_if=is_absent)
+    """With secure sums: its public key."""
+    steps: tuple[Name, ...] | None = Field(default=None, max_length=64, exclude_if=is_absent)
+    """The purposes that it takes at ``/v1/steps``. Without them, it has the routes of release 0.2.0."""
+
+
+class SurveyedClient(Message):
+    """One client and its data."""
+
+    index: ClientIndex
+    name: Name
+    data: DataConfig
+
+
+class SurveyRequest(Message):
+    """Clients whose data to count."""
+
+    seed: Annotated[int, Field(ge=0, le=2**63 - 1)]
+    clients: tuple[SurveyedClient, ...]
+    model: Name | None = None
+    """The built-in model, which decides whether the labels of a table are classes."""
+
+
+class ClientShare(Answer):
+    """Size of one client's data."""
+
+    index: ClientIndex
+    name: Name
+    examples: int
+    labels: tuple[int, ...] | None
+    """Training examples of each class, from class 0; absent for regression."""
+
+
+class Survey(Answer):
+    """Size of every client's data, in the order of the request."""
+
+    clients: tuple[ClientShare, ...]

@@ -1,0 +1,71 @@
+"""Messages of the ``/v1/secure`` API of a party: a client, or a host of many. Every request is idempotent."""
+
+from typing import Annotated
+
+from pydantic import Field
+
+from fedjob_protocol._messages.client_api import Destination
+from fedjob_protocol._messages.host_api import HostEvaluateTask, HostSurveyTask, HostTask
+from fedjob_protocol._privacy.secure_api import Bytes32, Ready, ReadyReport, Roster, SumName
+from fedjob_protocol._tables.summary import SiteSummary
+from fedjob_protocol.aggregator_api import MAX_PARTICIPANTS, TrainingReport
+from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, Sha256Digest, ShortText, Url
+
+
+class SecureTrainTask(HostTask):
+    """Body of ``POST /v1/secure/rounds/{r}/train``: train, and tell the aggregator when the input is ready."""
+
+    ready_url: Url
+
+
+class SecureEvaluateTask(HostEvaluateTask):
+    """Body of ``POST /v1/secure/evaluate?wait=``."""
+
+    attempt: int = Field(ge=1)
+
+
+class SecureSurveyTask(HostSurveyTask):
+    """Body of ``POST /v1/secure/survey?wait=``."""
+
+    attempt: int = Field(ge=1)
+
+
+class ReadyWithReports(ReadyReport):
+    """Body of ``PUT /v1/rounds/{r}/ready/{party}``. An aggregator of release 0.2.0 refuses the reports."""
+
+    reports: dict[ClientIndex, TrainingReport] = Field(default={}, max_length=MAX_PARTICIPANTS)
+    """By client, for the record of the round."""
+
+
+class RosterTask(Message):
+    """Body of ``POST /v1/secure/roster``: check the peers, and mask the input. An update is then uploaded."""
+
+    job_uid: Name
+    sum: SumName
+    roster: Roster
+    destination: Destination | None = None
+    """For an update."""
+
+
+class RevealTask(Message):
+    """Body of ``POST /v1/secure/reveal``: store the seal, and return the seed of the self mask."""
+
+    job_uid: Name
+    sum: SumName
+    seal: Sha256Digest
+
+
+class PartyView(Answer):
+    """A party's progress in one attempt at a sum."""
+
+    sum: SumName
+    ready: Ready | None = None
+    blank: SiteSummary | None = None
+    """Of a survey: the columns and classes as the manifest declares them, without any figure."""
+    is_masked: bool = False
+    masked: Annotated[str, Field(max_length=900_000)] | None = None
+    """Of a survey or an evaluation: the masked input in base64."""
+    seed: Bytes32 | None = Field(default=None, repr=False)
+    reason: Line | None = None
+    """Set if it has no input, or refuses a step."""
+    message: ShortText | None = None

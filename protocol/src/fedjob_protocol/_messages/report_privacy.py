@@ -1,0 +1,48 @@
+"""Decide which parts of a training's report may leave a client of a private job.
+
+A field or a notice is withheld unless one of the two sets names it.
+"""
+
+from typing import Final, TypeVar
+
+from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol.aggregator_api import Notice, TrainingReport
+
+ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
+    {
+        "algorithm_fingerprint",
+        "trainer_fingerprint",
+        "machine",
+        "meaning",  # if one row could renumber the classes or change the base, no noise would hide that row
+        "spending",
+        "state_since",  # with noise, only of a state that the manifest or the class declares
+        Notice.STATE_NOT_KEPT,
+        "train_seconds",
+    }
+)
+"""Facts about the process and its setup, which differential privacy does not hide."""
+TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
+    {
+        "data_fingerprint",
+        "unread",
+        Notice.DATA_CHANGED,
+        Notice.SECRET_NOISE,
+        Notice.STATE_NOT_STORABLE,
+    }
+)
+"""Facts that tell no value of an update, metric or statistic, so masks allow them, but that may depend on the data.
+
+`Notice.ZERO_UPDATE` is not among them: it tells a party's input, and leaves fewer parties to cover the others.
+"""
+
+Report = TypeVar("Report", bound=TrainingReport)
+
+
+def disclosed(report: Report, privacy: Privacy | None) -> Report:
+    """Return a report without the fields and notices that the job's privacy hides."""
+    if privacy is None:
+        return report
+    told = ALWAYS_TOLD if privacy.differential else ALWAYS_TOLD | TOLD_WITHOUT_NOISE
+    blanks = {name: default for name, default in TrainingReport() if name not in told}
+    notices = tuple(notice for notice in report.notices or () if notice in told)
+    return report.model_copy(update=blanks | {"notices": notices or None})

@@ -1,0 +1,111 @@
+"""Exact sums of updates, for the aggregator and for hosts. `_numerics.fixed_point` defines the arithmetic."""
+
+import math
+from bisect import bisect_left
+from types import ModuleType
+from typing import Final, TypeAlias
+
+import numpy as np
+import numpy.typing as npt
+
+from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.fixed_point import divisor, factor, quantized
+from fedjob_protocol._numerics.tensors import TensorSchema
+
+BLOCK_ELEMENTS: Final = 1 << 15
+"""Elements that NumPy processes at a time, so that its temporaries stay in the cache."""
+INFINITY_BITS: Final = 0x7F800000
+"""Bits of float32 infinity; without the sign, every number that is not finite is at least this."""
+_SIGNLESS: Final = np.uint32(0x7FFFFFFF)
+
+Values = npt.NDArray[np.float32]
+Sums = npt.NDArray[np.int64]
+
+
+class NumpyKernels:
+    """The loops in NumPy, block by block."""
+
+    def scan(self, values: Values) -> int:
+        """Return the bits of the largest absolute value; at least `INFINITY_BITS` if a value is not finite."""
+        bits = values.view(np.uint32)
+        return max(
+            (
+                int((bits[begin : begin + BLOCK_ELEMENTS] & _SIGNLESS).max())
+                for begin in range(0, bits.size, BLOCK_ELEMENTS)
+            ),
+            default=0,
+        )
+
+    def fold(self, sums: Sums, values: Values, scale_bits: int, weight: int) -> None:
+        """Add weight * rint(value * 2^scaleBits) to every sum, in place."""
+        for begin in range(0, values.size, BLOCK_ELEMENTS):
+            block = slice(begin, begin + BLOCK_ELEMENTS)
+            scaled = values[block] * np.float64(factor(scale_bits))
+            quantized = np.rint(scaled, out=scaled).astype(np.int64)
+            quantized *= weight
+            sums[block] += quantized
+
+
+Kernels: TypeAlias = NumpyKernels | ModuleType
+"""`NumpyKernels`, or the aggregator's module `kernels`, whose functions do the same."""
+
+
+class Accumulator:
+    """Exact weighted sums of the updates of a round.
+
+    Needs 8 bytes per element, whatever the number of updates, and about 100 for each that is too large for 64 bits.
+    """
+
+    def __init__(self, schema: TensorSchema) -> None:
+        self._sums = np.zeros(schema.elements, dtype=np.int64)
+        self._large: dict[int, int] = {}
+        """By index: the sum of the values that do not fit into 64 bits."""
+        self._indices: list[int] | None = None
+        """The sorted indices of `_large`, once they are needed."""
+
+    @property
+    def sums(self) -> Sums:
+        """The sums of the values that fit into 64 bits."""
+        return self._sums
+
+    def reset(self) -> None:
+        """Set all sums to zero."""
+        self._sums.fill(0)
+        self._large.clear()
+        self._indices = None
+
+    def fold(
+        self, kernels: Kernels, begin: int, values: Values, *, scale_bits: int, weight: int, limit: float = math.inf
+    ) -> None:
+        """Add weight * rint(value * 2^scaleBits) to the sums from index ``begin`` on.
+
+        Values above ``limit``, the result of `fixed_point.fitting`, are summed separately.
+        """
+        if limit < math.inf:
+            large = np.flatnonzero(np.abs(values) > limit)
+            self._indices = None
+            for index, value in zip(large.tolist(), values[large].tolist(), strict=True):
+                self._large[begin + index] = self._large.get(begin + index, 0) + weight * quantized(value, scale_bits)
+            values = values.copy()
+            values[large] = 0
+        kernels.fold(self._sums[begin : begin + values.size], values, scale_bits, weight)
+
+    def add(self, begin: int, sums: Sums) -> None:
+        """Add sums that were folded elsewhere, from index ``begin`` on."""
+        self._sums[begin : begin + sums.size] += sums
+
+    def quotients(self, begin: int, count: int, *, total_weight: int, scale_bits: int) -> Floats:
+        """Return the mean of some consecutive elements: sum / (total weight * 2^scaleBits)."""
+        quotients = self._sums[begin : begin + count].astype(np.float64)
+        if self._indices is None:
+            self._indices = sorted(self._large)
+        for index in self._indices[bisect_left(self._indices, begin) : bisect_left(self._indices, begin + count)]:
+            quotients[index - begin] = float(int(self._sums[index]) + self._large[index])
+        quotients /= divisor(total_weight, scale_bits)
+        return quotients
+
+
+def largest_value(kernels: Kernels, values: Values) -> float:
+    """Return the largest absolute value; infinity if one is not finite."""
+    bits = kernels.scan(values)
+    return math.inf if bits >= INFINITY_BITS else float(np.array(bits, dtype=np.uint32).view(np.float32))

@@ -1,0 +1,40 @@
+"""Measure the norm of an update, and fold it scaled down."""
+
+import math
+from collections.abc import Callable, Iterable
+from typing import Final
+
+import numpy as np
+
+from fedjob_protocol._numerics.accumulator import Values
+
+PIECE_ELEMENTS: Final = 1 << 16
+"""Elements whose squares are summed at a time."""
+
+
+def sum_of_squares(values: Iterable[Values]) -> float:
+    """Return the exact sum of the squares of pieces: it has the same bits in any order and wherever they are staged."""
+    return math.fsum(
+        float(np.square(piece[begin : begin + PIECE_ELEMENTS], dtype=np.float64).sum())
+        for piece in values
+        for begin in range(0, piece.size, PIECE_ELEMENTS)
+    )
+
+
+def clipping(values: Iterable[Values], limit: float | None) -> tuple[float, float | None]:
+    """Return the factor that scales an update to the largest norm, and its norm if it is above that.
+
+    The factor is 1 / max(1, ||delta||_2 / M): Sun et al., "Can You Really Backdoor Federated Learning?", 2019, "norm
+    thresholding of updates".
+    """
+    if limit is None:
+        return 1.0, None
+    norm = math.sqrt(sum_of_squares(values))
+    return (1.0, None) if norm <= limit else (limit / norm, norm)
+
+
+def fold_scaled(fold: Callable[[int, Values], None], begin: int, values: Values, factor: float) -> None:
+    """Fold values that are scaled and rounded to float32 first."""
+    for at in range(0, values.size, PIECE_ELEMENTS):
+        scaled = values[at : at + PIECE_ELEMENTS].astype(np.float64) * factor
+        fold(begin + at, scaled.astype(np.float32))

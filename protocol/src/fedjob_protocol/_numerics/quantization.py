@@ -1,0 +1,140 @@
+"""Updates with 16 or 8 bits for each value: rounding, the file, and reading it as float32.
+
+The file is safetensors. A narrow tensor is ``F16`` or ``I8`` instead of ``F32``. The ``F32`` tensor `SCALES` has one
+factor for each `BLOCK` values of each narrow tensor, in the order of their names. A value stands for its product with
+its factor in float32. Only the client rounds; aggregator, hosts and parties all add these products.
+
+``I8`` is rounded up or down at random, with the probabilities that make it unbiased (Alistarh et al., "QSGD", 2017,
+section 3.1, with the largest value of a block as its norm). Rounding to the nearest integer would lose the small steps
+beside a large one in every round.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
+from typing import Any, Final, TypeAlias
+
+import numpy as np
+import numpy.typing as npt
+
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._numerics.accumulator import Values
+from fedjob_protocol._numerics.tensors import DType, Header, TensorSchema, TensorSpec
+from fedjob_protocol.training import UpdateType
+
+SCALES: Final = "__scales__"
+BLOCK: Final = 512
+"""Values that share a factor."""
+PIECE: Final = 1 << 18
+"""Values that are converted at a time. It is a multiple of the pieces in which `_numerics.clipping` sums."""
+DTYPES: Final[Mapping[UpdateType, DType]] = {UpdateType.FLOAT16: DType.F16, UpdateType.INT8: DType.I8}
+_SMALLEST_SCALE: Final = np.float32(2.0**-100)
+"""No product is then subnormal, which some processes flush to zero."""
+
+Read: TypeAlias = Callable[[int, int], Iterable[memoryview]]
+"""Yields the bytes of a file between two offsets, in blocks of whole values."""
+
+
+def is_narrow(spec: TensorSpec) -> bool:
+    """Return whether a tensor needs factors."""
+    return spec.dtype.bytes < DType.F32.bytes
+
+
+def scales_spec(specs: Iterable[TensorSpec]) -> TensorSpec:
+    """Return the tensor with the factors of some tensors."""
+    return TensorSpec(name=SCALES, dtype=DType.F32, shape=(sum(map(_num_blocks, filter(is_narrow, specs))),))
+
+
+def _num_blocks(spec: TensorSpec) -> int:
+    return -(-spec.elements // BLOCK)
+
+
+def rounded(values: Values, dtype: DType, bits: np.random.BitGenerator) -> tuple[npt.NDArray[Any], Values]:
+    """Return the narrow values and the factors of consecutive blocks. If a value is not finite, neither is a factor."""
+    blocks = (np.pad(values, (0, -values.size % BLOCK)) if values.size % BLOCK else values).reshape(-1, BLOCK)
+    largest = np.maximum(blocks.max(axis=1), -blocks.min(axis=1))
+    with np.errstate(all="ignore"):
+        if dtype is DType.F16:  # a power of two keeps every value that has 11 significant bits
+            scales = np.where(np.isfinite(largest), np.ldexp(np.ones_like(largest), np.frexp(largest)[1] - 15), largest)
+        else:
+            scales = largest / np.float32(127)
+        scales = np.maximum(scales, _SMALLEST_SCALE)
+        scaled = blocks / scales[:, None]
+        if dtype is DType.I8:
+            scaled += _uniform(bits, scaled.size).reshape(scaled.shape)
+            np.clip(np.floor(scaled, out=scaled), -127, 127, out=scaled)
+        return scaled.reshape(-1)[: values.size].astype(dtype.numpy), scales
+
+
+def _uniform(bits: np.random.BitGenerator, count: int) -> Values:
+    """Return numbers between 0 and 1 from raw bits, which unlike NumPy's distributions are the same in all versions."""
+    numbers = bits.random_raw(count // 4).astype("<u8", copy=False).view("<u2").astype(np.float32)
+    numbers += np.float32(0.5)
+    numbers *= np.float32(2.0**-16)
+    return numbers
+
+
+def wide_schema(schema: TensorSchema) -> TensorSchema:
+    """Return the tensors that an upload stands for; refuse one without the right number of factors."""
+    if not any(map(is_narrow, schema.tensors)):
+        return schema
+    if (scales := scales_spec(schema.tensors)) not in schema.tensors:
+        detail = f"F16 and I8 tensors need the F32 tensor {SCALES}, here of shape {list(scales.shape)}"
+        raise Refusal(ErrorCode.MALFORMED_WEIGHTS, detail)
+    specs = (spec for spec in schema.tensors if spec != scales)
+    return TensorSchema.of(replace(spec, dtype=DType.F32) if is_narrow(spec) else spec for spec in specs)
+
+
+def scales_by_tensor(schema: TensorSchema, data: bytes | bytearray) -> dict[str, Values]:
+    """Divide the data of `SCALES` among the narrow tensors."""
+    rest, scales = np.frombuffer(data, dtype="<f4"), {}
+    for spec in filter(is_narrow, schema.tensors):
+        scales[spec.name], rest = rest[: _num_blocks(spec)], rest[_num_blocks(spec) :]
+    return scales
+
+
+def widened(data: memoryview, dtype: DType, scales: Values, begin: int) -> Values:
+    """Return consecutive values of a narrow tensor, from its element ``begin`` on. They may not be finite."""
+    narrow, (first, offset) = np.frombuffer(data, dtype=dtype.numpy), divmod(begin, BLOCK)
+    count = -(-(offset + narrow.size) // BLOCK)
+    blocks = np.zeros((count, BLOCK), np.float32)
+    values = blocks.reshape(-1)[offset : offset + narrow.size]
+    with np.errstate(all="ignore"):
+        values[:] = narrow
+        blocks *= scales[first : first + count, None]
+    return values
+
+
+def weighted_pieces(header: Header, read: Read) -> Iterator[tuple[int, Values]]:
+    """Yield the values of a valid upload, apart from its float64 tensors, in the order of the tensors' names.
+
+    Each piece comes with the index of its first element, and is valid until the next one. All but the last have `PIECE`
+    values whatever the tensors are, so that an update's norm has the same bits wherever it is computed.
+    """
+    piece, begin, filled = np.empty(min(PIECE, header.schema.elements), np.float32), 0, 0
+    for values in _weighted_values(header, read):
+        rest = values
+        while rest.size:
+            count = min(rest.size, piece.size - filled)
+            piece[filled : filled + count] = rest[:count]
+            rest, filled = rest[count:], filled + count
+            if filled == piece.size:
+                yield begin, piece
+                begin, filled = begin + filled, 0
+    if filled:
+        yield begin, piece[:filled]
+
+
+def _weighted_values(header: Header, read: Read) -> Iterator[Values]:
+    at, scales = header.data_begin, {}
+    places = {place.spec.name: (at + place.begin, at + place.end) for place in header.placements}
+    if any(map(is_narrow, header.schema.tensors)):
+        scales = scales_by_tensor(header.schema, b"".join(map(bytes, read(*places.pop(SCALES)))))
+    for spec in header.schema.tensors:
+        if spec.dtype is DType.F64 or spec.name not in places:
+            continue
+        begin, step = 0, PIECE * spec.dtype.bytes
+        for block in read(*places[spec.name]):
+            for data in (block[first : first + step] for first in range(0, len(block), step)):
+                is_wide = spec.dtype is DType.F32
+                yield np.frombuffer(data, "<f4") if is_wide else widened(data, spec.dtype, scales[spec.name], begin)
+                begin += len(data) // spec.dtype.bytes

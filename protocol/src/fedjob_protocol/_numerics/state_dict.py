@@ -1,0 +1,67 @@
+"""Convert between the floating-point arrays of a checkpoint and the tensors of any type that a module has."""
+
+import zlib
+from base64 import b64decode, b64encode
+from collections.abc import Iterable, Mapping
+from math import prod
+from typing import Any, Final, TypeAlias
+
+import numpy as np
+import numpy.typing as npt
+
+from fedjob_protocol._numerics.tensor_description import MAX_CONSTANT_BYTES, Constant
+
+AnyArray: TypeAlias = npt.NDArray[Any]
+MAX_PACKED: Final = 256 << 10
+"""Largest size of all constants together, packed: they are part of one line of the round log."""
+
+
+def as_floats(array: AnyArray) -> AnyArray:
+    """Return an array as a checkpoint stores it: integers as float64, complex numbers as pairs."""
+    if array.dtype.kind == "c":
+        return np.stack([array.real, array.imag], axis=-1)
+    is_narrow = array.dtype.kind == "f" and array.dtype.itemsize <= 4
+    return array.astype(np.float32 if is_narrow else np.float64, copy=False)
+
+
+def as_type(array: AnyArray, dtype: str | None) -> AnyArray:
+    """Undo `as_floats`. The mean of integers is rounded, with ties to even."""
+    if dtype is None:
+        return array
+    if np.dtype(dtype).kind == "c":
+        real, imaginary = np.moveaxis(array, -1, 0)
+        return np.asarray(real + 1j * imaginary).astype(dtype)
+    return np.asarray(np.rint(array)).astype(dtype)
+
+
+def packed(arrays: Mapping[str, AnyArray]) -> tuple[Constant, ...]:
+    """Compress constants, the smallest first; leave out those that exceed the limits."""
+    found: dict[tuple[str, tuple[int, ...], str], list[str]] = {}
+    room, unpacked_room = MAX_PACKED, MAX_CONSTANT_BYTES
+    for name, array in sorted(arrays.items(), key=lambda item: item[1].nbytes):
+        if (unpacked_room := unpacked_room - array.nbytes) < 0:
+            break
+        key = array.dtype.name, array.shape, b64encode(zlib.compress(array.tobytes())).decode()
+        if (size := len(name) + (0 if key in found else len(key[2]))) <= room:
+            room -= size
+            found.setdefault(key, []).append(name)
+    return tuple(
+        Constant(names=tuple(names), dtype=dtype, shape=shape, data=data)
+        for (dtype, shape, data), names in found.items()
+    )
+
+
+def unpacked(constants: Iterable[Constant]) -> dict[str, AnyArray]:
+    """Return constants by name; raise `ValueError` if they are damaged or too large."""
+    arrays: dict[str, AnyArray] = {}
+    room = MAX_CONSTANT_BYTES
+    for item in constants:
+        size = prod(item.shape) * np.dtype(item.dtype).itemsize
+        if (room := room - size * max(len(item.names), 1)) < 0:
+            raise ValueError(f"the constants have more than {MAX_CONSTANT_BYTES} bytes")
+        try:
+            data = zlib.decompressobj().decompress(b64decode(item.data), size + 1)
+        except zlib.error as error:
+            raise ValueError(str(error)) from error
+        arrays |= dict.fromkeys(item.names, np.frombuffer(data, item.dtype).reshape(item.shape))
+    return arrays

@@ -1,0 +1,115 @@
+"""The authority of a job and the certificates of its pods, all derived from the job's key.
+
+The keys are on the curve P-256, since BoringSSL, and with it Envoy, does not offer Ed25519 by default. Signatures need
+no random numbers (RFC 6979), and nothing here depends on the time. So each operator derives the same bytes, and nothing
+has to be stored or renewed.
+"""
+
+from base64 import b64encode
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Final, TypeAlias
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from fedjob_protocol._privacy.credentials import AGGREGATOR, certified_name, pod_holder, tls_secret
+
+VALID_FROM: Final = datetime(1970, 1, 1, tzinfo=UTC)
+VALID_UNTIL: Final = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
+"""Means no expiry (RFC 5280, section 4.1.2.5)."""
+_P256_ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
+_P256_HEADER: Final = bytes.fromhex("3041 020100 3013 06072a8648ce3d0201 06082a8648ce3d030107 0427 3025 020101 0420")
+"""PKCS #8 without the optional public key (RFC 5915), which cryptography always adds: a Secret has no room for it."""
+_Key: TypeAlias = ec.EllipticCurvePrivateKey | Ed25519PrivateKey
+_SIGNS_CERTIFICATES: Final = x509.KeyUsage(
+    digital_signature=False,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    key_cert_sign=True,
+    crl_sign=False,
+    encipher_only=False,
+    decipher_only=False,
+)
+
+
+class Authority:
+    """The authority of the job with this key; with ``is_ed25519``, the one that release 0.2.0 derives."""
+
+    def __init__(self, job_key: str, *, is_ed25519: bool = False) -> None:
+        self._job_key, self._is_ed25519 = job_key, is_ed25519
+        self._key = self._derived_key("authority")
+        self._identifier = x509.SubjectKeyIdentifier.from_public_key(self._key.public_key())
+        # The name differs between jobs, since a proxy may trust several.
+        self._name = _name(f"fedjob {self._identifier.digest[:6].hex()}")
+
+    def certificate(self) -> str:
+        """Return its own certificate, as PEM."""
+        builder = (
+            self._builder(self._key, self._name)
+            .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+            .add_extension(_SIGNS_CERTIFICATES, critical=True)
+            .add_extension(self._identifier, critical=False)
+        )
+        return self._signed(builder).public_bytes(Encoding.PEM).decode()
+
+    def issue(self, role: str, index: int, hosts: Sequence[str] = ()) -> str:
+        """Return key and certificate of a pod, for its role and index and further host names.
+
+        Both are DER in base64, with a space between them: as PEM, those of a thousand pods would fill a Secret.
+        """
+        key, pod = self._derived_key(pod_holder(role, index)), f"{role}-{index}"
+        names = [certified_name(pod), *([certified_name(AGGREGATOR)] if role == AGGREGATOR else []), *hosts]
+        issuer = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(self._identifier)
+        builder = (
+            self._builder(key, _name(pod))
+            .add_extension(x509.SubjectAlternativeName(map(x509.DNSName, names)), critical=False)
+            .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
+            .add_extension(issuer, critical=False)  # Python demands it from 3.13 on
+        )
+        return b" ".join(map(b64encode, [_pkcs8(key), self._signed(builder).public_bytes(Encoding.DER)])).decode()
+
+    def _derived_key(self, holder: str) -> _Key:
+        if self._is_ed25519:
+            return Ed25519PrivateKey.from_private_bytes(tls_secret(self._job_key, holder))
+        secret = int.from_bytes(tls_secret(self._job_key, f"p256/{holder}"))
+        return ec.derive_private_key(secret % (_P256_ORDER - 1) + 1, ec.SECP256R1())
+
+    def _signed(self, builder: x509.CertificateBuilder) -> x509.Certificate:
+        if self._is_ed25519:
+            return builder.sign(self._key, None)
+        try:
+            return builder.sign(self._key, SHA256(), ecdsa_deterministic=True)
+        except (TypeError, UnsupportedAlgorithm):
+            # cryptography 44, which Flower 1.22 demands, or OpenSSL before 3.2. Only the signature differs, so the
+            # certificates of two operators still verify each other.
+            return builder.sign(self._key, SHA256())
+
+    def _builder(self, key: _Key, subject: x509.Name) -> x509.CertificateBuilder:
+        public = key.public_key()
+        coordinate = public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)[-32:]
+        return x509.CertificateBuilder(
+            issuer_name=self._name,
+            subject_name=subject,
+            public_key=public,
+            serial_number=int.from_bytes(coordinate[:8]) + 1,
+            not_valid_before=VALID_FROM,
+            not_valid_after=VALID_UNTIL,
+        )
+
+
+def _pkcs8(key: _Key) -> bytes:
+    if isinstance(key, Ed25519PrivateKey):
+        return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
+    return _P256_HEADER + key.private_numbers().private_value.to_bytes(32)
+
+
+def _name(text: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])

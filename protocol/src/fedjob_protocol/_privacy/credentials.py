@@ -1,0 +1,118 @@
+"""Credentials of a job, all derived from its key.
+
+The operator holds the job's key. Each pod gets two values: the token that it demands from its callers, derived from the
+job's key, and the credential that it presents to aggregators, derived from the aggregators' key. So an aggregator can
+verify clients but cannot command them.
+
+A credential names its holder, as in ``client/3:5f2a…``: an HMAC-SHA256 (RFC 2104) of the holder under the key. The
+aggregator's table of permissions is in `fedjob_aggregator._http.access`.
+"""
+
+import hmac
+import re
+from functools import lru_cache
+from typing import Final
+
+TOKEN_VARIABLE: Final = "FEDJOB_TOKEN"  # noqa: S105 - the variable's name
+"""Environment variable with the token that a program's ``/v1`` demands."""
+SHOWN_VARIABLE: Final = "FEDJOB_AGGREGATOR_TOKEN"
+"""Environment variable of clients, evaluators and model servers with their credential for aggregators."""
+AGGREGATOR_KEY_VARIABLE: Final = "FEDJOB_AGGREGATOR_KEY"
+"""Environment variable of aggregators with the key to verify credentials."""
+
+IDENTITY_VARIABLE: Final = "FEDJOB_IDENTITY"
+"""Environment variable of a client's pod with the secret of its identity in secure sums."""
+TLS_AUTHORITY_VARIABLE: Final = "FEDJOB_TLS_AUTHORITY"
+"""Environment variable of the pods of a job with TLS, with the certificate of its authority."""
+TLS_POD_VARIABLE: Final = "FEDJOB_TLS_POD"
+"""Environment variable with the key and the certificate with which a pod serves."""
+REQUIRE_TLS_OPTION: Final = "--require-tls"
+"""Option of these pods' programs. Those that would ignore the variables do not know it, and so do not start."""
+
+AGGREGATOR: Final = "aggregator"
+"""Role of aggregators, and holder of the credential that a standby presents to its leader."""
+READER: Final = "reader"
+"""Holder of the credential for users of ``fedjob``: it reads models and the round log."""
+PEER: Final = "peer/"
+"""Start of a holder's name that vouches for the address of a member."""
+_MEMBER: Final = "member/"
+
+
+def aggregator_key(job_key: str) -> str:
+    """Return the key with which a job's aggregators verify credentials."""
+    return _mac(job_key, AGGREGATOR)
+
+
+def credential(key: str, holder: str) -> str:
+    """Return the credential of a holder, such as `READER`, under the job's key or the aggregators' key."""
+    return f"{holder}:{_mac(key, holder)}"
+
+
+def holder_of(key: str, shown: str) -> str | None:
+    """Return the holder that a credential names, or ``None`` if it was not made with this key."""
+    holder = shown.rpartition(":")[0]
+    return holder if hmac.compare_digest(credential(key, holder).encode(), shown.encode()) else None
+
+
+def identity_secret(job_key: str, index: int) -> str:
+    """Return the secret of a pod's identity in secure sums: the same for its replacements, unknown to aggregators."""
+    return _mac(job_key, f"identity/{index}")
+
+
+def tls_secret(job_key: str, holder: str) -> bytes:
+    """Return the private key for TLS of a pod, or of the job's authority."""
+    return hmac.digest(job_key.encode(), f"tls/{holder}".encode(), "sha256")
+
+
+def certified_name(pod: str) -> str:
+    """Return the host name in the certificate of a pod, such as ``client-3``, or of all aggregators. No DNS has it."""
+    return f"{pod}.fedjob.internal"
+
+
+def pod_holder(role: str, index: int) -> str:
+    """Return the holder name of a pod, such as ``client/3``."""
+    return f"{role}/{index}"
+
+
+def range_name(clients: range) -> str:
+    """Return the name of a host's clients in paths and credentials, such as ``250-499``."""
+    return f"{clients[0]}-{clients[-1]}"
+
+
+def named_range(name: str) -> range | None:
+    """Return the clients of a `range_name`; ``None`` if it is not one."""
+    match = re.fullmatch("([0-9]{1,7})-([0-9]{1,7})", name)
+    return (range(int(match[1]), int(match[2]) + 1) or None) if match else None
+
+
+def model_holder(round_number: int) -> str:
+    """Return the holder name of another job's client, which may read the model of one round."""
+    return f"model/{round_number}"
+
+
+def member_holder(boot_id: str) -> str:
+    """Return the holder name of a member."""
+    return f"{_MEMBER}{boot_id}"
+
+
+def site_token(key: str, site: str) -> str:
+    """Return the token with which a hub registers the member of a site, under the aggregators' key."""
+    return _mac(key, f"registration/{site}\n")  # no header can hold this text, so it is no holder's credential
+
+
+def member_boot_id(holder: str) -> str | None:
+    """Return the boot id in the holder name of a member; ``None`` for other holders."""
+    return holder.removeprefix(_MEMBER) if holder.startswith(_MEMBER) else None
+
+
+def pod_environment(job_key: str, role: str, index: int, hosted: range | None = None) -> dict[str, str]:
+    """Return the environment variables with the credentials of one pod. That of a host is valid for all its clients."""
+    holder, shared = pod_holder(role, index), aggregator_key(job_key)
+    shown = f"{role}/{range_name(hosted)}" if hosted else holder
+    own = {AGGREGATOR_KEY_VARIABLE: shared} if role == AGGREGATOR else {SHOWN_VARIABLE: credential(shared, shown)}
+    return {TOKEN_VARIABLE: credential(job_key, holder), **own}
+
+
+@lru_cache(4096)
+def _mac(key: str, message: str) -> str:
+    return hmac.digest(key.encode(), message.encode(), "sha256").hex()

@@ -1,0 +1,43 @@
+"""The masks of `fedjob_protocol._privacy.masks` on updates: arrays of integers modulo 2^64."""
+
+from collections.abc import Iterable
+from typing import Final
+
+import numpy as np
+from cryptography.hazmat.primitives.ciphers import CipherContext
+
+from fedjob_protocol._messages.partial_sums import SUM_BYTES, SUM_TYPE
+from fedjob_protocol._numerics.accumulator import Sums
+from fedjob_protocol._privacy.masks import Masks, MasksError, keystream, removal
+
+BLOCK_ELEMENTS: Final = 1 << 14
+"""A block, its mask and the zeros stay in the CPU's cache while all masks are applied."""
+
+
+def apply_masks(arrays: Iterable[Sums], masks: Masks) -> None:
+    """Apply masks in place to arrays that follow one another."""
+    streams: list[tuple[np.ufunc, CipherContext]] = [(np.add, keystream(key)) for key in masks.added]
+    streams += [(np.subtract, keystream(key)) for key in masks.subtracted]
+    zeros = memoryview(bytes(SUM_BYTES * BLOCK_ELEMENTS))
+    buffer = bytearray(len(zeros) + 16)  # update_into wants room for one more block of the cipher
+    mask = np.frombuffer(buffer, dtype=SUM_TYPE)
+    for array in arrays:
+        for begin in range(0, array.size, BLOCK_ELEMENTS):
+            block = array[begin : begin + BLOCK_ELEMENTS]
+            for combine, stream in streams:
+                stream.update_into(zeros[: SUM_BYTES * block.size], buffer)
+                combine(block, mask[: block.size], out=block)
+
+
+def masked_array(data: bytes, masks: Masks) -> Sums:
+    """Return what a party sends for an encoded array."""
+    masked: Sums = np.append(np.frombuffer(data, dtype=SUM_TYPE), np.zeros(1, dtype=SUM_TYPE))
+    apply_masks([masked], masks)
+    return masked
+
+
+def unmask_array(total: Sums, check: Sums, seeds: Iterable[str]) -> None:
+    """Remove the self masks in place from a sum of masked arrays, and from its last element. Raises `MasksError`."""
+    apply_masks([total, check], removal(seeds))
+    if check.any():
+        raise MasksError

@@ -1,0 +1,117 @@
+"""The masks of secure sums, and their use on statistics: integers modulo 2^256. Needs no NumPy.
+
+A party adds a mask of its own, and one for each peer, which that peer subtracts. A mask is the AES-256-CTR stream of
+its key, as little-endian integers. Every input ends with a zero, which shows whether the masks have cancelled.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+from cryptography.hazmat.primitives.ciphers import Cipher, CipherContext, algorithms, modes
+
+from fedjob_protocol._codes.errors import FedJobError
+from fedjob_protocol._privacy.identities import derived
+from fedjob_protocol._privacy.secure_api import Ready, roster_digest
+
+WIDE_BYTES: Final = 32
+_MODULUS: Final = 1 << 8 * WIDE_BYTES
+
+
+class MasksError(FedJobError):
+    """The total is garbage."""
+
+    def __init__(self) -> None:
+        super().__init__("the masks do not cancel: a party has sent a wrong input or seed, or had another roster")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Masks:
+    """Keys of masks."""
+
+    added: tuple[bytes, ...] = field(default=(), repr=False)
+    subtracted: tuple[bytes, ...] = field(default=(), repr=False)
+
+
+def party_masks(party: int, key: X25519PrivateKey, seed: bytes, roster: Sequence[Ready]) -> Masks:
+    """Return the masks of a party. Raises `ValueError` if a peer's key would give a known secret."""
+    digest = roster_digest(roster)
+
+    def shared(peer: Ready) -> bytes:
+        secret = key.exchange(X25519PublicKey.from_public_bytes(bytes.fromhex(peer.key)))
+        return derived(secret, f"mask/{digest}/{min(party, peer.party)}/{max(party, peer.party)}")
+
+    return Masks(
+        added=(seed, *(shared(peer) for peer in roster if peer.party > party)),
+        subtracted=tuple(shared(peer) for peer in roster if peer.party < party),
+    )
+
+
+def removal(seeds: Iterable[str]) -> Masks:
+    """Return the masks that remove the self masks from a sum."""
+    return Masks(subtracted=tuple(map(bytes.fromhex, seeds)))
+
+
+def second_key(key: bytes) -> bytes:
+    """Return the key for the wide part of an input that also has an array, since a key makes one mask only."""
+    return derived(key, "mask/wide")
+
+
+def keystream(key: bytes) -> CipherContext:
+    """Return the cipher whose output for zeros is a mask. A key makes one mask only, so the nonce is fixed."""
+    return Cipher(algorithms.AES256(key), modes.CTR(bytes(16))).encryptor()
+
+
+def wide_bytes(values: Iterable[int]) -> bytes:
+    """Encode integers modulo 2^256."""
+    return b"".join((value % _MODULUS).to_bytes(WIDE_BYTES, "little") for value in values)
+
+
+def wide_values(data: bytes) -> list[int]:
+    """Decode `wide_bytes` to signed integers."""
+    return [int.from_bytes(data[at : at + WIDE_BYTES], "little", signed=True) for at in range(0, len(data), WIDE_BYTES)]
+
+
+def wide_sum(first: bytes, second: bytes, sign: int = 1) -> bytes:
+    """Add two encoded vectors of the same length, or subtract the second."""
+    return _wide_total(first, [(sign, second)])
+
+
+def with_wide_masks(data: bytes, masks: Masks) -> bytes:
+    """Apply masks to an encoded vector."""
+    zeros, signed = bytes(len(data)), ((1, masks.added), (-1, masks.subtracted))
+    return _wide_total(data, ((sign, keystream(key).update(zeros)) for sign, keys in signed for key in keys))
+
+
+def _wide_total(first: bytes, others: Iterable[tuple[int, bytes]]) -> bytes:
+    """Add encoded vectors with signs. Raises `ValueError` if their lengths differ.
+
+    A vector is one long integer. The top bit of each value is set aside, so that no carry reaches the next value.
+    """
+    count = -(-len(first) // WIDE_BYTES)
+    tops = int.from_bytes((_MODULUS >> 1).to_bytes(WIDE_BYTES, "little") * count, "little")
+    total = int.from_bytes(first, "little")
+    for sign, data in others:
+        if len(data) != len(first):
+            raise ValueError(f"vectors of {len(first)} and {len(data)} bytes cannot be added")
+        other = int.from_bytes(data, "little")
+        own_tops, other_tops = total & tops, other & tops
+        if sign > 0:
+            total = ((total ^ own_tops) + (other ^ other_tops)) ^ own_tops ^ other_tops
+        else:
+            total = ((total | tops) - (other ^ other_tops)) ^ own_tops ^ other_tops ^ tops
+    return total.to_bytes(count * WIDE_BYTES, "little")
+
+
+def masked_wide(data: bytes, masks: Masks) -> bytes:
+    """Return what a party sends for an encoded vector."""
+    return with_wide_masks(data + bytes(WIDE_BYTES), masks)
+
+
+def unmasked_wide(total: bytes, seeds: Iterable[str]) -> list[int]:
+    """Return the sum of the inputs, given the sum of the masked ones. Raises `MasksError`."""
+    *values, check = wide_values(with_wide_masks(total, removal(seeds)))
+    if check:
+        raise MasksError
+    return values

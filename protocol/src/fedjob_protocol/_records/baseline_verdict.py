@@ -1,0 +1,91 @@
+"""Judge a site's comparison of the federated model with the one it trained alone: in the report, or at the site."""
+
+from collections.abc import Iterator, Mapping
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+from fedjob_protocol._codes.metric_names import is_loss
+from fedjob_protocol._records.local_baseline import Baseline, ComparedMetric, Goal
+
+LOST: Final = "it lost its state during the job, so its own model has had less training"
+_MAIN: Final = ("auc", "accuracy", "concordance", "loss")
+"""The metrics that decide, in the order of preference. Sensitivity and specificity only trade against each other."""
+
+
+class Finding(StrEnum):
+    """The answer to whether federating has helped one site."""
+
+    FEDERATED = "federated better"
+    ALONE = "alone better"
+    MIXED = "metrics disagree"
+    UNCLEAR = "no clear difference"
+    UNTESTED = "no interval to judge by"
+    MISSING = "not compared"
+
+
+class Judged(NamedTuple):
+    """A finding, and the metric that it rests on."""
+
+    finding: Finding
+    metric: str | None = None
+
+
+def verdict(baseline: Baseline | None, goal: Goal | None, *, generates_text: bool) -> Judged:
+    """Judge by a metric that is chosen without a look at the values. Only an interval without 0 names a winner."""
+    if baseline is None or not baseline.metrics:
+        return Judged(Finding.MISSING)
+    signs = _signs(baseline.metrics, goal, generates_text=generates_text)
+    leads = {name: _lead(baseline.metrics[name], sign) for name, sign in signs.items()}
+    tested = {name: lead for name, lead in leads.items() if lead is not None}
+    if not tested:
+        return Judged(Finding.UNTESTED, next(iter([*signs, *baseline.metrics])))
+    metric, lead = next(iter(tested.items()))
+    if lead == 0:
+        return Judged(Finding.UNCLEAR, metric)
+    if -lead in tested.values():
+        return Judged(Finding.MIXED, metric)
+    return Judged(Finding.FEDERATED if lead > 0 else Finding.ALONE, metric)
+
+
+def _signs(metrics: Mapping[str, ComparedMetric], goal: Goal | None, *, generates_text: bool) -> dict[str, int]:
+    """Return the metrics that can decide, the first one first: with 1 if higher is better, otherwise -1."""
+    signs = {goal.metric: 1 if goal.is_higher_better else -1} if goal and goal.metric in metrics else {}
+    known = ("loss",) if generates_text else _MAIN
+    for name in (*known, *sorted(filter(is_loss, metrics))):
+        if name in metrics:
+            signs.setdefault(name, -1 if is_loss(name) else 1)
+    return signs
+
+
+def _lead(metric: ComparedMetric, sign: int) -> int | None:
+    """Return 1 if the federated model is clearly better, -1 if the other is, and 0 if neither."""
+    if metric.difference_interval is None:
+        return None
+    low, high = metric.difference_interval
+    return sign * ((low > 0) - (high < 0))
+
+
+def caveats(unit: str, *, has_examples: bool, trains: bool) -> Iterator[str]:
+    """Yield the limits of a verdict, the gravest first. ``has_examples`` is true for pictures and texts."""
+    yield (
+        f"Each site is measured on its own held-out {unit}, which are like those that it trains on. If the sites "
+        "differ, for example in their classes, that favours the model trained alone: it is never tested on what its "
+        "site lacks. The comparison does not say how either model does elsewhere."
+    )
+    yield (
+        f"A model is called better only if the 95 % interval of the paired difference excludes 0. The intervals cover "
+        f"the choice of the held-out {unit}, not that of the seed, and are not adjusted for the number of sites. "
+        "“No clear difference” does not mean that the models are equally good."
+    )
+    if not has_examples:
+        yield f"The intervals take the {unit} to be independent; with several of one patient they are too narrow."
+    if not trains:
+        yield (
+            "Alone, a site fits the same regression to its own training rows, without the columns that are constant "
+            "or collinear there. Both models use the coding and the filled-in values of all sites."
+        )
+        return
+    yield (
+        "Alone, a site starts from the same model, and has the same epochs, batches, learning rates and seeds, once "
+        "for each round in which it trains. Other settings, or stopping earlier, might serve it better."
+    )

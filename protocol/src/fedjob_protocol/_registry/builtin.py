@@ -1,0 +1,627 @@
+"""Names and parameters of the built-in strategies, models and data sets.
+
+Made by `make generate` from the classes and functions marked with `fedjob_protocol.declaration.built_in`: change those.
+"""
+
+from collections.abc import Mapping
+from pkgutil import resolve_name
+from typing import Annotated, Any, Final, Literal, TypeAlias
+
+from pydantic import BeforeValidator, Field, Strict, StrictBool, field_validator
+
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._tables.summary import Outcome
+from fedjob_protocol.algorithms import Traits
+from fedjob_protocol.declaration import (
+    MAX_COMPARED,
+    ComparingParameters,
+    Decay,
+    FlowerArithmetic,
+    MeanParameters,
+    ModelTraits,
+    NoParameters,
+    ServerLearningRate,
+    either,
+)
+from fedjob_protocol.wire import Message, Number, Sha256Digest, Whole
+
+
+class TreeParameters(Message):
+    """``model.parameters`` of ``trees``."""
+
+    depth: Annotated[int, Whole(1, 10)] = 6
+    """Maximum number of splits from the root of a tree to a leaf (Boosting)."""
+    learning_rate: Annotated[Number, Field(gt=0, le=1)] = 0.1
+    """Factor by which the values of each new tree are multiplied (Boosting)."""
+    min_leaf_rows: Annotated[int, Whole(1, 1_000_000_000)] = 10
+    """Minimum number of training rows in a leaf, over all sites (Boosting)."""
+    l2: Annotated[Number, Field(ge=0, le=1e9)] = 1.0
+    """L2 penalty on the values of the leaves, which XGBoost calls lambda (Boosting)."""
+    bins: Annotated[int, Whole(2, 255)] = 255
+    """Maximum number of intervals into which a numeric column is divided (Boosting)."""
+
+
+MeanDecay = Annotated[
+    Decay, Field(description="Decay rate of the moving average of the updates (FedAdam, FedYogi, FedAdagrad).")
+]
+
+
+class FedAdagradParameters(MeanParameters):
+    """``strategy.parameters`` of FedAdagrad."""
+
+    server_learning_rate: ServerLearningRate = 0.1
+    beta1: MeanDecay = 0.0
+    tau: Annotated[Number, Field(gt=0, le=1e6)] = 1e-3
+    """Added to the square root of v_t, the second moment of the updates, to limit the step size (FedAdam, FedYogi,
+    FedAdagrad)."""
+    flower_arithmetic: FlowerArithmetic = False
+
+
+class AdaptiveParameters(FedAdagradParameters):
+    """``strategy.parameters`` of FedAdam and FedYogi."""
+
+    server_learning_rate: ServerLearningRate = 0.01
+    beta1: MeanDecay = 0.9
+    beta2: Decay = 0.99
+    """Decay rate of the moving average of the squared updates (FedAdam, FedYogi)."""
+
+
+class FedAvgMParameters(MeanParameters):
+    """``strategy.parameters`` of FedAvgM."""
+
+    server_learning_rate: ServerLearningRate = 1.0
+    momentum: Decay = 0.9
+    """Share of the last step that is added to the next one (FedAvgM)."""
+
+
+class FedProxParameters(MeanParameters):
+    """``strategy.parameters`` of FedProx."""
+
+    mu: Annotated[Number, Field(ge=0, le=1e6)]
+    """Weight of the proximal term that keeps clients near the model they start from (FedProx)."""
+
+
+class MultiKrumParameters(ComparingParameters):
+    """``strategy.parameters`` of MultiKrum."""
+
+    most: Annotated[int, Whole(1, MAX_COMPARED)] | None = Field(default=None, alias="select")
+    """Number of updates to average (MultiKrum)."""
+    flower_arithmetic: FlowerArithmetic = False
+
+
+class NewtonParameters(Message):
+    """``strategy.parameters`` of Newton."""
+
+    ridge: Annotated[Number, Field(ge=0, le=1e12)] = 0.0
+    """Strength of the ridge penalty, which is this value times half the sum of the squared coefficients of the
+    standardised inputs (Newton)."""
+    omit_inestimable: Annotated[bool, Strict()] = False
+    """Give collinear and separating columns no estimate, instead of failing (Newton)."""
+
+
+class ScaffoldParameters(Message):
+    """``strategy.parameters`` of Scaffold."""
+
+    server_learning_rate: ServerLearningRate = 1.0
+
+
+class TrimmedMeanParameters(Message):
+    """``strategy.parameters`` of TrimmedMean."""
+
+    # One half is included: an API server considers an integer, such as 0, more than a fraction that is excluded.
+    trim_fraction: Annotated[Number, Field(ge=0, le=0.5)] = 0.2
+    """Share of the values to leave out at each end; one half leaves the median (TrimmedMean)."""
+    flower_arithmetic: FlowerArithmetic = False
+
+
+class CnnParameters(Message):
+    """``model.parameters`` of ``cnn``."""
+
+    channels: tuple[Annotated[int, Field(ge=1, le=1024)], Annotated[int, Field(ge=1, le=1024)]] = (32, 64)
+    """Output channels of the two convolutions."""
+    kernel_size: int = Field(default=5, ge=1, le=15)
+    """Side of their square kernels, in pixels; odd."""
+    hidden_size: int = Field(default=512, ge=1, le=65_536)
+
+    @field_validator("kernel_size")
+    @classmethod
+    def _is_odd(cls, value: int) -> int:
+        if value % 2 == 0:
+            raise ValueError("expected an odd number, so that the kernel has a center")
+        return value
+
+
+LayerName = Annotated[str, Field(pattern=r"^[\w.]{1,200}$")]
+
+
+class LoraParameters(Message):
+    """``model.parameters.lora``: Hu et al., "LoRA", arXiv:2106.09685."""
+
+    rank: Annotated[int, Whole(1, 1024)] = 8
+    """Rank of each adapter."""
+    alpha: Annotated[Number, Field(gt=0, le=1e4)] = 16.0
+    """An adapter's output is multiplied by alpha / rank."""
+    targets: Annotated[tuple[LayerName, ...], Field(min_length=1, max_length=64)] | None = None
+    """Ends of the names of the layers that get adapters, such as ``q_proj``. Default: all that can."""
+
+
+class PretrainedParameters(Message):
+    """``model.parameters`` of every pretrained model."""
+
+    base: Annotated[str, Field(min_length=1, max_length=1024)]
+    """Name of a model on the hub, or its folder."""
+    revision: Annotated[str, Field(pattern=r"^[0-9a-f]{40}$")] | None = None
+    """Commit of the base on the hub. Default: the newest."""
+    digest: Sha256Digest | None = None
+    """Of the base's weights, configuration and processor. Each client verifies it."""
+    lora: LoraParameters | None = None
+    """Train adapters and the head, and leave the base frozen. Default: train all weights."""
+
+
+class ImageModelParameters(PretrainedParameters):
+    """``model.parameters`` of ``image-classifier``."""
+
+    image_size: Annotated[int, Whole(8, 2048)] | None = None
+    """Height and width in pixels that pictures are scaled to. Default: those of the base."""
+
+
+class TextModelParameters(PretrainedParameters):
+    """``model.parameters`` of ``text-classifier`` and ``language-model``."""
+
+    max_length: Annotated[int, Whole(4, 131_072)] | None = None
+    """Tokens after which a text is cut. Default: the base's limit, but at most 1024."""
+
+
+class MlpParameters(Message):
+    """``model.parameters`` of ``mlp``."""
+
+    hidden_sizes: Annotated[tuple[Annotated[int, Field(ge=1, le=65_536)], ...], Field(min_length=1, max_length=16)] = (
+        64,
+    )
+    """Widths of the hidden layers."""
+
+    @property
+    def layer_width(self) -> int:
+        """Width of the widest layer, which a site limits."""
+        return max(self.hidden_sizes)
+
+
+class TextClassifierParameters(TextModelParameters):
+    """``model.parameters`` of ``text-classifier``."""
+
+    frozen_embeddings: StrictBool | None = None
+    """Neither train nor send the embeddings of the tokens, a large part of a small base. Default false."""
+
+
+Column: TypeAlias = Annotated[
+    Annotated[int, Field(ge=0, strict=True)] | str | None, either("the name of a column, or its number from 0,")
+]
+MAX_CLASSES: Final = 1_000_000
+Names: TypeAlias = Annotated[tuple[bool | int | float | str, ...], Field(min_length=2, max_length=MAX_CLASSES)]
+Classes: TypeAlias = Annotated[
+    Annotated[int, Field(ge=2, le=MAX_CLASSES, strict=True)] | Names | Literal["Auto"] | None,
+    either(f"the number of classes, 2 to {MAX_CLASSES}, or the list of their names"),
+]
+Side: TypeAlias = Annotated[int, Field(ge=1, le=65_536)]
+"""Height or width of an image in pixels, or its number of channels."""
+
+
+class CsvParameters(Message):
+    """``data.parameters`` of ``csv``."""
+
+    label: Column = None
+    """Name of the label's column, or its number from 0; absent: the last one."""
+    features: (
+        Annotated[tuple[Annotated[str, Field(coerce_numbers_to_str=True)], ...], Field(min_length=1, max_length=10_000)]
+        | None
+    ) = None
+    """Names of the columns to learn from, in order; absent: all others."""
+    user: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
+    """Name of the column with each row's user, for the partition ByUser. It is no feature."""
+    group: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
+    """Name of the column with the patient, whose rows stay together and count once in every limit. It is no feature."""
+    classes: Classes = None
+    """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
+    test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
+    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    header: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Line with the names of the columns, from 1; 0 if there is none."""
+    decimal: Literal[".", ","] | None = None
+    encoding: Annotated[str, Field(max_length=40)] | None = None
+    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
+    scale: float = Field(default=1.0, gt=0, le=1e9)
+    """Divisor of the features."""
+    image: tuple[Side, Side, Side] | None = None
+    """Height, width and channels, if each line is an image."""
+
+
+Cell: TypeAlias = bool | int | float | Annotated[str, Field(max_length=253)]
+"""A name or value as YAML reads it: ``no`` without quotes is a boolean."""
+Cells: TypeAlias = Annotated[tuple[Cell, ...], Field(max_length=10_000)]
+Spelt: TypeAlias = Annotated[str, Field(max_length=253), BeforeValidator(lambda cell: f"{cell}")]
+"""A key of a map, which YAML may have read as a number or a boolean."""
+
+
+class ColumnRule(Message):
+    """An entry of ``recode``. Its parts apply in this order."""
+
+    source: Cell | None = Field(default=None, alias="from")
+    """The column's name in the file, if it has another one."""
+    missing: Cells = ()
+    """Further cells that mean a gap in this column."""
+    values: dict[Spelt, Cell] = Field(default={}, max_length=10_000)
+    """The new value for each old one; others stay."""
+    codes: bool = False
+    """Read the codes of an SPSS, Stata or SAS file instead of their labels."""
+    below: Literal["Limit", "Half", "Sqrt2", "Zero", "Missing"] | None = None
+    """The value of a cell such as ``<0.5``: the limit, divided by 2 or by its root, 0, or a gap."""
+    above: Literal["Limit", "Missing"] | None = None
+    """The value of a cell such as ``>100``."""
+    factor: float = 1
+    shift: float = 0
+    """Added after the factor."""
+    dates: Literal["DMY", "MDY", "YMD", "Excel", "R", "SAS", "SPSS", "Stata", "Unix"] | None = None
+    """The order of day, month and year, or the program whose serial numbers the dates are."""
+    last_year: Annotated[int, Field(ge=1900, le=2200)] | None = None
+    """The latest year that two digits may mean."""
+
+    @field_validator("factor")
+    @classmethod
+    def _keeps_values_apart(cls, factor: float) -> float:
+        if not factor:
+            raise ValueError("must not be 0")
+        return factor
+
+
+class FileFormat(Message):
+    """Overrides of the reader's guesses."""
+
+    columns: Cells | None = None
+    """Names of all columns, for files without a header."""
+    header: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Line with the names of the columns, from 1; 0 if there is none."""
+    subheader: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Filled rows below the names that are no examples, such as units."""
+    footer: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Filled rows at the end that are no examples, such as totals."""
+    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    decimal: Literal[".", ","] | None = None
+    encoding: Annotated[str, Field(max_length=40)] | None = None
+    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
+    missing_values: Cells | None = None
+    """All cells that mean a gap, besides empty ones. Default: the usual spellings."""
+    recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
+    """By the name that the job uses: how a column of this file is read."""
+
+
+ColumnName: TypeAlias = Cell | None
+TableClasses: TypeAlias = Annotated[
+    Annotated[int, Field(ge=2, le=1000, strict=True)] | Annotated[Cells, Field(min_length=2, max_length=1000)] | None,
+    either("the number of classes, 2 to 1000, or the list of their names"),
+]
+
+
+class ExampleParameters(FileFormat):
+    """``data.parameters`` of pictures and texts."""
+
+    label: ColumnName = None
+    """Name of the column with the class."""
+    group: ColumnName = None
+    """Name of the column with the patient, whose examples are all trained on or all held out."""
+    split: ColumnName = None
+    """Name of the column that says ``train``, ``validation`` or ``test``, instead of a share that is held out."""
+    user: ColumnName = None
+    """Name of the column with each example's user, for the partition ByUser."""
+    classes: TableClasses = None
+    """All labels in order, or their number if they count from 0; absent: those that the sites have."""
+    ignore: Cells = ()
+    """Columns that only `group`, `split` and `user` may name."""
+    held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
+    """Share of the examples that are held out. With 0, metrics are those of the training examples."""
+    test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
+    """A file or folder with the held-out examples, instead of a share."""
+
+
+class ImagesParameters(ExampleParameters):
+    """``data.parameters`` of ``images``."""
+
+    file: ColumnName = None
+    """In a table: name of the column with each picture's path; absent: the one that has such paths."""
+    group_pattern: Annotated[str, Field(min_length=1, max_length=253)] | None = None
+    """A regular expression that finds the patient in a picture's path: its first bracket, or all that it matches."""
+    max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = 64_000_000
+    """Most pixels of a picture."""
+    window: tuple[Number, Number] | None = None
+    """The stored values that become black and white in a grey picture with more than 8 bits."""
+
+
+class NpzParameters(Message):
+    """``data.parameters`` of ``npz``."""
+
+    classes: int | None = Field(default=None, ge=2, le=MAX_CLASSES)
+    user: str | None = Field(default=None, min_length=1, max_length=200)
+    """For the partition ByUser: NAME, if the arrays NAME_train and NAME_test have the ids of the users."""
+
+
+Samples: TypeAlias = Annotated[int, Field(ge=1, le=100_000_000)]
+
+
+class SyntheticParameters(Message):
+    """``data.parameters`` of all synthetic data sets."""
+
+    num_samples: Samples = 1000
+    num_test_samples: Samples = 1000
+    features: int = Field(default=1, ge=1, le=100_000)
+
+    @property
+    def generated_bytes(self) -> int:
+        """Size of all examples, which a site limits."""
+        return (self.num_samples + self.num_test_samples) * (self.features + 1) * 8
+
+
+Weight: TypeAlias = Annotated[float, Field(ge=-1e6, le=1e6)]
+
+
+class LinearDataParameters(SyntheticParameters):
+    """``data.parameters`` of ``synthetic-linear``."""
+
+    noise: float = Field(default=0.5, ge=0, le=1e6)
+    """Standard deviation of the noise that is added to each value."""
+    w: Weight = 3.5
+    """True weight of every feature."""
+    b: Weight = 2.0
+    """True intercept."""
+
+
+class LogisticDataParameters(SyntheticParameters):
+    """``data.parameters`` of ``synthetic-logistic``."""
+
+    w: Weight = 1.5
+    """True weight of every feature."""
+    b: Weight = -0.75
+    """True intercept."""
+
+
+ClassWeights: TypeAlias = Annotated[
+    Literal["Balanced"]
+    | dict[Annotated[str, Field(coerce_numbers_to_str=True)], Annotated[float, Field(gt=0, le=1e6)]]
+    | None,
+    either("Balanced, or a weight above 0 for each class"),
+]
+
+
+class TableParameters(FileFormat):
+    """``data.parameters`` of ``table``."""
+
+    label: Cell | None = None
+    """Name of the column to predict, or its number from 0; absent: the last one, or none with the model ``none``."""
+    positive: Annotated[Cells, Field(min_length=1, max_length=1000)] | None = None
+    """The labels, or events, that count as yes; all others count as no."""
+    classes: TableClasses = None
+    """All labels in order, or their number if they count from 0; absent: those that the sites have."""
+    time: Cell | None = None
+    """For survival: the column with the time until the event, or until the end of the observation."""
+    event: Cell | None = None
+    """For survival: the column that says whether the event was observed."""
+    user: Cell | None = None
+    """Name of the column with each row's user, for the partition ByUser. It is no input."""
+    group: Cell | None = None
+    """Name of the column with the patient, whose rows stay together and count once in every limit. It is no input."""
+    split: Cell | None = None
+    """Name of the column that marks each row as train, validation or test, instead of a held-out share."""
+    ignore: Cells = ()
+    categorical: Cells = ()
+    """Columns with categories, although they look like numbers, identifiers or text."""
+    numeric: Cells = ()
+    """Columns with numbers, although they look like identifiers or dates."""
+    reference: dict[Annotated[str, Field(coerce_numbers_to_str=True)], Cell] = Field(default={}, max_length=2000)
+    """By category: the value that the others are compared with; absent: the first in order."""
+    missing: Literal["Fill", "Drop"] = "Fill"
+    """Fill gaps with the pooled mean or the most frequent value, or drop their rows."""
+    held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
+    """Share of the rows that are held out. With 0, metrics are those of the training rows. With the model ``none``
+    the default is 0."""
+    test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
+    """A file with the held-out rows, instead of a share."""
+    class_weights: ClassWeights = None
+    """Weight of each class in the training; Balanced makes all classes count the same."""
+    recode_inputs: Annotated[dict[Spelt, ColumnRule], Field(max_length=2000)] | None = None
+    """Rules for the rows of a prediction; absent: the job's ``recode``, without those of any group."""
+
+
+class TextsParameters(ExampleParameters):
+    """``data.parameters`` of ``texts``. If none of them names the content, its columns are found by usual names."""
+
+    text: ColumnName = None
+    """Name of the column with plain texts."""
+    prompt: ColumnName = None
+    """With `answer`: name of the column that a language model is given."""
+    answer: ColumnName = None
+    """Name of the column that it learns to write."""
+    messages: ColumnName = None
+    """Name of the column with chats: lists of objects with ``role`` and ``content``."""
+    max_characters: Annotated[int, Field(ge=1, le=10_000_000)] = 100_000
+    """Most characters of an example."""
+
+
+BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
+    "Boosting": (TreeParameters, "fedjob_workloads._trees.algorithm:Boosting"),
+    "FedAdagrad": (FedAdagradParameters, "fedjob_protocol.strategies._adaptive:FedAdagrad"),
+    "FedAdam": (AdaptiveParameters, "fedjob_protocol.strategies._adaptive:FedAdam"),
+    "FedAvg": (MeanParameters, "fedjob_protocol.strategies._fedavg:FedAvg"),
+    "FedAvgM": (FedAvgMParameters, "fedjob_protocol.strategies._fedavg:FedAvgM"),
+    "FedNova": (NoParameters, "fedjob_protocol.strategies._fednova:FedNova"),
+    "FedProx": (FedProxParameters, "fedjob_protocol.strategies._fedavg:FedProx"),
+    "FedYogi": (AdaptiveParameters, "fedjob_protocol.strategies._adaptive:FedYogi"),
+    "Krum": (ComparingParameters, "fedjob_protocol.strategies._krum:Krum"),
+    "Median": (NoParameters, "fedjob_protocol.strategies._trimmed_mean:Median"),
+    "MultiKrum": (MultiKrumParameters, "fedjob_protocol.strategies._krum:MultiKrum"),
+    "Newton": (NewtonParameters, "fedjob_protocol.strategies._newton:Newton"),
+    "Scaffold": (ScaffoldParameters, "fedjob_protocol.strategies._scaffold:Scaffold"),
+    "Study": (StudyParameters, "fedjob_workloads._studies.algorithm:Study"),
+    "TrimmedMean": (TrimmedMeanParameters, "fedjob_protocol.strategies._trimmed_mean:TrimmedMean"),
+    "cnn": (CnnParameters, "fedjob_client._models.cnn:Cnn"),
+    "cox": (NoParameters, "fedjob_client._models.cox:CoxRegression"),
+    "image-classifier": (ImageModelParameters, "fedjob_workloads._finetuning.declaration:ImageClassifier"),
+    "language-model": (TextModelParameters, "fedjob_workloads._finetuning.declaration:LanguageModel"),
+    "linear": (NoParameters, "fedjob_client._models.linear:LinearRegression"),
+    "logistic": (NoParameters, "fedjob_client._models.logistic:LogisticRegression"),
+    "mlp": (MlpParameters, "fedjob_client._models.mlp:Mlp"),
+    "none": (NoParameters, "fedjob_client._models.none:NoModel"),
+    "poisson": (NoParameters, "fedjob_client._models.poisson:PoissonRegression"),
+    "softmax": (NoParameters, "fedjob_client._models.softmax:SoftmaxRegression"),
+    "text-classifier": (TextClassifierParameters, "fedjob_workloads._finetuning.declaration:TextClassifier"),
+    "trees": (TreeParameters, "fedjob_workloads._trees.declaration:Trees"),
+    "cifar10": (NoParameters, "fedjob_client._datasets.cifar10:cifar10"),
+    "csv": (CsvParameters, "fedjob_client._datasets.csv_table:csv_table"),
+    "digits": (NoParameters, "fedjob_client._datasets.digits:digits"),
+    "images": (ImagesParameters, "fedjob_client._datasets.media.images:images"),
+    "mnist": (NoParameters, "fedjob_client._datasets.mnist:mnist"),
+    "npz": (NpzParameters, "fedjob_client._datasets.npz:npz"),
+    "synthetic-linear": (LinearDataParameters, "fedjob_client._datasets.synthetic:synthetic_linear"),
+    "synthetic-logistic": (LogisticDataParameters, "fedjob_client._datasets.synthetic:synthetic_logistic"),
+    "table": (TableParameters, "fedjob_client._datasets.table:table"),
+    "texts": (TextsParameters, "fedjob_client._datasets.media.texts:texts"),
+}
+"""Parameters, and ``module:name`` of the implementation."""
+
+
+def implementation(name: str) -> Any:
+    """Import a built-in strategy, model or data set."""
+    return resolve_name(BUILT_IN[name][1])
+
+
+def _parameters(*names: str) -> Mapping[str, type[Message]]:
+    return {name: BUILT_IN[name][0] for name in names}
+
+
+STRATEGIES: Final = _parameters(
+    "Boosting",
+    "FedAdagrad",
+    "FedAdam",
+    "FedAvg",
+    "FedAvgM",
+    "FedNova",
+    "FedProx",
+    "FedYogi",
+    "Krum",
+    "Median",
+    "MultiKrum",
+    "Newton",
+    "Scaffold",
+    "Study",
+    "TrimmedMean",
+)
+MODELS: Final = _parameters(
+    "cnn",
+    "cox",
+    "image-classifier",
+    "language-model",
+    "linear",
+    "logistic",
+    "mlp",
+    "none",
+    "poisson",
+    "softmax",
+    "text-classifier",
+    "trees",
+)
+DATA_SETS: Final = _parameters(
+    "cifar10", "csv", "digits", "images", "mnist", "npz", "synthetic-linear", "synthetic-logistic", "table", "texts"
+)
+DATA_SETS_WITH_PATH: Final = frozenset(["csv", "images", "npz", "table", "texts"])
+TRAITS: Final[Mapping[str, Traits]] = {
+    "Boosting": Traits(trains=False, needs_all_sites=True, has_queries=True, grows_model=True),
+    "FedAdagrad": Traits(has_site_code=False),
+    "FedAdam": Traits(has_site_code=False),
+    "FedAvg": Traits(has_site_code=False),
+    "FedAvgM": Traits(has_site_code=False),
+    "FedNova": Traits(needs_sgd=True),
+    "FedProx": Traits(has_site_code=False),
+    "FedYogi": Traits(has_site_code=False),
+    "Krum": Traits(has_site_code=False, reads_each_site=True),
+    "Median": Traits(has_site_code=False, reads_each_site=True),
+    "MultiKrum": Traits(has_site_code=False, reads_each_site=True),
+    "Newton": Traits(trains=False, needs_all_sites=True, stops_itself=True, fits_regression=True),
+    "Scaffold": Traits(keeps_memory=True, needs_sgd=True),
+    "Study": Traits(trains=False, needs_all_sites=True, stops_itself=True),
+    "TrimmedMean": Traits(has_site_code=False, reads_each_site=True),
+}
+MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
+    "cnn": ModelTraits(takes_images=True),
+    "cox": ModelTraits(
+        title="Cox regression",
+        outcome=Outcome.SURVIVAL,
+        has_intercept=False,
+        ratio="hazard ratio",
+        assumptions="It was stratified by site, with Efron's method for ties; proportional hazards were "
+        "assumed, not tested.",
+        is_regression=True,
+    ),
+    "image-classifier": ModelTraits(title="Fine-tuned image classifier", data_set="images"),
+    "language-model": ModelTraits(title="Fine-tuned language model", data_set="texts", generates_text=True),
+    "linear": ModelTraits(
+        title="Linear regression",
+        outcome=Outcome.VALUES,
+        has_identity_link=True,
+        has_dispersion=True,
+        learning_rate=0.01,
+        is_regression=True,
+        has_example_gradients=True,
+    ),
+    "logistic": ModelTraits(
+        title="Logistic regression",
+        is_binary=True,
+        ratio="odds ratio",
+        predictor="log odds",
+        is_regression=True,
+        has_example_gradients=True,
+    ),
+    "mlp": ModelTraits(has_example_gradients=True),
+    "none": ModelTraits(outcome=Outcome.NONE),
+    "poisson": ModelTraits(
+        title="Poisson regression",
+        outcome=Outcome.VALUES,
+        minimum=0.0,
+        ratio="rate ratio",
+        predictor="log rate",
+        learning_rate=0.01,
+        is_regression=True,
+    ),
+    "softmax": ModelTraits(title="Multinomial logistic regression", has_example_gradients=True),
+    "text-classifier": ModelTraits(title="Fine-tuned text classifier", data_set="texts"),
+    "trees": ModelTraits(title="Gradient-boosted trees", algorithm="Boosting", is_forest=True),
+}
+WORKLOAD_OF_ALGORITHM: Final[Mapping[str, str]] = {"Study": "studies", "Boosting": "trees"}
+WORKLOAD_OF_MODEL: Final[Mapping[str, str]] = {
+    "image-classifier": "finetuning",
+    "text-classifier": "finetuning",
+    "language-model": "finetuning",
+    "trees": "trees",
+}
+WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
+    "finetuning": {
+        "rules": "fedjob_workloads._finetuning.rules:RULES",
+        "status": "fedjob_workloads._finetuning.status:STATUS",
+        "draft": "fedjob_workloads._finetuning.draft:DRAFT",
+        "policy": "fedjob_workloads._finetuning.policy:POLICY",
+        "trainer": "fedjob_workloads._finetuning.trainer:TRAINER",
+        "report": "fedjob_workloads._finetuning.report:REPORT",
+        "predict": "fedjob_workloads._finetuning.predict:PREDICT",
+        "export": "fedjob_workloads._finetuning.export:EXPORT",
+    },
+    "studies": {
+        "rules": "fedjob_workloads._studies.rules:RULES",
+        "status": "fedjob_workloads._studies.status:STATUS",
+        "draft": "fedjob_workloads._studies.draft:DRAFT",
+        "policy": "fedjob_workloads._studies.policy:POLICY",
+    },
+    "trees": {
+        "rules": "fedjob_workloads._trees.rules:RULES",
+        "draft": "fedjob_workloads._trees.draft:DRAFT",
+        "policy": "fedjob_workloads._trees.policy:POLICY",
+        "trainer": "fedjob_workloads._trees.trainer:TRAINER",
+        "report": "fedjob_workloads._trees.report:REPORT",
+        "export": "fedjob_workloads._trees.export:EXPORT",
+    },
+}

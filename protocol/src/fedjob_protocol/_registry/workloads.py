@@ -1,0 +1,49 @@
+"""Find the workload of a job, and load its parts. This is the only way from a program into `fedjob_workloads`.
+
+A workload is a kind of job with a folder of its own. A part is one file of that folder, such as ``rules.py``, with an
+object named like it in capitals: ``RULES``. The program that loads a part defines its base class, whose methods serve
+the jobs that belong to no workload.
+"""
+
+from pkgutil import resolve_name
+from typing import Literal, TypeVar
+
+from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM, WORKLOAD_OF_MODEL, WORKLOAD_PARTS
+
+PartName = Literal["rules", "status", "statistics", "draft", "policy", "trainer", "report", "predict", "export"]
+Part = TypeVar("Part")
+
+
+def workloads_of(model: str | None, algorithm: str | None) -> list[str]:
+    """Return the workloads that own a job's model and its algorithm. A valid job has at most one.
+
+    Pass ``None`` as the model of a custom trainer, which may have any name.
+    """
+    owners = [WORKLOAD_OF_MODEL.get(model or ""), WORKLOAD_OF_ALGORITHM.get(algorithm or "")]
+    return [owner for owner in dict.fromkeys(owners) if owner is not None]
+
+
+def load_part(workload: str, name: PartName, base: type[Part]) -> Part | None:
+    """Import one part of a workload, or return ``None`` if its folder has no such file."""
+    reference = WORKLOAD_PARTS[workload].get(name)
+    if reference is None:
+        return None
+    part = resolve_name(reference)
+    if not isinstance(part, base):
+        raise TypeError(f"{reference} is not an instance of {base.__name__}")
+    return part
+
+
+def part_of_job(name: PartName, base: type[Part], model: str | None, algorithm: str | None) -> Part:
+    """Import a part of a job's workload. If there is none, return the defaults of ``base``."""
+    for workload in workloads_of(model, algorithm):
+        part = load_part(workload, name, base)
+        if part is not None:
+            return part
+    return base()
+
+
+def all_parts(name: PartName, base: type[Part]) -> list[Part]:
+    """Import a part of every workload that has it, for a question that is not about one job."""
+    parts = [load_part(workload, name, base) for workload in WORKLOAD_PARTS]
+    return [part for part in parts if part is not None]

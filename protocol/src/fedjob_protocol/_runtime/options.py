@@ -1,0 +1,99 @@
+"""Settings of the programs, each declared once: a field is also a command option and an environment variable.
+
+They are dataclasses because cyclopts skips its validators for pydantic models. pydantic-settings 2.16 parses faster,
+but accepts a hidden field, such as a token, as an option.
+"""
+
+import os
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Annotated, Final, NoReturn
+
+from cyclopts import App, ArgumentCollection, CycloptsError, Parameter, Token, config, validators
+from typing_extensions import override
+
+from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._runtime.process import EXIT_USAGE
+
+NO_OPTION: Final = Parameter(parse=False)
+"""Marks a field that only the program sets, such as a token: other users can read a command line."""
+
+
+def between(least: int, most: int | None = None) -> Parameter:
+    """Limit an option to a range of whole numbers."""
+    limits = validators.Number(gte=least, lte=most)
+    return Parameter(converter=_whole_number, validator=limits, metavar=f"{least}..{most or ''}")
+
+
+def _whole_number(_type: type, tokens: Sequence[Token]) -> int:
+    try:
+        return int(tokens[-1].value)  # cyclopts would round 1.5
+    except ValueError:
+        raise ValueError(f"{tokens[-1].value!r} is not a whole number.") from None
+
+
+def _split(_type: type, tokens: Sequence[Token]) -> tuple[str, ...]:
+    return tuple(name for part in tokens[-1].value.split(",") if (name := part.strip()))
+
+
+Port = Annotated[int, between(0, 65535)]
+CommaSeparated = Annotated[tuple[str, ...], Parameter(converter=_split, show_default=False)]
+LogLevel = StrEnum("LogLevel", ["DEBUG", "INFO", "WARNING", "ERROR"])
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class CommandSettings:
+    """Settings of every program. The docstring of a field is its help text."""
+
+    log_level: LogLevel = LogLevel.INFO
+    """Verbosity of the log on standard error."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ServerSettings(CommandSettings):
+    """Settings of client and aggregator."""
+
+    host: str = "127.0.0.1"
+    """Address to listen on; 0.0.0.0 for all of IPv4, :: for IPv6 too."""
+    port: Port
+    metrics_port: Port | None = None
+    """TCP port for Prometheus, without authentication; 0 picks a free one. [default: none]"""
+    insecure: bool = False
+    """Listen beyond this machine without authentication."""
+    require_tls: Annotated[bool, Parameter(show=False)] = False
+    """Do not start without credentials for TLS; for jobs with privacy.tls."""
+
+
+class _Environment(config.Env):
+    """Reads only exact names, and skips empty values; `config.Env` would take ``FEDJOB_PORT_80_TCP`` for ``--port``."""
+
+    @override
+    def __call__(self, app: App, commands: tuple[str, ...], arguments: ArgumentCollection) -> None:
+        for argument in arguments.filter_by(parse=True):
+            given = [token.value for token in argument.tokens if token.source == "cli"]
+            if "" in given and not argument.is_flag():  # as from --server-ca "$UNSET"
+                raise CycloptsError(msg=f"{argument.name} needs a value.")
+            if argument.parameter.allow_config and not argument.children and not given:
+                own = self.prefix + argument.name.removeprefix("--").replace("-", "_").upper()
+                names = [name for name in (own, *(argument.parameter.env_var or ())) if os.environ.get(name)]
+                argument.tokens = [Token(keyword=name, value=os.environ[name], source="env") for name in names[:1]]
+
+
+def program(name: str, *, prefix: str = "FEDJOB_", epilogue: str | None = None) -> App:
+    """Return the command line of a program. The environment variable of ``--log-level`` is ``{prefix}LOG_LEVEL``."""
+
+    def refuse(error: CycloptsError) -> NoReturn:
+        sys.stderr.write(f"{name}: {error} See --help.\n")  # one line, for logs; cyclopts would draw a box
+        sys.exit(EXIT_USAGE)
+
+    return App(
+        name=name,
+        version=f"{name}, version {__version__}",
+        config=_Environment(prefix, command=False),
+        default_parameter=Parameter(negative=(), allow_repeating=True),  # the last value counts
+        help_epilogue=epilogue,
+        error_formatter=refuse,
+    )

@@ -1,0 +1,101 @@
+"""List the inputs of a study that the survey does not see. Operator and sites derive the list alike."""
+
+from collections.abc import Iterator
+from enum import StrEnum
+from itertools import combinations, product
+
+from fedjob_protocol._formula import functions
+from fedjob_protocol._formula.terms import Formula, distinct
+from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._tables.keys import value_key
+from fedjob_protocol.wire import Line, Message
+
+
+class InputKind(StrEnum):
+    """The use of an input. A site describes those of the subset by all its rows, the others by the analysed rows."""
+
+    SUBSET_COLUMN = "SubsetColumn"
+    SUBSET_DURATION = "SubsetDuration"
+    TERM = "Term"
+    DURATION = "Duration"
+    """A duration inside a condition or a category of the formula."""
+    DATE = "Date"
+    EVENT = "Event"
+    """The event of ``Surv()``, if it is computed from one column. No census counts the codes in ``status == 2``."""
+
+
+class StudyInput(Message):
+    """A column or an expression. Only the sites know which columns have dates, so a duration or date may be none."""
+
+    kind: InputKind
+    name: Line
+    is_time: bool = False
+    """True for the time of follow-up, whose length differs between sites by design."""
+    named_values: tuple[Line, ...] = ()
+    """The values for which the subset tests this column."""
+
+
+def study_inputs(selection: Selection) -> dict[StudyInput, Node]:
+    """Return the inputs, each with its expression."""
+    subset = selection.parameters.subset
+    follow_up = _follow_up_columns(selection.formula)
+    inputs = {}
+    for kind, node in _expressions(selection):
+        named_values: tuple[str, ...] = ()
+        if subset and kind is InputKind.SUBSET_COLUMN:
+            named_values = tuple(dict.fromkeys(_named_values(subset, node)))
+        name = node.name if node.kind == "Column" else node.text
+        study_input = StudyInput(kind=kind, name=name, is_time=node.columns <= follow_up, named_values=named_values)
+        inputs[study_input] = node
+    return inputs
+
+
+def _expressions(selection: Selection) -> Iterator[tuple[InputKind, Node]]:
+    # The subset's own arithmetic is left out: by shifting a column, jobs could undo the rounding of its figures.
+    if subset := selection.parameters.subset:
+        yield from ((InputKind.SUBSET_COLUMN, column) for column in _columns(subset))
+        yield from ((InputKind.SUBSET_DURATION, duration) for duration in _durations(subset))
+    event = selection.formula.outcome
+    if selection.formula.time and len(event.columns) == 1 and not functions.source_column(event):
+        yield InputKind.EVENT, event
+    for variable in selection.formula.variables:
+        if functions.source_column(variable):
+            continue
+        yield from ((InputKind.DATE, column) for column in _columns(variable))
+        if functions.levels(variable, lambda _: None) is None:
+            yield InputKind.TERM, variable
+        else:
+            yield from ((InputKind.DURATION, duration) for duration in _durations(variable))
+
+
+def _columns(expression: Node) -> tuple[Node, ...]:
+    return distinct(node for node in expression.walk() if node.kind == "Column")
+
+
+def _durations(expression: Node) -> Iterator[Node]:
+    """Yield the difference of each two columns that an expression subtracts or compares."""
+    for node in expression.walk():
+        if not node.is_call("-", "difftime", *functions.COMPARISONS):
+            continue
+        for left, right in combinations(functions.operands(node), 2):
+            for end, start in product(_columns(left), _columns(right)):
+                if end.key != start.key:
+                    yield Node(kind="Call", name="-", arguments=(end, start))
+
+
+def _named_values(subset: Node, column: Node) -> Iterator[str]:
+    for node in subset.walk():
+        if not node.is_call("==", "!=", "%in%"):
+            continue
+        for tested, stated in (node.arguments, node.arguments[::-1]):
+            if functions.source_column(tested) not in column.columns:
+                continue
+            if node.is_call("%in%") or stated.kind in ("Text", "Number"):
+                yield from map(value_key, functions.literals(stated))
+
+
+def _follow_up_columns(formula: Formula) -> frozenset[str]:
+    event = formula.outcome if formula.time else None
+    times = distinct([formula.start, formula.time, event, *formula.offsets])
+    return frozenset(key for node in times for key in node.columns)

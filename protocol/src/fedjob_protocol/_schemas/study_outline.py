@@ -1,0 +1,89 @@
+"""All that a site tells about the inputs of a study.
+
+The survey has exact sums over the rows of the subset. Sums or counts of values over all rows would differ from these
+by the excluded rows, which may be few. So an outline has neither, but only flags and rounded quartiles.
+"""
+
+from collections.abc import Iterator
+from hashlib import sha256
+from typing import Annotated, Final, NamedTuple
+
+from pydantic import Field
+
+from fedjob_protocol._schemas.study_inputs import InputKind, study_inputs
+from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._tables.summary import Count
+from fedjob_protocol.wire import Answer
+
+LARGEST_FIGURE: Final = 1e20
+VALUE_HASHES: Final = 256
+
+
+class Quartiles(NamedTuple):
+    """The rounded quartiles of numbers that vary; of several sites, their means weighted by the patients."""
+
+    patients: Annotated[Count, Field(gt=0)]
+    median: Annotated[float, Field(ge=-LARGEST_FIGURE, le=LARGEST_FIGURE)]
+    interquartile_range: Annotated[float, Field(ge=1 / LARGEST_FIGURE, le=LARGEST_FIGURE)]
+
+
+class InputOutline(Answer):
+    """One input at one site."""
+
+    quartiles: Quartiles | None = None
+    is_withheld: bool = False
+    """True if it has numbers, but the site's limits allow no quartiles."""
+    is_constant: bool = False
+    """True if it is a column of the subset in which nearly all patients have the same number."""
+    has_missing_code: bool = False
+    """True if enough analysed patients have a number such as 999."""
+    has_placeholder_date: bool = False
+    """True if enough analysed patients have a date such as 1900-01-01."""
+    censors_several_codes: bool = False
+    """True if the column of the event has several codes that count as no event, each with enough patients."""
+    coding: tuple[int, int] | None = None
+    """The first and last of a few codes, such as 1 and 2."""
+    common_values: tuple[int, ...] = Field(default=(), max_length=VALUE_HASHES)
+    """The `value_hash` of each common value, if the subset names values of this column."""
+    lacking_values: tuple[int, ...] = Field(default=(), max_length=VALUE_HASHES)
+    """The `value_hash` of each named value that the site lacks."""
+
+
+class KeptRows(NamedTuple):
+    """The rows after and before the subset. The first round of a study tells them too."""
+
+    kept: Count
+    offered: Count
+
+
+class SiteOutline(Answer):
+    """The inputs at one site, in the order of the question."""
+
+    rows: KeptRows
+    analysed: Count
+    is_partition: bool = False
+    inputs: tuple[InputOutline, ...]
+
+
+def value_hash(key: str) -> int:
+    """Return one byte that stands for a value. No manifest lists the values of a subset's columns."""
+    return sha256(key.encode()).digest()[0]
+
+
+def outline_in_words(selection: Selection, *, allows_quantiles: bool) -> Iterator[str]:
+    """Tell a site's owner what the outline of a study has."""
+    kinds = {each.kind for each in study_inputs(selection)}
+    if InputKind.SUBSET_COLUMN in kinds:
+        yield (
+            "to compare the sites, of the subset's columns in all rows, also the excluded ones: "
+            "whether they are constant, the first and last of a few codes, and a short hash of each common value"
+        )
+    if kinds and allows_quantiles:
+        yield (
+            "to compare the sites, of computed terms, of durations, and of a subset's columns in all rows: "
+            "the median, the interquartile range and the number of patients, all rounded"
+        )
+    if kinds:
+        yield "whether a column seems to have a placeholder such as 999 or 1900-01-01, but no date"
+    if InputKind.EVENT in kinds:
+        yield "whether several codes of the event's column count as censored"

@@ -1,0 +1,163 @@
+"""The settings of a study, and the columns and expressions that follow from them."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Annotated, Any, Final, Self, TypeAlias
+
+from pydantic import AfterValidator, BeforeValidator, Field, StrictBool, WithJsonSchema, model_validator
+
+from fedjob_protocol._formula import functions
+from fedjob_protocol._formula.parser import parse, verified
+from fedjob_protocol._formula.terms import Formula, distinct, expand
+from fedjob_protocol._formula.tree import DOT, FormulaError, Node, column
+from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol.wire import Identifier, Line, Message, Number
+
+STUDY: Final = "Study"
+COX: Final = "cox"
+ORDINAL: Final = "ordinal"
+MAX_DESCRIBED: Final = 200
+
+
+def _checked_formula(tree: Node) -> Node:
+    expand(tree)
+    return tree
+
+
+def _checked_subset(tree: Node) -> Node:
+    functions.check(tree)
+    if not tree.columns:
+        raise FormulaError(f"{tree.text} reads no column; write a condition such as age >= 18")
+    return tree
+
+
+_Expression: TypeAlias = Annotated[
+    Node,
+    BeforeValidator(lambda given: parse(given) if isinstance(given, str) else given),
+    AfterValidator(verified),
+    WithJsonSchema({"type": "string"}),
+]
+_Name: TypeAlias = Annotated[Line, Field(min_length=1, max_length=253)]
+
+
+class StudyParameters(Message):
+    """``strategy.parameters`` of Study."""
+
+    formula: Annotated[_Expression, AfterValidator(_checked_formula)] = Field(examples=["ill ~ age + .site"])
+    """The model in R's notation, such as `outcome ~ arm * sex + log(crp) + .site` (Study)."""
+    model: Identifier | None = None
+    """linear, logistic, poisson, ordinal or cox; by default the one that fits the outcome (Study)."""
+    subset: Annotated[_Expression, AfterValidator(_checked_subset)] | None = None
+    """The rows that are analysed, such as `age >= 18` (Study)."""
+    by: _Name | None = None
+    """The column that defines the groups to compare in Table 1 and in the survival curves (Study)."""
+    describe: Annotated[tuple[_Name, ...], Field(max_length=MAX_DESCRIBED)] = ()
+    """Further columns for Table 1. A missing value in these columns does not exclude a row (Study)."""
+    positive: Annotated[tuple[bool | int | float | _Name, ...], Field(max_length=1000)] = ()
+    """The values of the outcome that count as the event (Study)."""
+    robust: StrictBool = False
+    """Use robust standard errors, of the type HC0 (Study)."""
+    site_estimates: StrictBool = False
+    """Also estimate the effect of `by` at each site. Secure aggregation does not hide these estimates (Study)."""
+    time_grid: Annotated[Number, Field(gt=0, le=1e15)] | None = None
+    """Round survival times up to multiples of this, wherever sites add sums by time (Study)."""
+
+    @model_validator(mode="after")
+    def _consistent(self) -> Self:
+        from fedjob_protocol._registry.model_traits import REGRESSIONS  # noqa: PLC0415 - the list of built-ins imports this module
+
+        formula, models = expand(self.formula), sorted({*REGRESSIONS, ORDINAL})
+        is_survival, is_mixed = formula.time is not None, formula.has_random_intercept
+        problems = {
+            f"model is {self.model}; use one of {', '.join(models)}": self.model not in (None, *models),
+            "the model cox, and only that, needs Surv(time, event) before the ~; change one of them": (
+                self.model is not None and (self.model == COX) != is_survival
+            ),
+            "(1 | .site) is for linear and logistic models; use .site, or with Surv() strata(.site)": (
+                is_mixed and (is_survival or self.model not in (None, "linear", "logistic"))
+            ),
+            "(1 | .site) has no robust or clustered errors; remove one of them": (
+                is_mixed and (self.robust or formula.cluster is not None)
+            ),
+            "positive needs a single column as the outcome, and no ordinal model; remove it": (
+                bool(self.positive) and (formula.outcome.kind != "Column" or self.model == ORDINAL)
+            ),
+            "timeGrid needs Surv(time, event) before the ~; remove it": self.time_grid and not is_survival,
+            "siteEstimates needs by; name the column of the treatment": self.site_estimates and self.by is None,
+        }
+        if problem := next((text for text, applies in problems.items() if applies), None):
+            raise ValueError(problem)
+        return self
+
+    @property
+    def has_dot(self) -> bool:
+        """True if the formula takes all columns."""
+        return any(node.is_constant(DOT) for node in self.formula.walk())
+
+    def selection(self, columns: Iterable[str] = ()) -> "Selection":
+        """Return what the study reads, given the keys of a table's columns with numbers or categories."""
+        return Selection(self, expand(self.formula, in_order(columns)))
+
+    def for_sites(self) -> dict[str, Any]:
+        """Return the parameters as JSON, with trees in place of texts."""
+        return self.model_dump(mode="json", by_alias=True, exclude_defaults=True)
+
+
+@dataclass(frozen=True)
+class Selection:
+    """The expressions that a study computes, and the keys of their columns."""
+
+    parameters: StudyParameters
+    formula: Formula
+
+    @cached_property
+    def by(self) -> Node | None:
+        """The column of the groups."""
+        return None if self.parameters.by is None else column(self.parameters.by)
+
+    @cached_property
+    def required(self) -> tuple[Node, ...]:
+        """The expressions whose gaps leave out a row."""
+        return distinct([*self.formula.variables, self.formula.cluster, *self.formula.removed])
+
+    @cached_property
+    def variables(self) -> tuple[Node, ...]:
+        """Those of the formula, then each column that they read or that is described."""
+        inner = (node for variable in self.formula.variables for node in variable.walk() if node.kind == "Column")
+        return distinct([*self.formula.variables, *inner, self.by, *map(column, self.parameters.describe)])
+
+    @cached_property
+    def surveyed(self) -> frozenset[str]:
+        """The columns that the survey compares, unless they have dates."""
+        return frozenset(key for variable in self.variables for key in variable.columns)
+
+    @cached_property
+    def read(self) -> frozenset[str]:
+        """The columns whose values are needed."""
+        others = distinct([self.parameters.subset, *(node for node in self.formula.removed if node.kind == "Call")])
+        return self.surveyed.union(*(node.columns for node in others))
+
+    @cached_property
+    def grouping(self) -> frozenset[str]:
+        """The columns of which only gaps and equal cells matter."""
+        nodes = distinct([self.formula.cluster, *self.formula.removed])
+        return frozenset(name_key(node.name) for node in nodes if node.kind == "Column")
+
+    @cached_property
+    def categorical(self) -> frozenset[str]:
+        """The columns whose levels are needed, even if they are numbers."""
+        formula, parameters = self.formula, self.parameters
+        factors = (node for node in parameters.formula.walk() if node.is_call(*functions.FACTORS, "relevel"))
+        outcome = formula.outcome if parameters.positive or parameters.model == ORDINAL else None
+        keys = map(functions.source_column, distinct([*factors, *formula.strata, self.by, outcome]))
+        return frozenset(key for key in keys if key in self.surveyed)
+
+    @cached_property
+    def plain(self) -> frozenset[str]:
+        """The columns that are in the model as they are, so that their own kind decides how they are coded."""
+        variables = [variable for term in self.formula.terms for variable in term]
+        outcome = [] if self.parameters.positive or self.parameters.model == ORDINAL else [self.formula.outcome]
+        nodes = map(functions.unwrapped, [*variables, *outcome])
+        return frozenset(name_key(node.name) for node in nodes if node.kind == "Column")

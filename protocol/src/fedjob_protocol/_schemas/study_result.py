@@ -1,0 +1,235 @@
+"""The results of a study, as the round log stores them. Counts are true here; the report hides small ones.
+
+Columns and their levels appear as keys, and sites as `site_level`. The report spells them as the survey does.
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from typing import Final, Literal
+
+from pydantic import Field
+
+from fedjob_protocol._tables.preparation import INTERCEPT
+from fedjob_protocol.wire import Answer, Line
+
+_SITE: Final = re.compile(r"<site (\d{1,7})>")
+
+
+def site_level(client: int) -> str:
+    """Return what stands for a site in levels and messages. An algorithm does not know the names of its sites."""
+    return f"<site {client}>"
+
+
+def with_site_names(text: str, name: Callable[[int], str]) -> str:
+    """Replace each `site_level` in a text."""
+    return _SITE.sub(lambda match: name(int(match[1])), text)
+
+
+class Part(Answer):
+    """A variable within a coefficient."""
+
+    variable: Line
+    """A column's name, or an expression."""
+    column: Line | None = None
+    """The key of the column whose own values it has."""
+    level: Line | None = None
+    reference: Line | None = None
+    """The level that `level` is compared with."""
+    basis: int | None = None
+    """The function of a spline, from 1."""
+
+
+def term_name(parts: Sequence[Part]) -> str:
+    """Return the name of a coefficient, such as ``arm=b:age``."""
+    names = (f"{each.variable}{each.basis or ''}{'' if each.level is None else f'={each.level}'}" for each in parts)
+    return ":".join(names) or INTERCEPT
+
+
+class Effect(Answer):
+    """An estimate on the scale of the linear predictor, or the reason why there is none."""
+
+    estimate: float | None = None
+    standard_error: float | None = None
+    degrees_of_freedom: int | None = None
+    """Of Student's t; otherwise the estimate is taken as normal."""
+    reason: Line | None = None
+
+
+class Coefficient(Answer):
+    """A column of the model."""
+
+    parts: tuple[Part, ...]
+    """Empty for the intercept."""
+    adjusted: Effect
+    crude: Effect | None = None
+    """From the same rows, with this term alone beside offsets, strata and a random intercept."""
+    within_sites: Effect | None = None
+    """With a baseline for each site, if the formula has none."""
+
+
+class HypothesisTest(Answer):
+    """A test of a term, of the curves, or of the sites."""
+
+    name: Line
+    method: Literal["F", "LikelihoodRatio", "Wald", "Score", "LogRank", "CochranQ"]
+    statistic: float
+    """F, or else chi-squared."""
+    degrees_of_freedom: int
+    residual_degrees_of_freedom: int | None = None
+    p: float
+
+
+class Regression(Answer):
+    """The fitted model."""
+
+    coefficients: tuple[Coefficient, ...]
+    errors: Literal["Model", "Robust", "Clustered"]
+    clusters: int | None = None
+    deviance: float
+    """As R gives it: for cox, ordinal and mixed models, -2 times the (restricted) log-likelihood."""
+    null_deviance: float | None = None
+    parameters: int
+    """Those that are not aliased."""
+    residual_deviation: float | None = None
+    site_deviation: float | None = None
+    """The standard deviation of the random intercepts."""
+    thresholds: dict[Line, Effect] = Field(default={})
+    """Of an ordinal model, by names such as ``1|2``."""
+    tests: tuple[HypothesisTest, ...] = ()
+    """Of each term that has several columns or is an interaction, unless a higher term contains it."""
+
+
+class Flow(Answer):
+    """The rows of all sites. Those that each site has analysed are in the records of the rounds."""
+
+    offered: int
+    eligible: int
+    """In the subset."""
+    analysed: int
+    missing: dict[Line, int]
+    """By variable: the eligible rows in which it has a gap. A row may count several times."""
+
+
+class Summary(Answer):
+    """A variable in one group of rows."""
+
+    missing: int = 0
+    counts: tuple[int, ...] = ()
+    """Of `Characteristic.levels`."""
+    mean: float | None = None
+    standard_deviation: float | None = None
+    quartiles: tuple[float, float, float] | None = None
+    """As R's ``quantile`` gives them."""
+
+
+class Characteristic(Answer):
+    """A variable in Table 1."""
+
+    variable: Line
+    column: Line | None = None
+    role: Literal["Baseline", "Outcome", "Time"] = "Baseline"
+    levels: tuple[Line, ...] = ()
+    overall: Summary
+    groups: tuple[Summary, ...] = ()
+    """For each of `Baseline.groups`; empty if a site withholds them."""
+    standardised_difference: float | None = None
+
+
+class Group(Answer):
+    """The rows with one level of ``by``."""
+
+    level: Line
+    rows: int
+    events: int | None = None
+
+
+class Baseline(Answer):
+    """Table 1, of the analysed rows. Those with a gap in ``by`` are in no group."""
+
+    events: int | None = None
+    groups: tuple[Group, ...] = ()
+    characteristics: tuple[Characteristic, ...] = ()
+
+
+class SurvivalPoint(Answer):
+    """A Kaplan-Meier curve from one time on."""
+
+    time: float
+    survival: float
+    standard_error: float | None = None
+    """Greenwood's."""
+    low: float | None = None
+    high: float | None = None
+    at_risk: int
+    events: int
+    """Since the previous point."""
+
+
+class SurvivalCurve(Answer):
+    """The survival of one group."""
+
+    group: Line | None
+    """A level of ``by``; ``None`` for all rows."""
+    events: int
+    time_at_risk: float
+    median: float | None = None
+    median_low: float | None = None
+    median_high: float | None = None
+    points: tuple[SurvivalPoint, ...]
+    at_risk: tuple[int, ...] = ()
+    """At `Survival.ticks`."""
+
+
+class Survival(Answer):
+    """Curves and tests of a time to an event."""
+
+    curves: tuple[SurvivalCurve, ...] = ()
+    ticks: tuple[float, ...] = ()
+    """Round times from 0, for the axis and the numbers at risk."""
+    log_rank: HypothesisTest | None = None
+    proportional_hazards: tuple[HypothesisTest, ...] = ()
+    """For each term, and last for all of them."""
+
+
+class SiteEffect(Answer):
+    """The estimate from one site's rows."""
+
+    client: int
+    effect: Effect
+
+
+class Heterogeneity(Answer):
+    """One coefficient of ``by`` across the sites."""
+
+    parts: tuple[Part, ...]
+    sites: tuple[SiteEffect, ...]
+    common: Effect | None = None
+    """The mean with inverse variances as weights."""
+    random: Effect | None = None
+    """The mean of DerSimonian and Laird."""
+    test: HypothesisTest | None = None
+    i_squared: float | None = None
+    tau_squared: float | None = None
+
+
+class StudyResult(Answer):
+    """All results of a study."""
+
+    kind: Literal["Study"] = "Study"
+    title: Line = "Study"
+    version: Line
+    """Of the aggregator that computed them."""
+    model: Line
+    outcome: Part
+    events: tuple[Line, ...] = ()
+    """The values of the outcome that count as the event."""
+    other_levels: tuple[Line, ...] = ()
+    """Its other values; all of them in order for an ordinal model."""
+    flow: Flow
+    regression: Regression | None = None
+    baseline: Baseline | None = None
+    survival: Survival | None = None
+    heterogeneity: tuple[Heterogeneity, ...] = ()
+    warnings: tuple[Line, ...] = ()
+    notes: tuple[Line, ...] = ()
+    """Limits of the results, such as the parts that a site's policy rules out."""

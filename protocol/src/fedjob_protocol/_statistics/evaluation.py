@@ -1,0 +1,194 @@
+"""The evaluation of a committed model: sites measure it on their held-out examples, and the metrics are pooled."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from math import fsum, sqrt
+from statistics import median
+from typing import Any, Final, TypeAlias
+
+from pydantic import Field
+from typing_extensions import override
+
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.metric_names import foremost
+from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluationView, non_finite_metrics
+from fedjob_protocol._numerics.scores import NAMES, pooled_metrics
+from fedjob_protocol._numerics.sums import added
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._statistics.interface import EXAMPLES, Inquiry, Statistic, StatisticSite
+from fedjob_protocol._statistics.metric_sums import metric_figures, metric_layout, metric_totals, own_names
+from fedjob_protocol.aggregator_api import MAX_CLIENT_EVALUATIONS, MAX_EXAMPLES, ClientEvaluation, Spread
+from fedjob_protocol.algorithms import Channel, Each, Sum, Totals, Traits
+from fedjob_protocol.wire import MAX_MESSAGE, MAX_METRICS, Message
+
+MAX_PROBLEMS: Final = 3
+"""Maximum number of clients whose problem is in a message."""
+LARGEST_METRIC: Final = 1e100
+"""Largest value of a client's metric. A larger one would make the combined metric infinite."""
+UNCOUNTED: Final = "fedjob/uncounted"
+"""Among a party's names: some of its clients announce 1 example since they have no count. It gets no weight."""
+
+
+class EvaluationSettings(Message):
+    """The question of an evaluation."""
+
+    batch_size: int = Field(default=32, ge=1, le=10_000_000)
+    parameters: dict[str, Any] = Field(default_factory=dict)
+
+
+@dataclass(frozen=True, kw_only=True)
+class PooledMetrics:
+    """The result of an evaluation."""
+
+    metrics: Mapping[str, float] | None = None
+    """``None`` if there are none, or none yet."""
+    examples: int | None = None
+    problem: str | None = None
+    """Reason for missing metrics."""
+    clients: tuple[ClientEvaluation, ...] = ()
+    spread: Mapping[str, Spread] = field(default_factory=dict)
+    sums: dict[str, int] | None = None
+
+
+EvaluationInquiry: TypeAlias = Inquiry[EvaluationSettings, PooledMetrics]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
+    """Pools the metrics of the clients that answer."""
+
+    traits = Traits(stops_itself=True)
+    purpose = Purpose.EVALUATION
+    title = "evaluation"
+    audit_task = "evaluate"
+    question_type = EvaluationSettings
+    answer_type = EvaluationView
+    answer_channel = "evaluation"
+    measures_model = True
+
+    takes_mean: bool = True
+    """As for `combined`."""
+    weight_limit: Callable[[Sequence[int]], int | None] | None = None
+    """Returns the largest weight of a client, given all numbers of held-out examples."""
+    recordable: Callable[[Mapping[str, float]], dict[str, float]] = dict
+    """Selects the metrics of a client that a record holds."""
+
+    @override
+    def ask(self, state: EvaluationInquiry) -> Mapping[str, Channel]:
+        if not state.is_masked:
+            return {self.answer_channel: Each(about="metrics of the held-out examples")}
+        return {EXAMPLES: Each(), **dict.fromkeys(metric_layout(state.roster), Sum())}
+
+    @override
+    def check_disclosure(self, state: EvaluationInquiry, site: StatisticSite) -> None:
+        site.check_metrics()
+
+    @override
+    def contribute(self, state: EvaluationInquiry, site: StatisticSite) -> Mapping[str, Any]:
+        view = site.evaluate(state.question.batch_size, state.question.parameters)
+        if not state.is_masked:
+            return {self.answer_channel: view}
+        return metric_figures(view) | (
+            {EXAMPLES: 1, UNCOUNTED: None} if view.examples is None else {EXAMPLES: view.examples}
+        )
+
+    @override
+    def agreed(self, state: EvaluationInquiry) -> tuple[object, ...]:
+        return state.model, state.question.batch_size, state.question.parameters
+
+    @override
+    def announced(self, names: Iterable[str]) -> tuple[str, ...]:
+        names = set(names)
+        return (*own_names(names), *names & {UNCOUNTED})[:MAX_METRICS]
+
+    @override
+    def update(self, state: EvaluationInquiry, totals: Totals) -> EvaluationInquiry:
+        failed = [
+            ClientEvaluation(client=at, problem=text[:MAX_MESSAGE]) for at, text in sorted(state.failures.items())
+        ]
+        if state.is_masked:
+            metrics, sums, lost = metric_totals(totals.values)
+            problem = NON_FINITE_METRICS + ", ".join(lost) if lost else _answers_problem(failed, state.absent, ())
+            examples = sum(totals.weights.values())
+            # An empty answer makes the job warn of an unweighted mean.
+            counts = (item for ready in state.roster if UNCOUNTED in ready.names for item in ready.examples.items())
+            uncounted = sorted(client for client, count in counts if count == 1)
+            clients = tuple(ClientEvaluation(client=client) for client in uncounted[:MAX_CLIENT_EVALUATIONS])
+            result = PooledMetrics(metrics=metrics, examples=examples, problem=problem, clients=clients, sums=sums)
+            return replace(state, result=result)
+        views: Mapping[int, EvaluationView] = totals[self.answer_channel]
+        answers = self._limited([self._recorded(index, view) for index, view in views.items()])
+        result = combined([*answers, *failed], state.absent, takes_mean=self.takes_mean)
+        return replace(state, result=_over_all_examples(result, [*views.values()]) if self.takes_mean else result)
+
+    def _recorded(self, index: int, view: EvaluationView) -> ClientEvaluation:
+        """Return a client's answer without the names and numbers that a record cannot hold."""
+        finite = {name: value for name, value in view.metrics.items() if abs(value) <= LARGEST_METRIC}  # also not NaN
+        return ClientEvaluation(
+            client=index,
+            examples=view.examples if view.examples is not None and 0 <= view.examples <= MAX_EXAMPLES else None,
+            metrics=self.recordable(finite),
+            problem=view.message[:MAX_MESSAGE] if view.message else None,
+            baseline=view.baseline and view.baseline.of_client(index),
+        )
+
+    def _limited(self, answers: Sequence[ClientEvaluation]) -> list[ClientEvaluation]:
+        limit = self.weight_limit([item.examples for item in answers if item.examples]) if self.weight_limit else None
+        return [
+            item.model_copy(update={"weight": limit}) if limit and (item.examples or 0) > limit else item
+            for item in answers
+        ]
+
+
+def _over_all_examples(result: PooledMetrics, views: Sequence[EvaluationView]) -> PooledMetrics:
+    """Replace means over the clients by metrics over all their examples, if every client has sent its sums."""
+    vectors = [view.sums for view in views if view.sums and view.sums.keys() <= NAMES]
+    sums = added(vectors)
+    if not vectors or len(vectors) < len(views) or any(total.bit_length() > 255 for total in sums.values()):
+        return result
+    return replace(result, metrics={**(result.metrics or {}), **pooled_metrics(sums)}, sums=sums)
+
+
+def combined(
+    answers: Sequence[ClientEvaluation], pending: Sequence[int] = (), *, takes_mean: bool = True
+) -> PooledMetrics:
+    """Combine the clients' answers. The sums are exact, so the order does not matter.
+
+    Args:
+        answers: The answers. A client that does not report its number of examples counts as one example.
+        pending: Clients that did not answer.
+        takes_mean: Return means weighted by examples; otherwise, for strategies that do not trust their clients,
+            medians in which every client counts the same.
+    """
+    answers = sorted(answers, key=lambda item: item.client)
+    names = sorted({name for item in answers for name in item.metrics})
+    measured = {name: [item for item in answers if name in item.metrics] for name in foremost(names)}
+    spread = {name: _spread(items, name) for name, items in measured.items()}
+    means = {name: item.mean for name, item in spread.items()}
+    medians = {name: median(item.metrics[name] for item in items) for name, items in measured.items()}
+    return PooledMetrics(
+        metrics=means if takes_mean else medians,
+        examples=sum(item.examples or 0 for item in answers),
+        problem=_answers_problem(answers, pending, names),
+        clients=tuple(answers[:MAX_CLIENT_EVALUATIONS]),
+        spread=spread,
+    )
+
+
+def _spread(items: Sequence[ClientEvaluation], name: str) -> Spread:
+    """Return the spread of a metric over the clients; `LARGEST_METRIC` keeps it finite."""
+    weights = [item.weight or (1 if item.examples is None else item.examples) for item in items]
+    weights = weights if any(weights) else [1] * len(items)
+    values, total = [item.metrics[name] for item in items], sum(weights)
+    mean = fsum(value * (weight / total) for value, weight in zip(values, weights, strict=True))
+    variance = fsum((value - mean) ** 2 * (weight / total) for value, weight in zip(values, weights, strict=True))
+    return Spread(clients=len(items), mean=mean, deviation=sqrt(variance), lowest=min(values), highest=max(values))
+
+
+def _answers_problem(answers: Sequence[ClientEvaluation], pending: Sequence[int], names: Sequence[str]) -> str | None:
+    """Return the metrics that are finite at no client, else the clients without metrics."""
+    if nowhere := {name for item in answers for name in non_finite_metrics(item.problem)} - set(names):
+        return NON_FINITE_METRICS + ", ".join(sorted(nowhere))
+    problems = [f"client {item.client}: {item.problem}" for item in answers if item.problem and not item.metrics]
+    problems += [f"client {index} did not answer in time" for index in pending]
+    return shortened(problems, MAX_PROBLEMS, "; ") or None

@@ -1,0 +1,139 @@
+"""Algorithms whose small answers go to the operator, between the commits of rounds."""
+
+from abc import abstractmethod
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, ClassVar, Final, Generic, Literal, Protocol, TypeVar
+
+from fedjob_protocol._messages.client_api import EvaluationView
+from fedjob_protocol._privacy.secure_api import Purpose, Ready
+from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
+from fedjob_protocol._schemas.study_inputs import StudyInput
+from fedjob_protocol._schemas.study_outline import SiteOutline
+from fedjob_protocol._survey.mismatches import Findings
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import MAX_NOTES, Question, SiteSummary, TableSurvey
+from fedjob_protocol.aggregator_api import ModelReference
+from fedjob_protocol.algorithms import Algorithm, Sum
+from fedjob_protocol.wire import MAX_MESSAGE, Answer, Message
+
+EXAMPLES: Final = "examples"
+"""The channel of a masked answer with the client's number of examples, which is not masked."""
+SCHEMA: Final = "schema"
+"""The optional channel of a masked answer with a table's declared columns. They must be the same at all sites."""
+
+QuestionT = TypeVar("QuestionT", bound=Message)
+ResultT = TypeVar("ResultT")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Inquiry(Generic[QuestionT, ResultT]):
+    """The state of a statistic. Sites receive the first three fields; the engine fills in the next four."""
+
+    question: QuestionT
+    is_masked: bool = False
+    model: ModelReference | None = None
+    schemas: Mapping[int, SiteSummary | None] = field(default_factory=dict)
+    """Under masks: the values of `SCHEMA`, by client."""
+    roster: Sequence[Ready] = ()
+    """Under masks: the parties."""
+    failures: Mapping[int, str] = field(default_factory=dict)
+    """Reason and message of the clients that could not answer."""
+    absent: Sequence[int] = ()
+    """The clients that did not answer in time."""
+    result: ResultT | None = None
+    """Set by the last update. Until then, the sites are asked the new question."""
+
+
+class StatisticSite(Protocol):
+    """One client while it answers. Its methods keep the limits of its site."""
+
+    @property
+    def has_noise(self) -> bool:
+        """True if the job has differential privacy."""
+
+    def summary(self, question: Question) -> SiteSummary:
+        """Summarise its table."""
+
+    def summary_sums(self) -> tuple[SiteSummary, Mapping[str, int]]:
+        """Return the declared columns of its table, and its summary as integers by name."""
+
+    def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
+        """Describe the subset, dates and computed terms of its study."""
+
+    def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
+        """Write the result of a check to the client's own log."""
+
+    def check_metrics(self) -> None:
+        """Raise an exception if its privacy budget does not allow exact metrics."""
+
+    def evaluate(self, batch_size: int, parameters: Mapping[str, object]) -> EvaluationView:
+        """Evaluate the step's model on its held-out examples."""
+
+
+class Statistic(Algorithm[Inquiry[QuestionT, ResultT], StatisticSite]):
+    """Asks for one message of each site, or under masks for `EXAMPLES` and one integer for each `Sum`.
+
+    A party reveals one sum per purpose and round, so under masks the first update must give the result.
+    Sites create it without arguments; parameters are for `update`.
+    """
+
+    purpose: ClassVar[Purpose]
+    """Its name in requests, seals and the status."""
+    title: ClassVar[str]
+    """Its name in logs."""
+    audit_task: ClassVar[Literal["survey", "evaluate"]] = "survey"
+    question_type: ClassVar[type[Message]]
+    answer_type: ClassVar[type[Message]] = Answer
+    answer_channel: ClassVar[str] = "answer"
+    """The only channel without masks, whose values have `answer_type`."""
+    measures_model: ClassVar[bool] = False
+    """It is about a committed model, and an answer stays valid when its pod is gone. Otherwise it precedes round 0."""
+    max_clients: ClassVar[int] = 1000
+    """Clients of a host in one request without masks, so that the response stays within its limit."""
+
+    def is_masked(self, privacy: Privacy | None) -> bool:
+        """Return whether a job masks the answers. Sites refuse the other form."""
+        return secure_aggregation(privacy) is not None
+
+    def agreed(self, state: Inquiry[QuestionT, ResultT]) -> tuple[object, ...]:
+        """Return the values that all parties sign, or raise `AlgorithmError` if their sums cannot be added."""
+        return state.model, state.question
+
+    def announced(self, names: Iterable[str]) -> tuple[str, ...] | None:  # noqa: ARG002 - for those that need it
+        """Return `Ready.names` for a party with these sums, if `ask` depends on the roster."""
+        return None
+
+    def layout(self, state: Inquiry[QuestionT, ResultT]) -> list[str]:
+        """Return the entries of the masked vector in order. One that a site leaves out is 0."""
+        return [name for name, channel in self.ask(state).items() if isinstance(channel, Sum)]
+
+
+class SurveyCheck(Statistic[QuestionT, Findings]):
+    """A further exchange after the survey, whose warnings and errors are added to the survey's."""
+
+    omission: ClassVar[str] = "it is left out"
+    """What it means for the job if some site cannot take part."""
+
+    @abstractmethod
+    def question_after(self, survey: TableSurvey, preparation: Preparation) -> QuestionT | None:
+        """Return the question to the sites; ``None`` if this survey needs no such check."""
+
+    def further_checks(self, findings: Findings) -> Sequence["SurveyCheck[Any]"]:  # noqa: ARG002 - for those that have any
+        """Return the checks whose questions follow from the result of this one."""
+        return ()
+
+
+def with_findings(survey: TableSurvey, purpose: Purpose, findings: Findings) -> TableSurvey:
+    """Add the findings of a check to a survey."""
+
+    def joined(*lines: str) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(line[:MAX_MESSAGE] for line in lines))
+
+    warnings = joined(*survey.warnings, *findings.warnings)
+    errors = joined(*survey.errors, *findings.errors)
+    if len(warnings) > MAX_NOTES:
+        warnings = (*warnings[: MAX_NOTES - 1], f"and {len(warnings) - MAX_NOTES + 1} more")
+    checks = (*(survey.checks or ()), purpose.value)
+    notes = (*survey.notes, *joined(*findings.notes))
+    return survey.model_copy(update={"notes": notes, "warnings": warnings, "errors": errors, "checks": checks})

@@ -1,0 +1,75 @@
+"""An evaluation as one vector of sums, so that only the mean over all clients is known."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from fractions import Fraction
+from typing import Final, NamedTuple
+
+from fedjob_protocol._messages.client_api import EvaluationView, non_finite_metrics
+from fedjob_protocol._numerics.scores import NAMES, pooled_metrics
+from fedjob_protocol._numerics.sums import LARGEST, ONE, to_fixed
+from fedjob_protocol._privacy.secure_api import Ready
+from fedjob_protocol._privacy.settings import MIN_PARTIES
+from fedjob_protocol.wire import MAX_METRICS
+
+USUAL: Final = ("accuracy", "auc", "concordance", "loss", "r2", "rmse", "sensitivity", "specificity")
+"""Metrics that are in every vector. That a site lacks one would tell something, such as that it has only one class."""
+_SUMS: Final = tuple(f"sum/{name}" for name in sorted(NAMES))
+
+
+class MetricTotals(NamedTuple):
+    """The evaluation by all clients."""
+
+    metrics: dict[str, float]
+    sums: dict[str, int] | None
+    not_finite: list[str]
+    """Metrics that are not finite at some client."""
+
+
+def metric_figures(view: EvaluationView) -> dict[str, int]:
+    """Return one client's part of the vector."""
+    weight = 1 if view.examples is None else view.examples
+    figures = {"clients": 1} | {f"lost/{name}": min(weight, 1) for name in non_finite_metrics(view.message)}
+    for name, value in view.metrics.items():
+        if abs(value) * weight <= LARGEST:
+            figures |= {f"mean/{name}": to_fixed(Fraction(value) * weight), f"weight/{name}": weight}
+        else:
+            figures[f"lost/{name}"] = 1
+    if view.sums and view.sums.keys() <= NAMES:
+        figures |= {"pooled": 1} | {f"sum/{name}": total for name, total in view.sums.items()}
+    return figures
+
+
+def own_names(figures: Iterable[str]) -> tuple[str, ...]:
+    """Return the names of the metrics that a party has to announce."""
+    names = {name.partition("/")[2] for name in figures if name.startswith(("mean/", "lost/"))}
+    return tuple(sorted(names.difference(USUAL)))[:MAX_METRICS]
+
+
+def metric_layout(roster: Iterable[Ready]) -> list[str]:
+    """Return the entries of the vector in order. It omits a metric of too few parties, whose mean would be theirs."""
+    times = Counter(name for ready in roster if ready.has_examples for name in set(ready.names).difference(USUAL))
+    own = sorted(name for name, count in times.items() if count >= MIN_PARTIES)[:MAX_METRICS]
+    means = (f"{kind}/{name}" for name in (*USUAL, *own) for kind in ("mean", "weight", "lost"))
+    return ["clients", "pooled", *means, *_SUMS]
+
+
+def metric_totals(totals: Mapping[str, int]) -> MetricTotals:
+    """Return the means weighted by examples; metrics over all examples replace them, if every client has their sums."""
+
+    def of(kind: str) -> dict[str, int]:
+        return {name.removeprefix(kind): total for name, total in totals.items() if total and name.startswith(kind)}
+
+    lost = sorted(of("lost/"))
+    weights = {name: weight for name, weight in of("weight/").items() if weight > 0 and name not in lost}
+    means = {name: totals[f"mean/{name}"] / (weight * ONE) for name, weight in weights.items()}
+    if totals["pooled"] != totals["clients"]:
+        return MetricTotals(means, None, lost)
+    sums = {name: totals[f"sum/{name}"] for name in _with_zeros(of("sum/"))}
+    return MetricTotals(means | pooled_metrics(sums), sums, lost)
+
+
+def _with_zeros(names: Iterable[str]) -> list[str]:
+    """Add the sums that belong to those that are not zero: none of 50 rows may be correct."""
+    parts = {"rows": ("loss",), "yes": ("trueYes", "correct"), "no": ("trueNo", "correct"), "yy": ("y",)}
+    return sorted({part for name in names for part in (name, *parts.get(name, ()))})

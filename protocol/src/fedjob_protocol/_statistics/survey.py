@@ -1,0 +1,119 @@
+"""The survey of tables: sites summarise their columns, and the pooled summaries say how rows become examples."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, TypeAlias
+
+from typing_extensions import override
+
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._records.provenance import Provenance, SurveyedProvenance
+from fedjob_protocol._statistics.interface import EXAMPLES, SCHEMA, Inquiry, Statistic, StatisticSite
+from fedjob_protocol._survey.mismatches import other_designs
+from fedjob_protocol._survey.pooling import next_question, pool
+from fedjob_protocol._survey.totals import pool_totals, survey_layout, without_figures
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import Question, SiteSummary, SurveyedSite, TableSurvey
+from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
+
+PooledSurvey: TypeAlias = tuple[TableSurvey, Preparation | None]
+SurveyState: TypeAlias = Inquiry[Question, PooledSurvey]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Survey(Statistic[Question, PooledSurvey]):
+    """Asks again as long as the answers change the question; under masks, the manifest fixes the columns."""
+
+    traits = Traits(trains=False, needs_all_sites=True, stops_itself=True)
+    purpose = Purpose.SURVEY
+    title = "the survey"
+    question_type = Question
+    answer_type = SiteSummary
+    answer_channel = "summary"
+    max_clients = 8
+
+    model: str | None = None
+    """Name of the built-in model; ``None`` for a custom trainer."""
+    site_names: Mapping[int, str] = field(default_factory=dict)
+    has_noise: bool = False
+
+    @override
+    def is_masked(self, privacy: Privacy | None) -> bool:
+        # With differential privacy, sites answer from the manifest.
+        return privacy is not None and privacy.differential is None and super().is_masked(privacy)
+
+    @override
+    def ask(self, state: SurveyState) -> Mapping[str, Channel]:
+        if not state.is_masked:
+            return {self.answer_channel: Each(about="counts, sums and common values of each column")}
+        return {EXAMPLES: Each(), SCHEMA: Each(), **dict.fromkeys(survey_layout(self._schema(state)), Sum())}
+
+    @override
+    def check_disclosure(self, state: SurveyState, site: StatisticSite) -> None:
+        if state.is_masked and site.has_noise:
+            raise DisclosureError("this job has differential privacy, so no figures come from its tables")
+
+    @override
+    def contribute(self, state: SurveyState, site: StatisticSite) -> Mapping[str, Any]:
+        if not state.is_masked:
+            return {self.answer_channel: site.summary(state.question)}
+        schema, sums = site.summary_sums()
+        return {EXAMPLES: sums["rows"], SCHEMA: schema, **sums}
+
+    @override
+    def agreed(self, state: SurveyState) -> tuple[object, ...]:
+        return (self._schema(state),)
+
+    @override
+    def update(self, state: SurveyState, totals: Totals) -> SurveyState:
+        if state.is_masked:
+            survey, preparation = pool_totals(self._schema(state), totals.values, self.model)
+            answers = {client: state.schemas[ready.party] for ready in state.roster for client in ready.examples}
+        else:
+            sites = self._sites(answers := totals[self.answer_channel])
+            if (question := next_question(sites)) != state.question:
+                return replace(state, question=question)
+            survey, preparation = pool(sites, self.model)
+            survey = without_figures(survey) if self.has_noise else survey
+        return replace(state, result=(survey.model_copy(update={"provenance": _provenance(answers)}), preparation))
+
+    def _schema(self, state: SurveyState) -> SiteSummary:
+        if (first := shared_schema(state.schemas)) is None:
+            differences = other_designs(self._sites(state.schemas))
+            raise AlgorithmError(next(differences, "the sites read the columns of privacy.columns differently"))
+        return first
+
+    def _sites(self, summaries: Mapping[int, SiteSummary | None]) -> list[SurveyedSite]:
+        names = distinct_names(self.site_names, summaries)
+        return [
+            SurveyedSite(client=index, name=name, summary=_comparable(summary))
+            for index, name in names.items()
+            if (summary := summaries[index])
+        ]
+
+
+def distinct_names(site_names: Mapping[int, str], clients: Iterable[int]) -> dict[int, str]:
+    """Return a different name for each client, in their order."""
+    names = {index: site_names.get(index, f"client {index}") for index in sorted(clients)}
+    if len(set(names.values())) < len(names):
+        return {index: f"{name} ({index})" for index, name in names.items()}
+    return names
+
+
+def shared_schema(schemas: Mapping[int, SiteSummary | None]) -> SiteSummary | None:
+    """Return the declared columns, if all parties have the same."""
+    blanks = [schema and _comparable(schema) for schema in schemas.values()]
+    return blanks[0] if blanks and all(other == blanks[0] for other in blanks) else None
+
+
+def _comparable(summary: SiteSummary) -> SiteSummary:
+    return summary.model_copy(update={"provenance": None})
+
+
+def _provenance(answers: Mapping[int, SiteSummary | None]) -> tuple[SurveyedProvenance, ...] | None:
+    having: dict[Provenance, list[int]] = {}  # the clients of a host share theirs
+    for client in sorted(answers):
+        if (summary := answers[client]) and summary.provenance:
+            having.setdefault(summary.provenance, []).append(client)
+    return tuple(SurveyedProvenance(**dict(own), clients=tuple(clients)) for own, clients in having.items()) or None

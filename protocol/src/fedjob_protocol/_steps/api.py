@@ -1,0 +1,170 @@
+"""Messages of ``POST /v1/steps``, by which the operator asks a client or a host for any step of an algorithm."""
+
+from typing import Annotated, Any, Final, Self
+
+from pydantic import Field, ValidationInfo, field_validator, model_validator
+
+from fedjob_protocol._messages.client_api import Destination, ModelOrigin, TaskView
+from fedjob_protocol._messages.host_api import Clients
+from fedjob_protocol._messages.party_api import PartyView
+from fedjob_protocol._messages.query_api import QueryPlan
+from fedjob_protocol._privacy.secure_api import Purpose, SumName
+from fedjob_protocol._statistics.interface import Inquiry
+from fedjob_protocol._statistics.known import STATISTICS
+from fedjob_protocol._tables.csv_columns import Names
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol.aggregator_api import MAX_PARTICIPANTS, ModelReference, SumRule
+from fedjob_protocol.training import TrainingConfig
+from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, RoundNumber, ShortText, Url, is_absent
+
+EACH_CLIENT: Final = "{client}"
+"""Stands for the index of each client in the URLs of a destination."""
+
+Seed = Annotated[int, Field(ge=0, le=2**63 - 1)]
+
+
+class StepTask(Message):
+    """Body of ``POST /v1/steps?wait=``. Posting it again returns its state; the same work is not computed twice."""
+
+    job_uid: Name
+    purpose: Purpose = Purpose.UPDATE
+    """``Update`` for a round of the job's algorithm, otherwise the statistic."""
+    round: RoundNumber
+    clients: Clients
+    origin: ModelOrigin | None = None
+    """The model that the step starts from, or measures."""
+    columns: Names | None = None
+    """For ``csv``: the order of the model's features, as hashes of their names."""
+    masked_attempt: int | None = Field(default=None, ge=1)
+    """Set if the answers go into a secure sum: the attempt at it."""
+
+    question: Any = Field(default=None, validate_default=True)
+    """Of a statistic, in the form that it defines. The answers are in the response."""
+
+    destination: Destination | None = None
+    """Of a round, whose answers go to the aggregator. ``{client}`` in a URL stands for the index of each client."""
+    config: TrainingConfig | None = None
+    """From round 1."""
+    seeds: dict[ClientIndex, Seed] = Field(default={}, max_length=MAX_PARTICIPANTS)
+    """From round 1, by client: the seed that replaces that of the config."""
+    seed: Seed = 0
+    """Of the initial model."""
+    preparation: Preparation | None = None
+    """The result of the survey of tables, to store with the initial model."""
+    sum_rule: SumRule | None = None
+    """Absent: the round takes single updates only."""
+    sum_url: Url | None = None
+    """Target of a host's partial sums, or of a party's statement that it is ready."""
+    queries: QueryPlan | None = Field(default=None, exclude_if=is_absent)
+    """Set if the clients answer queries first."""
+
+    @field_validator("question")
+    @classmethod
+    def _typed(cls, question: object, info: ValidationInfo) -> Message | None:
+        statistic = STATISTICS.get(info.data.get("purpose", ""))
+        return statistic.question_type.model_validate(question or {}) if statistic else None
+
+    @model_validator(mode="after")
+    def _consistent(self) -> Self:
+        if len(set(self.clients)) < len(self.clients):
+            raise ValueError("a client is listed twice")
+        if problem := self._round_problem() if self.question is None else self._statistic_problem():
+            raise ValueError(problem)
+        return self
+
+    def _round_problem(self) -> str | None:
+        if self.destination is None:
+            return "a round needs a destination"
+        if self.round == 0:
+            return (
+                "one client sends the initial model, without masks" if self.masked_attempt or self.clients[1:] else None
+            )
+        if self.base is None or self.config is None or self.seeds.keys() != set(self.clients):
+            return "a round needs a committed model as its origin, a config, and the seed of each client"
+        if self.masked_attempt and not (self.sum_url and self.masked_attempt == self.destination.attempt):
+            return "a masked sum needs a sumUrl, and the attempt of its destination"
+        return None
+
+    def _statistic_problem(self) -> str | None:
+        """Tie a statistic to one round: under another number, a party would reveal a second sum of the same values."""
+        if self.destination is not None or self.queries is not None:
+            return "a statistic has no destination"
+        if STATISTICS[self.purpose].measures_model:
+            return None if self.base and self.base.round == self.round else "the origin must be the model of the round"
+        return (
+            f"{self.purpose} has round 0, and no origin or columns"
+            if self.round or self.origin or self.columns
+            else None
+        )
+
+    @property
+    def base(self) -> ModelReference | None:
+        """The origin, if it is a committed model of this job."""
+        origin = self.origin
+        if origin is None or origin.round is None or origin.digest is None or origin.token is not None:
+            return None
+        return ModelReference(round=origin.round, digest=origin.digest)
+
+    @property
+    def model_url(self) -> str | None:
+        """The address of the origin."""
+        return self.origin.model_url if self.origin else None
+
+    def about_model(self) -> dict[str, Any]:
+        """Return the fields of the `fedjob_protocol._messages.client_api.ModelTask` of a step with a `base`."""
+        assert self.origin is not None
+        place = {"model_url": self.origin.model_url, "max_model_bytes": self.origin.max_model_bytes}
+        return {"job_uid": self.job_uid, "base": self.base, "columns": self.columns, **place}
+
+    @property
+    def inquiry(self) -> Inquiry[Any, Any]:
+        """The state of a statistic, as far as a site knows it."""
+        return Inquiry(question=self.question, is_masked=self.masked_attempt is not None, model=self.base)
+
+    @property
+    def sum_name(self) -> SumName | None:
+        """The attempt at a secure sum, if the step is masked."""
+        attempt = self.masked_attempt
+        return SumName(purpose=self.purpose, round=self.round, attempt=attempt) if attempt else None
+
+    @property
+    def agreed_rule(self) -> SumRule | None:
+        """The rule without the number of participants, which only bounds the values, and is smaller after a seal."""
+        return self.sum_rule and self.sum_rule.model_copy(update={"participants": 1})
+
+    @property
+    def settings(self) -> object:
+        """All that the answers depend on besides job, round and model."""
+        signed = (self.base, self.columns, self.agreed_rule) if self.masked_attempt else None
+        return self.purpose, self.question, self.config, self.seed, self.preparation, signed
+
+
+class ClientAnswer(Answer):
+    """One client's answer to a statistic, or why there is none."""
+
+    value: Any = None
+    """In the form that the statistic defines."""
+    reason: Line | None = None
+    message: ShortText | None = None
+
+
+class StepView(TaskView):
+    """Answer of ``POST /v1/steps``."""
+
+    purpose: Purpose = Purpose.UPDATE
+    term: int = 0
+    attempt: int = 0
+    answers: dict[ClientIndex, ClientAnswer] = Field(default={})
+    """Of a statistic: the clients that are done so far; under masks, only those that have failed."""
+    party: PartyView | None = None
+    """Of a masked statistic, once the party has its input."""
+
+    @field_validator("answers")
+    @classmethod
+    def _typed(cls, answers: dict[int, ClientAnswer], info: ValidationInfo) -> dict[int, ClientAnswer]:
+        if (statistic := STATISTICS.get(info.data.get("purpose", ""))) is None:
+            return {}
+        parse = statistic.answer_type.model_validate
+        return {
+            at: each if each.value is None else ClientAnswer(value=parse(each.value)) for at, each in answers.items()
+        }

@@ -1,0 +1,38 @@
+"""The totals of the channels `Sum` and `Each`."""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+import numpy as np
+
+from fedjob_protocol._numerics.sums import from_fixed, to_fixed
+from fedjob_protocol._numerics.tensors import Array, TensorSchema
+from fedjob_protocol._steps.lazy_arrays import flat_begins
+
+
+class ExactSums:
+    """Adds float64 tensors as integers, and keeps those named in ``per_site`` apart."""
+
+    def __init__(self, schema: TensorSchema, per_site: Collection[str] = ()) -> None:
+        self._schema = schema
+        self._sums: Any = np.zeros(schema.elements, dtype=object)
+        self._own: dict[str, dict[int, Array]] = {name: {} for name in per_site}
+
+    def add(self, client: int, arrays: Mapping[str, Array]) -> None:
+        """Add a client's tensors."""
+        values = (value for spec in self._schema.tensors for value in arrays[spec.name].ravel().tolist())
+        self.add_integers([*map(to_fixed, values)])
+        for name, by_client in self._own.items():
+            by_client[client] = np.array(arrays[name], dtype=np.float64)
+
+    def add_integers(self, values: Sequence[int]) -> None:
+        """Add the elements of all tensors, in order of their names."""
+        self._sums += np.array(values, dtype=object)
+
+    def totals(self) -> dict[str, Any]:
+        """Return the totals by tensor."""
+        totals: dict[str, Any] = {}
+        for spec, begin in zip(self._schema.tensors, flat_begins(self._schema).values(), strict=True):
+            values = [*map(from_fixed, self._sums[begin : begin + spec.elements])]
+            totals[spec.name] = np.array(values, dtype=np.float64).reshape(spec.shape)
+        return totals | {name: dict(sorted(by_client.items())) for name, by_client in self._own.items()}

@@ -1,0 +1,124 @@
+"""The channels of a round as the tensors of one upload.
+
+A tensor's type tells how it is added, so hosts and parties need not know the algorithm: float32 is weighted and folded
+into 64 bits, float64 is added without a weight in 256 bits.
+"""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from operator import index
+from typing import Any, Final
+
+import numpy as np
+
+from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.sums import LARGEST
+from fedjob_protocol._numerics.tensors import Array, DType, TensorSchema, TensorSpec
+from fedjob_protocol._steps.lazy_arrays import Tensors, as_floats, flat_begins
+from fedjob_protocol.algorithms._channels import UPDATE, Channel, Each, Mean, Sum
+from fedjob_protocol.algorithms._interface import AlgorithmError
+from fedjob_protocol.algorithms._traits import Traits
+
+MAX_EXACT: Final = 1 << 20
+"""Values of one step that are added in 256 bits. Each is a Python integer."""
+
+
+class Layout:
+    """Maps channels to tensors and back. Raises `AlgorithmError` if they contradict each other or the traits."""
+
+    def __init__(self, channels: Mapping[str, Channel], model: TensorSchema, traits: Traits) -> None:
+        _check(channels, traits)
+        self.channels, self._delta = channels, model.as_delta()
+        specs = [spec for name in channels for spec in self._specs(name)]
+        self.schema = TensorSchema.of(specs)
+        self.weighted = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F32)
+        self.exact = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F64)
+        self.per_site = {self._name(name) for name, channel in channels.items() if isinstance(channel, Each)}
+        self.keeps_updates = any(isinstance(each, Each) and each.shape is None for each in channels.values())
+        if self.keeps_updates and list(channels) != [UPDATE]:
+            raise AlgorithmError(f"ask: Each(None) must be the only channel, and have the name {UPDATE!r}")
+        if not self.schema.elements or self.exact.elements > MAX_EXACT:
+            raise AlgorithmError(f"ask: {self.exact.elements} values in Sum and Each; ask for 1 to {MAX_EXACT}")
+
+    def pack(self, values: Mapping[str, Any]) -> dict[str, Array]:
+        """Return the tensors of a site's contribution. An error names no value, so the coordinator may read it."""
+        if not isinstance(values, Mapping) or values.keys() != self.channels.keys():
+            raise AlgorithmError(f"contribute must return a dict with the channels of ask: {sorted(self.channels)}")
+        tensors = {}
+        for name, channel in self.channels.items():
+            parts = [values[name]] if channel.shape is not None else self._by_tensor(name, values[name])
+            for spec, part in zip(self._specs(name), parts, strict=True):
+                tensors[spec.name] = _fitted(spec, part, f"contribute: the channel {name!r}")
+        return tensors
+
+    def unpack(self, mean: Callable[[int, int], Floats], exact: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the totals by channel, from the mean of the elements of `weighted` and the totals of `exact`."""
+        begins = flat_begins(self.weighted)
+
+        def read(name: str, tensor: str | None, begin: int, count: int) -> Floats:
+            return mean(begins[self._name(name, tensor)] + begin, count)
+
+        def total(name: str, channel: Channel) -> Any:
+            if not isinstance(channel, Mean):
+                return exact[self._name(name)]
+            if channel.shape is None:
+                return Tensors(self._delta, partial(read, name))
+            (spec,) = self._specs(name)
+            return read(name, None, 0, spec.elements).reshape(spec.shape)
+
+        return {name: total(name, channel) for name, channel in self.channels.items()}
+
+    def tensor_names(self, channel: str) -> list[str]:
+        """Return the names of a channel's tensors in an upload."""
+        return [spec.name for spec in self._specs(channel)]
+
+    def _name(self, channel: str, tensor: str | None = None) -> str:
+        """Name a tensor of the upload. A plain update has the names of the model."""
+        return channel if tensor is None else tensor if len(self.channels) == 1 else f"{channel}/{tensor}"
+
+    def _specs(self, name: str) -> list[TensorSpec]:
+        channel = self.channels[name]
+        if channel.shape is None:
+            specs = self._delta.tensors
+            return [TensorSpec(name=self._name(name, at.name), dtype=DType.F32, shape=at.shape) for at in specs]
+        shape = tuple(map(index, np.atleast_1d(channel.shape)))
+        if min(shape, default=0) < 0:
+            raise AlgorithmError(f"ask: the channel {name!r} has the shape {shape}; state each size")
+        return [TensorSpec(name=name, dtype=DType.F32 if isinstance(channel, Mean) else DType.F64, shape=shape)]
+
+    def _by_tensor(self, name: str, value: object) -> list[Any]:
+        names = [spec.name for spec in self._delta.tensors]
+        if not isinstance(value, Mapping) or value.keys() != set(names):
+            raise AlgorithmError(f"contribute: the channel {name!r} has no shape, so give each tensor of the model")
+        return [value[tensor] for tensor in names]
+
+
+def _check(channels: object, traits: Traits) -> None:
+    if not isinstance(channels, Mapping) or not channels:
+        raise AlgorithmError("ask must return a dict with at least one channel; to end, return state.complete()")
+    for name, channel in channels.items():
+        if not isinstance(channel, Mean | Sum | Each) or (isinstance(channel, Sum) and channel.shape is None):
+            raise AlgorithmError(f"ask: the channel {name!r} is {channel!r}; use Mean(), Sum(shape) or Each(shape)")
+        if not isinstance(name, str) or "/" in name:
+            raise AlgorithmError(f"ask: a channel has the name {name!r}; use a string without '/'")
+        if isinstance(channel, Each) and not traits.reads_each_site:
+            raise AlgorithmError(f"ask: the channel {name!r} is Each; declare the trait reads_each_site")
+        if isinstance(channel, Mean) and not traits.trains:
+            raise AlgorithmError(f"ask: the channel {name!r} is a Mean, but only a training has a weight; use Sum")
+        if not traits.has_site_code and (name != UPDATE or channel.shape is not None):
+            sent = f"with has_site_code=False, sites send only {UPDATE!r}, without a shape"
+            raise AlgorithmError(f"ask: {sent}; remove the channel {name!r} or the trait")
+
+
+def _fitted(spec: TensorSpec, value: Any, what: str) -> Array:
+    array = as_floats(value, what)
+    if array.shape != spec.shape:
+        error = AlgorithmError(f"{what} has another shape than {spec.shape}; return the one that ask has stated")
+        error.add_note(f"it has {array.shape}")  # which may be a number of rows
+        raise error
+    if array.ndim and np.asarray(value).dtype == bool:
+        raise AlgorithmError(f"{what} has booleans, whose matrix product does not count; convert them to float first")
+    if spec.dtype is DType.F64 and not (np.abs(array) <= LARGEST).all():
+        raise AlgorithmError(f"{what} is not finite, or above {LARGEST:.4g}; leave out gaps, or use larger units")
+    with np.errstate(over="ignore"):  # whoever folds an update refuses infinite values
+        return array.astype(spec.dtype.numpy, copy=False)

@@ -1,0 +1,29 @@
+"""Create the user's algorithm in a process of its own, and print the traits that its manifest has to declare.
+
+The argument is the import path, and standard input has the settings.
+"""
+
+import sys
+
+from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._registry.references import NOT_INSTALLED
+from fedjob_protocol._runtime.process import exit_now
+from fedjob_protocol._steps.loading import extend_path, with_traits
+from fedjob_protocol.aggregator_api import StrategySettings
+
+
+def main() -> int:
+    """Print the settings with their traits, or the error, as the last line of standard error; return the exit code."""
+    settings = StrategySettings.model_validate_json(sys.stdin.read())
+    extend_path(sys.argv[1])
+    try:
+        traits = with_traits(settings).traits
+        answer, code = StrategySettings(name=settings.name, traits=traits).model_dump_json(by_alias=True), 0
+    except Refusal as refusal:
+        answer, code = refusal.detail, NOT_INSTALLED if isinstance(refusal.__cause__, ModuleNotFoundError) else 1
+    sys.stderr.write(f"\n{' '.join(answer.split())}\n")
+    return code
+
+
+if __name__ == "__main__":
+    exit_now(main())  # without waiting for threads of the user's module

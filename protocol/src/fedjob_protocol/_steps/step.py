@@ -1,0 +1,142 @@
+"""One round of an algorithm, without I/O: the half of a site, and that of the aggregator."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+from pydantic import TypeAdapter
+
+from fedjob_protocol._codes.errors import FedJobError, Refusal
+from fedjob_protocol._numerics.accumulator import Sums
+from fedjob_protocol._numerics.tensor_description import VARIANCES
+from fedjob_protocol._numerics.tensors import Array, TensorSchema, TensorSpec, compare_schema
+from fedjob_protocol._steps.averaging import Averaging, RobustAveraging
+from fedjob_protocol._steps.checkpoint import stored
+from fedjob_protocol._steps.layout import Layout
+from fedjob_protocol._steps.lazy_arrays import Tensors, narrowed
+from fedjob_protocol._steps.queries import QueryRun, checked_answer
+from fedjob_protocol._steps.tracebacks import is_raised_by, located
+from fedjob_protocol._tables.fit import FitState
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query, Result, Site, State, Totals
+from fedjob_protocol.algorithms._interface import check_site_methods
+from fedjob_protocol.algorithms._results import MAX_RESULT_BYTES
+
+_RESULTS: Final = TypeAdapter(tuple[Result, ...])
+
+
+@contextmanager
+def wrap_errors(algorithm: object) -> Iterator[None]:
+    """Convert exceptions of an algorithm or a strategy to `AlgorithmError`, except those of the engine's storage."""
+    try:
+        yield
+    except AlgorithmError:
+        raise
+    except (Exception, SystemExit) as error:
+        kind = type(algorithm.strategy if isinstance(algorithm, Averaging | RobustAveraging) else algorithm)
+        modules = [base.__module__ for base in kind.__mro__]
+        if isinstance(error, OSError | MemoryError | FedJobError) and not is_raised_by(error, modules):
+            raise  # the commit is tried again
+        raise AlgorithmError(f"strategy {kind.__name__} raised {located(error, modules)}") from error
+
+
+def grown(before: TensorSchema, after: TensorSchema) -> TensorSchema:
+    """Return the names and types of a model, with the shapes that a later one has."""
+    shapes = {spec.name: spec.shape for spec in after.tensors}
+    return TensorSchema.of(
+        TensorSpec(name=spec.name, dtype=spec.dtype, shape=shapes.get(spec.name, spec.shape)) for spec in before.tensors
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NextCheckpoint:
+    """The outcome of a round. Tensors are computed when they are read, which may raise `AlgorithmError`."""
+
+    state: State
+    model: Tensors
+    arrays: Tensors
+    metadata: Mapping[str, str]
+    results: tuple[Result, ...]
+
+
+class RoundStep:
+    """Calls an algorithm for one round, and checks what it returns. Raises `AlgorithmError`."""
+
+    def __init__(self, algorithm: Algorithm, state: State, counted: Mapping[int, int]) -> None:
+        self.algorithm, self.state, self.counted = algorithm, state, counted
+        self._schema = Tensors.of(state.model).schema
+        with wrap_errors(algorithm):
+            check_site_methods(algorithm)
+            self.layout = Layout(algorithm.ask(state), self._schema, algorithm.traits)
+        self._queries = QueryRun(algorithm, state)
+
+    def next_query(self, total: Sums | None) -> Query | None:
+        """Take the last total, or ``None`` to begin anew; return the next query, or ``None`` at the end."""
+        if total is None:
+            self._queries = QueryRun(self.algorithm, self.state)
+        with wrap_errors(self.algorithm):
+            return self._queries.advance(total)
+
+    def answer_query(self, query: Query, site: Site) -> Sums:
+        """Return a site's integers, which may be the algorithm's own buffer. Its exceptions pass."""
+        return checked_answer(query, self.algorithm.answer(self.state, query, site))
+
+    def answer(self, site: Site) -> dict[str, Array]:
+        """Return the tensors that a site sends. Exceptions of the algorithm and of the trainer pass."""
+        self.algorithm.check_disclosure(self.state, site)
+        return self.layout.pack(self.algorithm.contribute(self.state, site))
+
+    def finish(self, totals: Totals) -> NextCheckpoint:
+        """Update the state."""
+        queried = self._queries.state if self.algorithm.traits.has_queries else self.state
+        assert queried is not None  # no answer counts before the queries have ended
+        with wrap_errors(self.algorithm):
+            state: object = self.algorithm.update(queried, totals)
+            if not isinstance(state, State):
+                raise AlgorithmError(f"update returned {type(state).__name__}; return a State, as state.replace() does")
+            state, model = state.replace(round=self.state.round), Tensors.of(state.model)
+            schema = grown(self._schema, model.schema) if self.algorithm.traits.grows_model else self._schema
+            try:
+                if model.schema is not schema:
+                    compare_schema(schema.as_delta(), model.schema.as_delta())
+                arrays, metadata = stored(self.algorithm.traits, state, self.counted, totals)
+            except Refusal as refusal:
+                raise AlgorithmError(f"update returned other tensors than the model has: {refusal.detail}") from None
+            return NextCheckpoint(
+                state=state,
+                model=self._rounded(model, schema, self.state.statistics),
+                arrays=self._rounded(arrays, arrays.schema, frozenset()),
+                metadata=metadata,
+                results=self._results(state),
+            )
+
+    def _rounded(self, values: Tensors, schema: TensorSchema, statistics: frozenset[str]) -> Tensors:
+        specs = {spec.name: spec for spec in schema.tensors}  # not from the result: that cycle would hold the model
+
+        def read(name: str, begin: int, count: int) -> Array:
+            with wrap_errors(self.algorithm):
+                block = values.read(name, begin, count)
+            if name in statistics and name.endswith(VARIANCES):  # the rounding of an update can exceed a tiny variance
+                block = np.where(block < 0, 0, block)
+            try:
+                return narrowed(specs[name], block)
+            except AlgorithmError as error:
+                if self.algorithm.traits.trains:
+                    raise
+                raise AlgorithmError(
+                    f"update: {error}; store the totals, and divide in report, which takes NaN"
+                ) from None
+
+        return Tensors(schema, read, values.block_elements)
+
+    def _results(self, state: State) -> tuple[Result, ...]:
+        is_complete = state.conclusion is not None or (state.fit and state.fit.state is FitState.CONVERGED)
+        if self.algorithm.traits.stops_itself and not is_complete:
+            return ()
+        if not (self.algorithm.traits.trains or state.fit) and type(self.algorithm).report is Algorithm.report:
+            raise AlgorithmError("the analysis has no method report, so the job would have no result; add one")
+        results = _RESULTS.validate_python(self.algorithm.report(state.replace(arrays=Tensors.of(state.arrays))))
+        if (size := len(_RESULTS.dump_json(results))) > MAX_RESULT_BYTES:
+            raise AlgorithmError(f"report: its results take {size} bytes, more than {MAX_RESULT_BYTES}; report fewer")
+        return results

@@ -1,0 +1,144 @@
+"""Read a profile of the AWS command line with botocore. obstore itself knows only variables and workload identities."""
+
+import logging
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import timedelta
+from functools import lru_cache, partial
+from importlib.util import find_spec
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol._storage.object_errors import Failure, ObjectError
+
+if TYPE_CHECKING:
+    from obstore.store import S3Credential
+
+DEFAULT_REGION: Final = "us-east-1"
+_FILES: Final = {"AWS_CONFIG_FILE": "~/.aws/config", "AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials"}
+_NOT_PROFILES: Final = ("env", "ec2-credentials-file", "boto-config", "container-role", "iam-role")
+_CACHED_FOR: Final = timedelta(minutes=5, seconds=10)
+"""obstore asks again five minutes before the end. botocore knows the true end, and renews the credentials."""
+_TRY: Final = "try: aws sts get-caller-identity --profile {name}"
+# By the names of botocore's exceptions, whose texts can have keys or the output of a credential_process.
+_CAUSES: Final = (
+    ({"ProfileNotFound"}, Failure.MISCONFIGURED, "does not exist; correct AWS_PROFILE"),
+    ({"ConfigParseError"}, Failure.MISCONFIGURED, f"is in a config or credentials file that cannot be parsed; {_TRY}"),
+    ({"SSOError", "TokenRetrievalError"}, Failure.DENIED, "is not signed in; run: aws sso login --profile {name}"),
+    ({"LoginError"}, Failure.DENIED, "is not signed in; run: aws login --profile {name}"),
+    ({"MissingDependencyException"}, Failure.MISCONFIGURED, "needs a library; run: pip install 'botocore[crt]'"),
+    ({"SSLError"}, Failure.MISCONFIGURED, "does not trust the server that issues its credentials; set AWS_CA_BUNDLE"),
+    (
+        {"ConnectionError", "HTTPClientError"},
+        Failure.UNREACHABLE,
+        "cannot reach the server that issues its credentials; check the network, or try again",
+    ),
+    ({"ClientError"}, Failure.DENIED, f"is denied its role; {_TRY}"),
+    ({"CredentialRetrievalError"}, Failure.DENIED, f"got nothing from its credential_process or source; {_TRY}"),
+    ({"Exception"}, Failure.MISCONFIGURED, f"is incomplete or wrong; {_TRY}"),
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Profile:
+    """The settings of a profile for S3. Environment variables take precedence over each."""
+
+    region: str = DEFAULT_REGION
+    endpoint: str | None = None
+    ca_bundle: str | None = None
+    credentials: "Callable[[], S3Credential] | None" = None
+
+
+def current_profile() -> Profile:
+    """Return the profile that the environment selects, or an empty one. Failures raise `ObjectError`."""
+    name = os.environ.get("AWS_DEFAULT_PROFILE") or os.environ.get("AWS_PROFILE") or None
+    files = [Path(os.path.expanduser(os.environ.get(*entry))) for entry in _FILES.items()]  # noqa: PTH111 - never raises
+    versions = tuple((file, file.stat().st_mtime_ns) for file in files if os.access(file, os.R_OK))
+    has_identity = _has_keys() or "AWS_WEB_IDENTITY_TOKEN_FILE" in os.environ
+    # The default profile may describe another store than the one that the variables are for.
+    if (has_identity and not (name and versions)) or not (name or versions):
+        return Profile()
+    if find_spec("botocore") is None:
+        if name and not has_identity:
+            remedy = "add the extra [stores] of fedjob, or run: pip install botocore"
+            raise ObjectError(Failure.MISCONFIGURED, f"the AWS profile {name} needs botocore; {remedy}")
+        return Profile()
+    variables = frozenset(item for item in os.environ.items() if item[0].startswith("AWS_"))
+    with _errors(name or "default"):
+        return _read(name, (versions, variables))
+
+
+def _has_keys() -> bool:
+    is_anonymous = os.environ.get("AWS_SKIP_SIGNATURE", "").lower() in ("1", "true", "on", "yes", "y")
+    return is_anonymous or bool(os.environ.get("AWS_ACCESS_KEY_ID"))
+
+
+@lru_cache(1)  # a host loads many clients, and should not assume the role for each
+def _read(name: str | None, _version: object) -> Profile:
+    from botocore.config import Config  # noqa: PLC0415
+    from botocore.configprovider import ConfiguredEndpointProvider  # noqa: PLC0415
+    from botocore.session import Session  # noqa: PLC0415
+
+    # botocore takes an empty AWS_PROFILE for a name, and does not read AWS_REGION.
+    session = Session(session_vars={"profile": (None, None, name, None)})
+    region = os.environ.get("AWS_REGION") or session.get_config_variable("region") or DEFAULT_REGION
+    session.set_config_variable("region", region)
+    session.set_default_client_config(Config(connect_timeout=5, read_timeout=20))
+    endpoints = ConfiguredEndpointProvider(session.full_config, session.get_scoped_config(), "s3")
+    return Profile(
+        region=region,
+        endpoint=None if session.get_config_variable("ignore_configured_endpoint_urls") else endpoints.provide(),
+        ca_bundle=session.get_config_variable("ca_bundle"),
+        credentials=None if _has_keys() else _provider(session, name or "default"),
+    )
+
+
+def _provider(session: Any, name: str) -> "Callable[[], S3Credential] | None":
+    _refuse_prompts(session.full_config["profiles"], name)
+    for method in _NOT_PROFILES:
+        session.get_component("credential_provider").remove(method)
+    credentials = session.get_credentials()
+    return partial(_current, credentials, name) if credentials else None
+
+
+def _refuse_prompts(profiles: dict[str, dict[str, str]], name: str) -> None:
+    """Refuse a role with a one-time code, which each process of a run would ask for."""
+    profile = profiles.get(name, {})
+    for _ in profiles:
+        if "role_arn" in profile and "mfa_serial" in profile:
+            remedy = f"set the variables from: aws configure export-credentials --format env --profile {name}"
+            raise ObjectError(Failure.DENIED, f"the AWS profile {name} asks for an MFA code; {remedy}")
+        profile = profiles.get(profile.get("source_profile", ""), {})
+
+
+def _current(credentials: Any, name: str) -> "S3Credential":
+    with _errors(name):
+        frozen = credentials.get_frozen_credentials()
+    return {
+        "access_key_id": frozen.access_key,
+        "secret_access_key": frozen.secret_key,
+        "token": frozen.token,
+        "expires_at": utc_now() + _CACHED_FOR,
+    }
+
+
+@contextmanager
+def _errors(name: str) -> Iterator[None]:
+    # botocore also logs the text of a failed renewal.
+    log, muted = logging.getLogger("botocore.credentials"), logging.Filter(__name__)
+    log.addFilter(muted)
+    try:
+        yield
+    except ObjectError:
+        raise
+    except Exception as error:  # noqa: BLE001 - a credential_process also causes OSError and ValueError
+        kinds = {kind.__name__ for kind in type(error).__mro__}
+        if "ClientError" in kinds and vars(error)["response"]["ResponseMetadata"]["HTTPStatusCode"] >= 429:
+            kinds = {"ConnectionError"}  # busy or failing
+        failure, words = next((failure, words) for names, failure, words in _CAUSES if names & kinds)
+        raise ObjectError(failure, f"the AWS profile {name} {words.format(name=name)}") from None
+    finally:
+        log.removeFilter(muted)

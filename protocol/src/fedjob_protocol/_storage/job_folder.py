@@ -1,0 +1,219 @@
+"""The format of an aggregator's folder, and the checks that come before any write. Nothing here changes a file.
+
+Every format keeps its number in the field ``format`` of ``manifest.json``, so that older programs can name it.
+"""
+
+import json
+import re
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, Any, Final
+
+from pydantic import Field, ValidationError
+
+from fedjob_protocol._codes.errors import FedJobError
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._numerics.tensors import LENGTH_BYTES, Header, parse_header, sha256_of
+from fedjob_protocol.aggregator_api import (
+    CHECKPOINT_FOLDER,
+    ROUND_LOG_NAME,
+    STATE_KEY,
+    CheckpointInfo,
+    ClientReplacements,
+    RoundRecord,
+    checkpoint_name,
+    state_name,
+)
+from fedjob_protocol.wire import Message
+
+FORMAT: Final = 1
+"""The newest format that this version reads; `docs/reference/compatibility.md` lists all."""
+MANIFEST_FILE: Final = "manifest.json"
+LOCK_FILE: Final = ".lock"
+LOCK_SECONDS: Final = 10.0
+"""Time for a terminating predecessor to release the folder."""
+_LINE = re.compile(rb'\{"round":(\d+),.*\}')
+
+
+class FolderError(FedJobError):
+    """The folder cannot be used; nothing in it was changed. ``reason`` is for the job's status."""
+
+    def __init__(self, reason: Reason, message: str) -> None:
+        super().__init__(message)
+        self.reason = reason
+
+
+class FolderManifest(Message):
+    """Content of ``manifest.json``, which decides what counts."""
+
+    format: int = 1
+    job_uid: str | None = None
+    """Owner of the folder; ``None`` until the first round is opened."""
+    term: int = 0
+    """The highest term seen."""
+    committed: CheckpointInfo | None = None
+    previous: CheckpointInfo | None = None
+    best: CheckpointInfo | None = None
+    pending: RoundRecord | None = None
+    """Record of the committed round; moves to the round log once it is complete."""
+    stamp: int = 0
+    """Term of the leader that vouches for the committed round: the one that committed it, or a later one."""
+    replaced: list[ClientReplacements] = Field(default_factory=list)
+    """Requests to replace clients, by index."""
+
+
+def check_format(path: Path) -> None:
+    """Refuse a ``manifest.json`` or ``job.json`` of another format. A missing or damaged file passes.
+
+    Raises:
+        FolderError: ``UnsupportedFormat``.
+    """
+    try:
+        file = path.read_bytes()
+        document = json.loads(file)
+    except (OSError, RecursionError, ValueError):
+        return
+    if not isinstance(document, dict):
+        return
+    number = document.get("format", 1)
+    if isinstance(number, int) and number > FORMAT:
+        found, remedy = f"has format {number}", "upgrade fedjob"
+    elif _is_unreleased(file, document):
+        found = "has format 0, from before the first release"
+        remedy = "open it with the version that wrote it, or start a new job from its model with spec.model.initFrom"
+    else:
+        return
+    message = f"{path} {found}, but fedjob {__version__} reads format {FORMAT}; nothing was changed; {remedy}"
+    raise FolderError(Reason.UNSUPPORTED_FORMAT, message)
+
+
+def _is_unreleased(file: bytes, document: dict[str, Any]) -> bool:
+    """Return whether a manifest is intact, but laid out as before the first release, which also claimed format 1."""
+    if (content := _checked(file)) is None:
+        rest = {name: value for name, value in document.items() if name != "checksum"}
+        return bool(document.get("checksum") == sha256_of(json.dumps(rest, sort_keys=True).encode()))
+    try:
+        FolderManifest.model_validate_json(content)
+    except ValidationError:
+        return True
+    return False
+
+
+def with_checksum(content: bytes) -> bytes:
+    """Return the file of a manifest, which is a JSON object that begins with the checksum of the others."""
+    return b'{"checksum":"%b",%b\n' % (sha256_of(content).encode(), content[1:])
+
+
+def _checked(file: bytes) -> bytes | None:
+    """Return a manifest without its checksum; ``None`` if that differs."""
+    content = b"{" + file[len(with_checksum(b"{")) - 1 : -1]
+    return content if file == with_checksum(content) else None
+
+
+def parse_manifest(path: Path) -> FolderManifest:
+    """Read a manifest.
+
+    Raises:
+        FolderError: ``UnsupportedFormat``; ``CheckpointLost``: it is damaged.
+        OSError: It cannot be read.
+    """
+    check_format(path)
+    with suppress(ValidationError):
+        return FolderManifest.model_validate_json(_checked(path.read_bytes()) or b"")
+    raise FolderError(Reason.CHECKPOINT_LOST, f"{path} was changed or is damaged: its checksum differs; restore it")
+
+
+def inspect_folder(folder: Path, job_uid: str | None, *, is_replica: bool = False) -> FolderManifest:
+    """Return the manifest of a folder that has all that a job needs to continue. The caller holds its lock.
+
+    Args:
+        folder: The folder; an empty or missing one is a new one.
+        job_uid: The expected owner; ``None`` accepts any.
+        is_replica: Allow lines in the round log that were copied without their checkpoints.
+
+    Raises:
+        FolderError: ``UnsupportedFormat``, ``ForeignVolume``, ``CheckpointLost``.
+        OSError: A file cannot be read.
+    """
+    path = folder / MANIFEST_FILE
+    if not path.exists() and (found := next((folder / CHECKPOINT_FOLDER).glob("round-*.safetensors"), None)):
+        message = f"{found} exists, but {path} does not; restore it or use another folder"
+        raise FolderError(Reason.CHECKPOINT_LOST, message)
+    manifest = parse_manifest(path) if path.exists() else FolderManifest()
+    if job_uid is not None and manifest.job_uid not in {None, job_uid}:
+        message = f"the folder {folder} belongs to job {manifest.job_uid}, not to {job_uid}; use another one"
+        raise FolderError(Reason.FOREIGN_VOLUME, message)
+    if manifest.committed is not None and (problem := checkpoint_problem(folder, manifest.committed)):
+        raise FolderError(Reason.CHECKPOINT_LOST, f"{problem}; restore the file or start another job")
+    _check_log(folder / ROUND_LOG_NAME, manifest, is_replica=is_replica)
+    return manifest.model_copy(update={"job_uid": manifest.job_uid or job_uid})
+
+
+def _check_log(path: Path, manifest: FolderManifest, *, is_replica: bool) -> None:
+    """Check that the round log ends at the committed round, or after a crash at the one before."""
+    last = -1 if manifest.committed is None else manifest.committed.round
+    ends = line_ends(path)[: last + 1 if is_replica else None]
+    logged = len(ends) - 1
+    if logged != last and (logged != last - 1 or manifest.pending is None):
+        raise FolderError(Reason.CHECKPOINT_LOST, f"{path} ends at round {logged}, not at {last}; restore the file")
+    if ends:
+        with path.open("rb") as file:
+            file.seek(ends[-2] if logged else 0)
+            try:
+                RoundRecord.model_validate_json(file.readline())
+            except ValidationError as error:
+                raise _wrong_line(path, logged) from error
+
+
+def line_ends(path: Path) -> list[int]:
+    """Return the offset after each complete line of a round log.
+
+    Raises:
+        FolderError: ``CheckpointLost``: a line is damaged or a round is missing.
+        OSError: The file cannot be read.
+    """
+    ends = [0]
+    with suppress(FileNotFoundError), path.open("rb") as file:
+        for number, line in enumerate(file):
+            if not line.endswith(b"\n"):
+                break
+            match = _LINE.fullmatch(line, 0, len(line) - 1)
+            if match is None or int(match[1]) != number:
+                raise _wrong_line(path, number)
+            ends.append(ends[-1] + len(line))
+    return ends[1:]
+
+
+def _wrong_line(path: Path, number: int) -> FolderError:
+    message = f"line {number + 1} of {path} is not the record of round {number}; restore the file"
+    return FolderError(Reason.CHECKPOINT_LOST, message)
+
+
+def checkpoint_problem(folder: Path, info: CheckpointInfo) -> str | None:
+    """Return how a checkpoint or its strategy's state differs from what was committed; ``None`` if neither does."""
+    path = folder / checkpoint_name(info.round)
+    if problem := _file_problem(path, info.digest, "checkpoint"):
+        return problem
+    with path.open("rb") as file:
+        state = file_header(file, info.bytes).metadata.get(STATE_KEY)
+    return None if state is None else _file_problem(folder / state_name(info.round), state, "strategy's state")
+
+
+def file_header(file: IO[bytes], total_bytes: int) -> Header:
+    """Read the header of a file that was written here, or whose digest was verified.
+
+    Raises:
+        OSError: The file cannot be read.
+    """
+    head = file.read(LENGTH_BYTES)
+    head += file.read(int.from_bytes(head, "little"))
+    return parse_header(head, total_bytes)
+
+
+def _file_problem(path: Path, expected: str, kind: str) -> str | None:
+    try:
+        digest = sha256_of(path)
+    except FileNotFoundError:
+        return f"the {kind} {path} is missing"
+    return None if digest == expected else f"the {kind} {path} has {digest}, {expected} was committed"

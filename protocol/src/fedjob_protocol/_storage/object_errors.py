@@ -1,0 +1,97 @@
+"""Tell the failures of object stores apart. Their own messages can have signatures and keys, so none is quoted."""
+
+import re
+from enum import StrEnum
+from typing import Final
+
+from fedjob_protocol._codes.errors import FedJobError
+
+
+class Failure(StrEnum):
+    """Kind of a failure. Only an unreachable store is worth another attempt."""
+
+    MISSING = "ObjectMissing"
+    DENIED = "AccessDenied"
+    UNREACHABLE = "StoreUnreachable"
+    MISCONFIGURED = "StoreMisconfigured"
+
+
+class ObjectError(FedJobError):
+    """An object cannot be read or written."""
+
+    def __init__(self, failure: Failure, message: str) -> None:
+        super().__init__(message)
+        self.failure = failure
+
+
+_CREDENTIALS: Final = {
+    "s3": "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE",
+    "gs": "GOOGLE_APPLICATION_CREDENTIALS or GOOGLE_SERVICE_ACCOUNT_KEY",
+    "az": "AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN",
+}
+_ADDRESS: Final = {
+    "s3": "AWS_ENDPOINT_URL and AWS_REGION",
+    "gs": "GOOGLE_BASE_URL",
+    "az": "AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ENDPOINT",
+}
+_NO_OBJECT: Final = "there is no such object or bucket; correct the URL"
+_NO_PATH: Final = re.compile(
+    r'Path "(.*?)"(?: contained empty path segment|: Encountered illegal character)', re.DOTALL
+)
+# obstore has one type for most failures, even for a listing that is denied. The first match counts.
+_CAUSES: Final = (
+    (
+        r"status code: (5\d\d|408|429)",
+        Failure.UNREACHABLE,
+        "the store is unreachable: it is failing or busy; try again",
+    ),
+    (
+        r"/latest/(api/token|meta-data/)|/computeMetadata/|/metadata/identity/",
+        Failure.DENIED,
+        "access is denied: there are neither credentials nor a workload identity; set {credentials}",
+    ),
+    (r"^(File)?NotFoundError|status code: 404", Failure.MISSING, _NO_OBJECT),
+    (
+        r"^(PermissionDenied|Unauthenticated)Error|status code: 40[13]|<Code>(Expired|Invalid)Token|invalid_grant",
+        Failure.DENIED,
+        "access is denied; check {credentials}, or the workload identity, and their permissions",
+    ),
+    (
+        r"Received redirect|status code: 30\d|<Code>(AuthorizationHeaderMalformed|IllegalLocationConstraint)",
+        Failure.MISCONFIGURED,
+        "the bucket is in another region, or at another address; correct {address}",
+    ),
+    (
+        r"status code: 416|non-partial response",
+        Failure.UNREACHABLE,
+        "the download was interrupted and cannot be resumed; try again",
+    ),
+    (
+        r"InvalidCertificate",
+        Failure.MISCONFIGURED,
+        "the store's certificate is not trusted; set SSL_CERT_FILE to its CA",
+    ),
+    (
+        r"error sending request|response body|kind: (Connect|Request|Timeout|Interrupted)",
+        Failure.UNREACHABLE,
+        "the store is unreachable; check the network, {address}",
+    ),
+    (r"", Failure.MISCONFIGURED, "the settings of the store are incomplete or wrong; check {address}, {credentials}"),
+)
+
+
+def missing(url: str) -> ObjectError:
+    """Return the error for a URL at which there is nothing."""
+    return ObjectError(Failure.MISSING, f"{url}: {_NO_OBJECT}")
+
+
+def translated(url: str, error: BaseException) -> ObjectError:
+    """Return an error of obstore in our words."""
+    text, scheme = f"{type(error).__name__}: {error}", url.partition(":")[0]
+    if key := _NO_PATH.search(text):
+        problem = f"the key {key[1]!r} cannot be a file's path: it has //, a part . or .., or a control character"
+        return ObjectError(Failure.MISCONFIGURED, f"{url}: {problem}; rename or delete that object")
+    failure, words = next((failure, words) for pattern, failure, words in _CAUSES if re.search(pattern, text))
+    status = re.search(r"status code: (\d{3})", text)
+    message = words.format(credentials=_CREDENTIALS[scheme], address=_ADDRESS[scheme])
+    return ObjectError(failure, f"{url}: {message}" + (f" (HTTP {status[1]})" if status else ""))

@@ -1,0 +1,226 @@
+"""Read and write objects. obstore does not survive a fork, so it is imported at the first use."""
+
+import mimetypes
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path, PurePosixPath
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from fedjob_protocol._storage.object_connection import BucketConnection
+from fedjob_protocol._storage.object_errors import Failure, ObjectError, missing, translated
+from fedjob_protocol._storage.object_urls import url_parts, url_problem
+
+if TYPE_CHECKING:
+    from obstore import GetResult, ObjectMeta
+    from obstore.store import RetryConfig
+
+CHUNK_BYTES: Final = 1 << 20
+RETRIES: Final["RetryConfig"] = {
+    "max_retries": 5,
+    "retry_timeout": timedelta(seconds=60),
+    "backoff": {"init_backoff": timedelta(seconds=0.25), "max_backoff": timedelta(seconds=4), "base": 3},
+}
+_PART_BYTES: Final = 5 << 20
+"""The smallest part of an upload that S3 takes."""
+_PARALLEL_PARTS: Final = 2
+_PARALLEL_HEADS: Final = 16
+_FOLDER_TYPES: Final = ("application/x-directory", "application/directory", "httpd/unix-directory")
+_Result = TypeVar("_Result")
+
+
+class Remote:
+    """The object or folder at a URL, with the credentials of the environment. Failures raise `ObjectError`.
+
+    Args:
+        url: The URL.
+        silence_seconds: Time limit for an answer of the store, and for the next byte of a download.
+        least_bytes_per_second: Rate at which an upload still ends within its time limit.
+    """
+
+    def __init__(self, url: str, *, silence_seconds: float = 60, least_bytes_per_second: float = 16_000) -> None:
+        if problem := url_problem(url):
+            raise ObjectError(Failure.MISCONFIGURED, problem)
+        parts = url_parts(url)
+        assert parts is not None
+        self.url, self.scheme, self.bucket, self.key = url, parts[0], parts[1], parts[2].removesuffix("/")
+        self.is_folder = url.endswith("/") or not self.key
+        self._silence_seconds, self._least_bytes_per_second = silence_seconds, least_bytes_per_second
+        with self._errors():
+            self._connection = BucketConnection.read(self.scheme, self.bucket)
+            self._store = self._connection.open(silence_seconds, RETRIES)
+
+    def head(self) -> "ObjectMeta | None":
+        """Return size and version of the object, or ``None`` if there is none."""
+        return None if self.is_folder else self._file_at(self.key)
+
+    def files(self) -> list["ObjectMeta"]:
+        """Return the object, or all objects in the folder without the markers of folders; at least one."""
+        found, absent = None, missing(self.url)
+        try:
+            found = self.head()
+        except ObjectError as error:
+            if error.failure is not Failure.DENIED:
+                raise
+            absent = error  # a permission for the folder does not cover the key of its bare name
+        if found and found["size"]:
+            return [found]
+        try:
+            listed = self._listing(self.key)
+        except ObjectError as error:
+            # The reader of a single object need not be allowed to list.
+            if self.is_folder or error.failure not in (Failure.DENIED, Failure.MISSING):
+                raise
+            listed = []
+        if files := self._without_markers(listed) or ([found] if found else []):
+            return files
+        raise (
+            ObjectError(Failure.MISSING, f"{self.url}: the folder has no files; correct the URL") if listed else absent
+        )
+
+    def chunks(self, key: str | None = None) -> Iterator[bytes]:
+        """Yield the content of the object, or of one of `files`."""
+        pieces, size = [], 0
+        for piece in self._pieces(key or self.key):
+            pieces.append(piece)
+            if (size := size + len(piece)) >= CHUNK_BYTES:
+                yield b"".join(pieces)
+                pieces, size = [], 0
+        if pieces:
+            yield b"".join(pieces)
+
+    def upload(self, file: Path) -> None:
+        """Create or replace the object. The store shows it only after its last part has arrived."""
+        self._request(lambda: self._put(file, may_replace=True))
+
+    def create(self, file: Path) -> bool:
+        """Upload in one request, unless the object exists; return whether it was created. Needs no right to read."""
+        return self._request(lambda: self._put(file, may_replace=False))
+
+    def _file_at(self, key: str) -> "ObjectMeta | None":
+        try:
+            found = self._request(lambda: self._store.get(key, options={"head": True}), key)
+        except ObjectError as error:
+            if error.failure is not Failure.MISSING:
+                raise
+            return None
+        kind = found.attributes.get("Content-Type", "")
+        is_marked = kind.startswith(_FOLDER_TYPES) or found.attributes.get("hdi_isfolder") == "true"
+        return None if is_marked and not found.meta["size"] else found.meta
+
+    def _listing(self, key: str) -> list["ObjectMeta"]:
+        return self._request(lambda: list(self._store.list(key or None).collect()))
+
+    def _without_markers(self, listed: list["ObjectMeta"]) -> list["ObjectMeta"]:
+        """Return the files of a listing, in which obstore has dropped the final slash of each folder's marker."""
+        folders = {str(parent) for item in listed for parent in PurePosixPath(item["path"]).parents}
+        filled = Counter(item["path"] for item in listed if item["size"])
+        items = {
+            key: item
+            for item in listed
+            if (key := item["path"]) != self.key
+            and (item["size"] or not (key in folders or key in filled or key.endswith("_$folder$")))
+        }
+        unclear = [key for key, item in items.items() if not item["size"] or key in folders]
+        with ThreadPoolExecutor(_PARALLEL_HEADS) as pool:
+            for key, is_marker in zip(unclear, pool.map(self._is_marker, unclear), strict=True):
+                if is_marker:
+                    del items[key]
+        if clash := next((key for key in items if key in folders or filled[key] > 1), None):
+            problem = f"{clash!r} is the name of an object, and of a folder or another object; rename one"
+            raise ObjectError(Failure.MISCONFIGURED, f"{self.url}: {problem}")
+        return list(items.values())
+
+    def _is_marker(self, key: str) -> bool:
+        try:
+            return self._file_at(key) is None
+        except ObjectError as error:
+            # S3 denies a missing key to a role that may list only some folders. A marker is in its own listing.
+            if error.failure is Failure.DENIED and self._listing(key):
+                return True
+            raise
+
+    def _pieces(self, key: str) -> Iterator[bytes]:
+        """Resume as long as each attempt brings bytes. obstore does so only within ``retry_timeout`` of the start."""
+        answer = self._request(lambda: self._store.get(key), key)
+        version, received = answer.meta, 0
+        while True:
+            start = received
+            try:
+                with self._errors(key):
+                    for piece in answer.stream(1):  # a failure would discard the start of a larger piece
+                        received += len(piece)
+                        yield piece
+            except ObjectError as error:
+                if error.failure is not Failure.UNREACHABLE or received == start or not version["e_tag"]:
+                    raise
+                if received < version["size"]:
+                    answer = self._rest(version, received)
+                    continue
+            return
+
+    def _rest(self, version: "ObjectMeta", offset: int) -> "GetResult":
+        key = version["path"]
+        answer = self._request(lambda: self._store.get(key, options={"range": {"offset": offset}}), key)
+        if (answer.meta["e_tag"], answer.meta["size"]) != (version["e_tag"], version["size"]):
+            problem = "the object was replaced during its download; try again"
+            raise ObjectError(Failure.UNREACHABLE, f"{self._url_of(key)}: {problem}")
+        return answer
+
+    def _put(self, file: Path, *, may_replace: bool) -> bool:
+        from obstore.exceptions import AlreadyExistsError, PreconditionError  # noqa: PLC0415
+
+        # obstore does not see the progress of an upload, so its limits have to cover the time of sending.
+        size = file.stat().st_size
+        in_flight = min(size, _PARALLEL_PARTS * _PART_BYTES) if may_replace else size
+        seconds = self._silence_seconds + in_flight / self._least_bytes_per_second
+        store = self._connection.open(seconds, {**RETRIES, "retry_timeout": timedelta(seconds=seconds)})
+        try:
+            store.put(
+                self.key,
+                file,
+                attributes={"Content-Type": mimetypes.guess_type(self.key)[0] or "application/octet-stream"},
+                mode="overwrite" if may_replace else "create",
+                chunk_size=_PART_BYTES,
+                max_concurrency=_PARALLEL_PARTS,
+            )
+        except (AlreadyExistsError, PreconditionError):
+            if may_replace:
+                raise
+            return False
+        return True
+
+    def _request(self, send: Callable[[], _Result], key: str | None = None) -> _Result:
+        """Send a request, and again if S3 has the bucket in another region."""
+        used = self._connection
+        with self._errors(key):
+            try:
+                return send()
+            except Exception as error:
+                # S3 may close the connection over an upload, before the client has read the redirect.
+                is_doubtful = re.search(r"Received redirect|status code: (30\d|400)|(?s:PUT .*BodyWrite)", str(error))
+                region = used.bucket_region(self._silence_seconds) if self.scheme == "s3" and is_doubtful else None
+                if region is None or region == used.region:
+                    raise
+            moved = replace(used, region=region)
+            self._store, self._connection = moved.open(self._silence_seconds, RETRIES), moved
+            return send()
+
+    def _url_of(self, key: str | None) -> str:
+        return f"{self.scheme}://{self.bucket}/{key}" if key else self.url
+
+    @contextmanager
+    def _errors(self, key: str | None = None) -> Iterator[None]:
+        try:
+            yield
+        except ObjectError as error:
+            raise ObjectError(error.failure, f"{self._url_of(key)}: {error}") from None
+        except BaseException as error:
+            # obstore panics over a malformed endpoint or key, and that is no Exception.
+            if isinstance(error, Exception) or type(error).__name__ == "PanicException":
+                raise translated(self._url_of(key), error) from None
+            raise

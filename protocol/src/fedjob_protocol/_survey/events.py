@@ -1,0 +1,72 @@
+"""Doubts about the values of an outcome that count as the event."""
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from typing import Final
+
+from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.keys import is_number, value_key
+from fedjob_protocol._tables.summary import NO, YES
+
+_DEAD: Final = frozenset({"dead", "death", "died", "deceased", "expired"})
+_UNKNOWN: Final = re.compile(
+    r"(\d+[\W_]+)?(unk(nown)?|unclear|uncertain|unsure|undetermined|indeterminate|missing|refused|pending|n/a|\?"
+    r"|(not|don.?t)[ _](known?|sure|recorded|reported|assessed|available|done|stated|evaluable)|no (data|answer)"
+    r"|unbekannt|keine angabe|inconnu|desconocido|onbekend)|-9+|9{2,}|8{3,}"
+)
+_EVENT: Final = re.compile(
+    r"1|y|case|dead|death|died|deceased|event|ill|sick|diseased?|malignant|pos(itive)?|present|relapsed?|success"
+)
+_NO_EVENT: Final = re.compile(
+    r"0|n|no|none|(no|non|not)[\W_].*|absent|alive|benign|censored|control|healthy|neg(ative)?|normal"
+)
+_ORDERED: Final = re.compile(r"[\d<>≤≥-].*")
+_CENSORING: Final = re.compile(r"cnsr|(is[ _]?)?censored", re.IGNORECASE)
+MISCOUNTED: Final = {
+    "unknown": (
+        "the outcome {!r} has a value such as Unknown or 9, which counts as no event; "
+        "to leave these rows out, list it under missing in data.parameters.recode"
+    ),
+    "dead": "the outcome {!r} has several words for death, of which one counts as no event; list all in positive",
+}
+
+
+def miscounted(events: Collection[str], others: Collection[str]) -> Iterator[str]:
+    """Yield the keys of `MISCOUNTED` for the values that count as no event, but seem to mean something else."""
+    numbers = {key for key in (*events, *others) if is_number(key)}
+    if ("9" in others and numbers <= {*"012349"}) or any(map(_UNKNOWN.fullmatch, others)):
+        yield "unknown"
+    if _DEAD.intersection(events) and _DEAD.intersection(others):
+        yield "dead"
+
+
+def event_doubts(
+    name: str, events: Sequence[str], others: Sequence[str], *, is_stated: bool, parameters: str = "data.parameters"
+) -> Iterator[str]:
+    """Yield the warnings about an outcome of yes and no.
+
+    Args:
+        name: Of its column.
+        events: The values that count as the event. With ``others``, they are quoted only if there are just two.
+        others: The values that count as no event.
+        is_stated: The user or a convention has chosen the events.
+        parameters: The place of ``positive`` in the manifest.
+    """
+    events, others = [*map(value_key, events)], [*map(value_key, others)]
+    remedy = f"name the event in {parameters}.positive (--positive)"
+    yield from (MISCOUNTED[kind].format(name) for kind in miscounted(events, others))
+    if is_stated or len(events) != 1 or len(others) != 1:
+        return
+    if _CENSORING.fullmatch(name) and (events, others) == ([YES], [NO]):
+        yield f"the outcome {name!r} seems to mark censored rows, but these count as the events; {remedy}"
+    elif not _is_settled(events[0], others[0]):
+        found = f"{events[0]!r} counts as the event, and not {others[0]!r}, only because it is sorted last"
+        yield f"in the outcome {name!r}, {found}; {remedy}"
+
+
+def _is_settled(event: str, other: str) -> bool:
+    if in_order([event, other]) == (event, other):  # the user has changed the order
+        return True
+    if other == YES or _UNKNOWN.fullmatch(event) or _NO_EVENT.fullmatch(event.lstrip("0123456789_-.:= ")):
+        return False
+    return bool(_EVENT.fullmatch(event) or _NO_EVENT.fullmatch(other) or all(map(_ORDERED.fullmatch, (event, other))))

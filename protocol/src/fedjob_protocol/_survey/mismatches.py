@@ -1,0 +1,362 @@
+"""Find where the tables of the sites differ. Each finding names site and column.
+
+It is an error if the model would be wrong, and a warning if the sites' patients may simply differ.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from statistics import median
+from typing import Final
+
+from pydantic.alias_generators import to_camel
+
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._survey import examples as _examples
+from fedjob_protocol._survey import open_label, rules
+from fedjob_protocol._survey import warnings as _warnings
+from fedjob_protocol._survey.events import event_doubts
+from fedjob_protocol._survey.reader_warnings import reader_warnings
+from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS, PooledColumn, Sample
+from fedjob_protocol._survey.warnings import RECODE, leave_out
+from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
+from fedjob_protocol._tables.keys import near_names
+from fedjob_protocol._tables.summary import (
+    MIN_CELL,
+    NO,
+    UNUSABLE,
+    YES,
+    ColumnSummary,
+    Design,
+    Kind,
+    Leak,
+    Outcome,
+    Sign,
+    SiteSummary,
+    SurveyedSite,
+)
+
+FAR_MEAN: Final = rules.FAR_MEAN
+FAR_SPREAD: Final = rules.FAR_SPREAD
+OTHER_UNIT: Final = rules.OTHER_UNIT
+_WORDS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text", Kind.EMPTY: "no values"}
+_SETTINGS: Final = {
+    "data_set": "the data set",
+    "drops_missing": "missing",
+    "is_balanced": "classWeights",
+    "outcome": "the kind of label",
+    "roles": "label, time or event",
+}
+
+
+@dataclass(slots=True)
+class Findings:
+    """Messages by their weight."""
+
+    errors: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+
+def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
+    """Compare the summaries; ``model`` is the name of a built-in one."""
+    found = Findings(errors=[*other_designs(sites)], notes=[*_guesses(sites)])
+    if found.errors:
+        return found
+    doubts = _grouped((line, site.name) for site in sites for line in reader_warnings(site.summary))
+    found.warnings += [f"{names}: {line}" for line, names in doubts]
+    design, labels = sites[0].summary.design, {site.name: site.summary.label for site in sites}
+    are_apart = len(sites) > 1 and not all(site.summary.is_partition for site in sites)
+    if design.data_set:
+        problem = _examples.label_problem(sites, are_apart=are_apart)
+        found.errors += [f"the classes are {_values(labels)}: {problem}"] if problem else []
+        found.warnings += _examples.warnings(sites, are_apart=are_apart)
+        found.notes += _examples.spellings(sites)
+    elif design.outcome is Outcome.NONE:
+        if holding := shortened([site.name for site in sites if site.summary.held_out], 5):
+            found.warnings.append(f"{holding}: the analysis lacks the rows that heldOut or testPath holds out")
+        found.errors += _unmatched_positive(sites, design)
+    elif design.outcome is Outcome.VALUES:
+        found.warnings += _flag_warnings(labels, sites[0].summary, _flags(sites, labels), are_apart=are_apart)
+    elif problem := _label_problem(sites, labels, model, are_apart=are_apart):
+        found.errors.append(f"the label {_name(labels)} has {_values(labels)}: {problem}")
+    else:
+        found.warnings += _event_doubts(labels, design, model)
+        found.warnings += _absent_classes(sites) if are_apart else ()
+    found.warnings += open_label.doubts(sites)
+    found.notes += open_label.notes(sites)
+    columns, flags, is_forest = by_column(sites), {}, model_traits(model).is_forest
+    found.errors += _unknown_references(sites, columns)
+    for column in columns.values():
+        if error := _dot_error(column, design):
+            found.errors.append(f"column {_name(column)} {error}")
+        elif is_left_out(column):
+            # Trees promise not to depend on how rows are spread, but each site judges a column by its own rows.
+            is_disputed = is_forest and any(part.kind in (Kind.NUMBER, Kind.CATEGORY) for part in column.values())
+            (found.warnings if is_disputed else found.notes).append(_left_out(column))
+        elif error := _column_error(sites, column, design):
+            found.errors.append(f"column {_name(column)} {error}")
+        else:
+            flags[_name(column)] = raised = _flags(sites, column)
+            found.warnings += _column_warnings(sites, column)
+            found.warnings += _flag_warnings(column, sites[0].summary, raised, are_apart=are_apart)
+    found.warnings += [*_warnings.filled(flags), *_table_warnings(sites, columns, model)]
+    found.notes += _warnings.per_unit(flags, design)
+    return found
+
+
+def _name(column: BySite) -> str:
+    return repr(next(iter(column.values())).name)
+
+
+def _sites(column: BySite, holds: Callable[[ColumnSummary], object]) -> str:
+    return shortened([name for name, part in column.items() if holds(part)], 5)
+
+
+def _grouped(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Return each text once, with the sites that have it."""
+    names: dict[str, list[str]] = {}
+    for text, name in pairs:
+        names.setdefault(text, []).append(name)
+    return [(text, shortened(having, 5)) for text, having in names.items()]
+
+
+def _values(column: BySite, least: int = 1) -> str:
+    def listed(part: ColumnSummary) -> str:
+        common = [level.name[:30] for level in part.levels if level.rows >= least]
+        return shortened([*common, *["rare values"] * (part.has_rare or len(common) < len(part.levels))], 8)
+
+    groups = _grouped((listed(part) or "no values", name) for name, part in column.items())
+    return shortened([f"{text} at {names}" for text, names in groups], 4, "; ")
+
+
+def _guesses(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    for note, names in _grouped((note, site.name) for site in sites for note in site.summary.notes):
+        yield f"{names}: {note}"
+    least = max(MIN_CELL, *(site.summary.min_cell for site in sites))  # the report quotes these notes
+    for site in sites:
+        for count, why in ((site.summary.without_label, "without a label"), (site.summary.incomplete, "with gaps")):
+            if count:
+                told = count if count >= least else f"fewer than {least}"
+                yield f"{site.name}: {told} {_examples.noun(site.summary.design)} {why} are left out"
+
+
+def other_designs(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    """Yield an error for each setting in which the sites differ."""
+    for setting in Design.model_fields:
+        groups = _grouped((str(getattr(site.summary.design, setting)), site.name) for site in sites)
+        if len(groups) > 1:
+            listed = shortened([f"{value} at {names}" for value, names in groups], 4, "; ")
+            name = _SETTINGS.get(setting, to_camel(setting))
+            yield f"the sites differ in {name}: {listed}; use the same in the job and in every site's policy"
+
+
+def _unknown_references(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite]) -> Iterator[str]:
+    design = sites[0].summary.design
+    if design.has_formula and not any(site.summary.rows for site in sites):
+        return  # the census says why there are no rows
+    for key, level in design.reference.items():
+        known = level_rows(part for part in columns.get(key, {}).values() if part.kind is Kind.CATEGORY)
+        if level not in known:
+            remedy = "write factor() of it in the formula" if design.has_formula else "name a categorical column"
+            if key not in columns and (near := near_names(key, columns)):
+                remedy = f"did you mean {near[0]!r}?"
+            remedy = f"use one of {shortened(in_order(known), 8)}" if known else remedy
+            yield f"data.parameters.reference: {level!r} is no common value of {key!r}; {remedy}"
+
+
+def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite], model: str | None) -> Iterator[str]:
+    times = {site.name: site.summary.time for site in sites if site.summary.time}
+    if coded := _sites(times, lambda part: rules.has_sign(part, Sign.MISSING_CODE)):
+        yield _warnings.missing_code(coded, _name(times))
+    if repeating := {site.name: site.summary.repeated for site in sites if site.summary.repeated}:
+        names = sorted({repr(key) for keys in repeating.values() for key in keys})
+        yield _warnings.repeated(shortened([*repeating], 5), names, sites[0].summary.design)
+    grouped = [site.name for site in sites if site.summary.patient_rows]
+    ungrouped = [site.name for site in sites if site.summary.patient_rows is None and site.name not in repeating]
+    if grouped and ungrouped and not sites[0].summary.design.data_set:
+        yield _warnings.without_group(shortened(ungrouped, 5), shortened(grouped, 5))
+    if model_traits(model).is_regression and any(site.summary.patient_rows for site in sites):
+        yield _warnings.DEPENDENT_ROWS
+    for key in sorted(set.intersection(*({*(site.summary.unmatched or ())} for site in sites))):
+        yield _warnings.unmatched(repr(key), [_name(columns[near]) for near in near_names(key, columns)])
+
+
+# The label
+
+
+def _label_problem(sites: Sequence[SurveyedSite], labels: BySite, model: str | None, *, are_apart: bool) -> str | None:
+    design, told = sites[0].summary.design, set(level_rows(labels.values()))
+    name_them = _warnings.NAME_LABELS
+    if design.positive is not None:
+        outcomes = [site.summary.outcome for site in sites]
+        if len(level_rows(outcomes)) < 2 and not any(part.has_rare for part in outcomes):
+            return f"all rows count as the same class with positive {list(design.positive)}; correct that list"
+        others = [rules.negative_labels(part, design) for part in labels.values()]
+        if are_apart and any(others) and not set.intersection(*filter(None, others)):
+            return _warnings.NO_COMMON_NEGATIVE
+        return _weight_problem(design, {NO, YES})
+    if design.outcome is Outcome.SURVIVAL:
+        return None if told <= {NO, YES} else "list the values that mean an event in data.parameters.positive"
+    classes = set(design.classes or told)
+    if design.classes is None and (unknown := _sites(labels, lambda part: part.has_unknown)):
+        other = open_label.AS_VALUES if model_traits(model).is_forest else "use the model linear"
+        return f"some labels at {unknown} are too rare to be named; {name_them}; for numbers {other}"
+    could_have_all = (part.has_rare or len(part.levels) in (1, len(told)) for part in labels.values())
+    if are_apart and design.classes is None and not any(could_have_all):
+        return f"no site has all of them, so they may be coded differently; {name_them}"
+    if len(classes) < 2:
+        return "there is only one class, so there is nothing to learn"
+    if model_traits(model).is_binary and len(classes) > 2:
+        return f"{model} needs two; list those that count as yes in data.parameters.positive, or use softmax"
+    return _weight_problem(design, classes)
+
+
+def _unmatched_positive(sites: Sequence[SurveyedSite], design: Design) -> Iterator[str]:
+    roles = design.roles or {}
+    column = by_column(sites).get(roles.get("event") or roles.get("label", ""), {})
+    is_told = column and not any(part.has_unknown for part in column.values())
+    if design.positive and is_told and level_rows(column.values()).keys().isdisjoint(design.positive):
+        yield f"column {_name(column)} has {_values(column)}, but positive is {list(design.positive)}; correct that"
+
+
+def _weight_problem(design: Design, classes: set[str]) -> str | None:
+    unknown = in_order(design.class_weights.keys() - classes)
+    return f"classWeights names {unknown[0]!r}; use the classes {shortened(in_order(classes), 8)}" if unknown else None
+
+
+def _event_doubts(labels: BySite, design: Design, model: str | None) -> Iterator[str]:
+    name, told = next(iter(labels.values())).name, in_order(level_rows(labels.values()))
+    if design.positive is not None:
+        others = [key for key in told if key not in design.positive]
+        yield from event_doubts(name, design.positive, others, is_stated=True)
+        return
+    traits, classes = model_traits(model), design.classes or told
+    if design.outcome is Outcome.SURVIVAL or traits.is_binary or (traits.is_forest and len(classes) == 2):
+        yield from event_doubts(name, classes[1:], classes[:1], is_stated=False)
+
+
+def _absent_classes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    outcomes = {site.name: site.summary.outcome for site in sites}
+    names = {level.key: level.name for part in outcomes.values() for level in part.levels}
+    pooled = level_rows(outcomes.values())
+    doubtful = {site.name: site.summary.label for site in sites if rules.may_miss_events(site.summary)}
+    elsewhere = level_rows(site.summary.label for site in sites if site.name not in doubtful)
+    if having := _sites(doubtful, lambda part: any(level.key not in elsewhere for level in part.levels)):
+        yield _warnings.missed_events(having, _name(outcomes))
+    for site in sites:
+        if absent := in_order(rules.lacking(site.summary, site.summary.outcome, pooled)):
+            yield _warnings.absent(site.name, _name(outcomes), [names[key] for key in absent])
+
+
+# The other columns
+
+
+def _left_out(column: BySite) -> str:
+    kind = next((part.kind for part in column.values() if part.kind in UNUSABLE), Kind.EMPTY)
+    remedy = "to use it, list it in data.parameters.categorical or numeric (a member does that in its policy)"
+    hint = "" if kind is Kind.EMPTY else f"; {remedy}"
+    where = _sites(column, lambda part: part.kind is kind)
+    return f"column {_name(column)} is left out: it has {_WORDS[kind]} at {where}{hint}"
+
+
+def _dot_error(column: BySite, design: Design) -> str | None:
+    """Describe a column that the dot stands for at only some sites. These have already dropped rows for its gaps."""
+    unused = {at: part for at, part in column.items() if part.kind in UNUSABLE or rules.has_sign(part, Sign.UNUSED)}
+    if not design.has_formula or len(unused) in (0, len(column)):
+        return None
+    kind = next(iter(unused.values())).kind
+    found = f"has {_WORDS.get(kind, 'no values')} at {_sites(unused, lambda part: part.kind is kind)}"
+    other = "" if kind is Kind.EMPTY else ", or list it in data.parameters.categorical or numeric"
+    return f"{found}, so the dot cannot stand for it; {leave_out(design)}{other}"
+
+
+def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design) -> str | None:
+    if absent := [site.name for site in sites if site.name not in column]:
+        remedy = f"give its name there as from in {RECODE}, or {leave_out(design)}"
+        return f"of {_sites(column, bool)} is missing at {shortened(absent, 5)}; {remedy}"
+    words = _sites(column, lambda part: part.kind is Kind.CATEGORY)
+    known = level_rows(part for part in column.values() if part.kind is Kind.CATEGORY)
+    # Yes and no are numbers at a site that has no third answer.
+    used = {site.name: column[site.name] for site in sites if site.summary.rows}
+    numbers = _sites(used, lambda part: part.kind is Kind.NUMBER and not any(at.key in known for at in part.levels))
+    if words and numbers:
+        remedy = f"code it alike with {RECODE}, list it in categorical, or {leave_out(design)}"
+        return f"has words at {words} and numbers at {numbers}; {remedy}"
+    if design.drops_missing and (empty := _sites(column, lambda part: part.kind is Kind.EMPTY)):
+        return f"is empty at {empty}, so missing: Drop would leave no row there; use Fill, or {leave_out(design)}"
+    if {part.leak for part in column.values()} - {None} == {Leak.REPEATS}:
+        return f"gives the label away: it repeats it at {_sites(column, lambda part: part.leak)}; {leave_out(design)}"
+    return None
+
+
+def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[str]:
+    name, design = _name(column), sites[0].summary.design
+    if telling := _sites(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
+        remedy = f"if it is not known before the outcome, {leave_out(design)}"
+        yield f"{telling}: column {name} gives the label away; {remedy}"
+    gaps, rows = sum(part.missing for part in column.values()), sum(site.summary.rows for site in sites)
+    fills = design.outcome is not Outcome.NONE and not sites[0].summary.keeps_gaps and rules.has_many_gaps(gaps, rows)
+    if fills and (masked := _sites(column, lambda part: part.is_masked and part.counted + part.missing >= ENOUGH_ROWS)):
+        yield f"{masked}: column {name} has numbers that are too rare to be told; the mean that fills gaps lacks them"
+    if rare := _sites(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
+        if design.has_formula:
+            yield f"{rare}: column {name} has values that are too rare to be named"
+        else:
+            yield f"{rare}: column {name} has values that are rare at every site; together they are one category"
+
+
+def _pooled(column: BySite) -> PooledColumn:
+    parts = column.values()
+    levels = level_rows(parts) if any(part.kind is Kind.CATEGORY for part in parts) else {}
+    return PooledColumn(sum(part.counted for part in parts), *spread(parts), dict(levels))
+
+
+def _flags(sites: Sequence[SurveyedSite], column: BySite) -> dict[str, list[str]]:
+    """Return the names of the sites by flag."""
+    gaps, rows = sum(part.missing for part in column.values()), sum(site.summary.rows for site in sites)
+    total = _pooled(column)._replace(has_many_gaps=rules.has_many_gaps(gaps, rows))
+    flags: dict[str, list[str]] = {}
+    for site in sites:
+        for flag in rules.column_flags(site.summary, column[site.name], total):
+            flags.setdefault(flag, []).append(site.name)
+    return flags
+
+
+def _flag_warnings(
+    column: BySite, summary: SiteSummary, flags: Mapping[str, list[str]], *, are_apart: bool
+) -> Iterator[str]:
+    name, sites = _name(column), {flag: shortened(names, 5) for flag, names in flags.items()}
+    yield from _warnings.own_faults(name, summary, sites)
+    if not are_apart:
+        return
+    codings = {coding: [site for site, part in column.items() if part.coding == coding] for coding in CODINGS}
+    if line := _warnings.other_codes(name, {coding: shortened(names, 5) for coding, names in codings.items() if names}):
+        yield line
+    elif Sign.MISSING_CODE not in flags:  # such a code moves mean and spread
+        yield from _far_numbers(column, summary.design)
+    values = _values({site: part for site, part in column.items() if part.levels}, MIN_CELL)
+    yield from _warnings.differences(name, values, sites, len(flags.get("lacks", ())))
+
+
+def _far_numbers(column: BySite, design: Design) -> Iterator[str]:
+    """Compare each site with the median site, which one wrong site does not move; two sites with each other."""
+    samples = {site: Sample(part.counted, *spread([part])) for site, part in column.items()}
+    samples = {site: each for site, each in samples.items() if each.deviation and each.rows >= MIN_CELL}
+    if len(samples) < 2 or rules.has_two_codes(_pooled(column)):
+        return
+    large = {site: each for site, each in samples.items() if each.rows >= ENOUGH_ROWS}
+    other, usual = next(iter((large or samples).items()))
+    if len(large or samples) > 2:
+        rows, means, deviations = zip(*(large or samples).values(), strict=True)
+        other, usual = "the median site", Sample(int(median(rows) * len(rows) / 2), median(means), median(deviations))
+    for site, own in samples.items():
+        if not rules.is_far(own, usual, is_time=rules.has_sign(column[site], Sign.TIME)):
+            continue
+        if design.has_formula or site not in large:  # in a study, the sums include numbers that few rows have
+            yield _warnings.far(site, _name(column))
+        else:
+            yield (
+                f"{site}: column {_name(column)} has mean {own.mean:.4g} and standard deviation {own.deviation:.3g}, "
+                f"{other} {usual.mean:.4g} and {usual.deviation:.3g}; {_warnings.CHECK_UNIT}"
+            )

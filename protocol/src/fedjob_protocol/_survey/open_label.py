@@ -1,0 +1,59 @@
+"""Decide whether a label has classes or values, for a model that takes both and a job that does not say.
+
+Each site applies the rule to its own labels, and the survey to those of all sites. More labels can only turn classes
+into values, so the result does not depend on how the rows are spread.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import Final
+
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.columns import in_order, level_rows
+from fedjob_protocol._tables.keys import is_number
+from fedjob_protocol._tables.summary import Outcome, SurveyedSite
+
+MAX_CODES: Final = 10
+"""The most whole numbers that are taken for classes."""
+FEW_ROWS: Final = 10
+AS_VALUES: Final = "list the label in data.parameters.numeric"
+AS_CLASSES: Final = "list the label in data.parameters.categorical"
+UNSTATED: Final = f"list its classes in data.parameters.classes, or to predict a number, {AS_VALUES}"
+
+
+def are_classes(numbers: Collection[float]) -> bool:
+    """Return whether the different numbers of a label are taken for classes."""
+    return len(numbers) <= 2 or (len(numbers) <= MAX_CODES and all(number % 1 == 0 for number in numbers))
+
+
+def needs_values(sites: Sequence[SurveyedSite]) -> bool:
+    """Return whether the survey has to tell sites that their few labels are values too."""
+    summaries = [site.summary for site in sites]
+    if any(summary.label_guess == "Survey" for summary in summaries):
+        return True
+    labels = [summary.label for summary in summaries if summary.design.outcome is Outcome.CLASSES]
+    told = level_rows(labels)
+    if not labels or not all(summary.label_guess for summary in summaries) or not all(map(is_number, told)):
+        return False
+    return len(labels) < len(summaries) or not are_classes([*map(float, told)])
+
+
+def doubts(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    """Yield a warning about more than two classes, which could be scores or counts, or include a misspelt one."""
+    first, rows = sites[0].summary, level_rows(site.summary.label for site in sites)
+    told = in_order(rows)
+    if not first.label_guess or first.design.outcome is not Outcome.CLASSES or len(told) <= 2:
+        return
+    if all(map(is_number, told)):
+        found = f"the label {first.label.name!r} has only the whole numbers {shortened(told, MAX_CODES)}"
+        yield f"{found}, so they count as classes; for a score or a count, {AS_VALUES}; otherwise, {AS_CLASSES}"
+    elif min(rows.values()) < FEW_ROWS:
+        found = f"the label {first.label.name!r} has {len(told)} classes, of which one has fewer than {FEW_ROWS} rows"
+        yield f"{found}; if it is misspelt, correct it; otherwise list the classes in data.parameters.classes"
+
+
+def notes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    """Yield a note if numbers are taken for values, which could be the codes of many classes."""
+    first = sites[0].summary
+    if first.label_guess and first.design.outcome is Outcome.VALUES:
+        found = f"the label {first.label.name!r} has fractions or more than {MAX_CODES} numbers"
+        yield f"{found}, so the model predicts a number; if they are codes of classes, {AS_CLASSES}"

@@ -1,0 +1,17 @@
+"""The warnings that a site's reader gives about its own data."""
+
+from fedjob_protocol._tables.summary import SiteSummary
+
+
+def reader_warnings(summary: SiteSummary) -> list[str]:
+    """Return the warnings in a site's summary, without the site's name."""
+    warnings = list(summary.warnings or ())
+    if summary.split_column is not None:
+        warnings.append(unused_split(summary.split_column))
+    return warnings
+
+
+def unused_split(key: str) -> str:
+    """Return the warning about a column that seems to state a split."""
+    problem = f"column {key!r} seems to mark training and test rows, but the job may train on any row"
+    return f"{problem}; name it in data.parameters.split"

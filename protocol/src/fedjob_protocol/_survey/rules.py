@@ -1,0 +1,202 @@
+"""The rules by which one site stands out. The plain survey and the masked one share them.
+
+A difference counts if it is both large and beyond chance, so that neither large nor small sites raise false alarms.
+"""
+
+import math
+from collections.abc import Iterator, Mapping
+from typing import Annotated, Final, NamedTuple
+
+from pydantic import Field
+
+from fedjob_protocol._numerics.sums import LARGEST
+from fedjob_protocol._tables.columns import spread
+from fedjob_protocol._tables.summary import (
+    MAX_LEVELS,
+    MIN_CELL,
+    YES,
+    ColumnSummary,
+    Count,
+    Design,
+    Key,
+    Kind,
+    Sign,
+    SiteSummary,
+)
+
+FAR_MEAN: Final = 2.0
+"""Distance of a site's mean from the others', in the smaller of the two standard deviations."""
+FAR_SPREAD: Final = 3.0
+OTHER_UNIT: Final = 1.8
+"""If mean and spread both differ by this factor, the unit may differ: a kilogram has 2.2 pounds."""
+OTHER_TIME_UNIT: Final = 5.0
+"""The same for follow-up, whose length differs between sites by design: a week has 7 days."""
+BEYOND_CHANCE: Final = 4.0
+"""In standard errors: about one in 15,000 comparisons, of which a survey makes hundreds."""
+ENOUGH_ROWS: Final = 20
+"""With fewer, a site's figures are in no message, and its values say little about those that it could have."""
+FREQUENT: Final = 0.02
+"""The share of all rows that a value needs before its absence counts, among more than four values."""
+MANY_GAPS: Final = 0.05
+FEW_LEVELS: Final = 8
+CODINGS: Final = (*((low, low + steps) for steps in range(1, 6) for low in (0, 1)), (-1, 1))
+"""The values of `ColumnSummary.coding`."""
+
+
+class PooledColumn(NamedTuple):
+    """A column over all sites."""
+
+    counted: Count
+    mean: Annotated[float, Field(ge=-LARGEST, le=LARGEST)]
+    deviation: Annotated[float, Field(ge=0, le=LARGEST)]
+    rows: Annotated[dict[Key, Count], Field(max_length=MAX_LEVELS)]
+    """By value of a category."""
+    has_many_gaps: bool = False
+
+
+class Sample(NamedTuple):
+    """The numbers of one or several sites, with a positive standard deviation."""
+
+    rows: int
+    mean: float
+    deviation: float
+
+
+def has_many_gaps(missing: int, rows: int) -> bool:
+    """Return whether filling the gaps of all sites can move estimates noticeably."""
+    return missing >= max(MIN_CELL, MANY_GAPS * rows)
+
+
+def has_sign(part: ColumnSummary, sign: Sign) -> bool:
+    """Return whether a site has told a sign."""
+    return sign in (part.signs or ())
+
+
+def has_two_codes(total: PooledColumn) -> bool:
+    """Return whether all numbers are 0 and 1, or 1 and 2. Their mean is then a share, which has no unit."""
+    return any(math.isclose(total.deviation**2, (total.mean - low) * (low + 1 - total.mean)) for low in (0, 1))
+
+
+def is_far(own: Sample, others: Sample, share: float = 1.0, *, is_time: bool = False) -> bool:
+    """Return whether two samples differ by more than a share of the limits."""
+    small, large = sorted((own, others))
+    if small.rows < MIN_CELL or large.rows < 2 * MIN_CELL:
+        return False
+    error = math.sqrt(1 / small.rows + 1 / large.rows)
+    by_chance = BEYOND_CHANCE * error * math.sqrt(1 + ENOUGH_ROWS / small.rows)  # few rows give heavy tails, as for t
+    wider = math.log(own.deviation) - math.log(others.deviation)
+    variations = [each.deviation / max(abs(each.mean), each.deviation / 100) for each in (small, large)]
+    if own.mean * others.mean > 0:
+        larger = math.log(abs(own.mean)) - math.log(abs(others.mean))
+        unit = OTHER_TIME_UNIT if is_time else OTHER_UNIT if min(variations) < 1 else FAR_SPREAD
+        is_scaled = wider * larger > 0 and min(abs(wider), abs(larger)) > share * math.log(unit)
+        if is_scaled and abs(larger) > by_chance * max(variations):
+            return True
+    if is_time:
+        return False
+    # The spread of skewed numbers is uncertain. Their kurtosis is about that of a log-normal distribution.
+    kurtosis = 3 + 16 * min(*variations, 3) ** 2
+    margin = math.sqrt(kurtosis - 1) * error  # two standard errors of `wider`
+    if small.rows >= 2 * MIN_CELL and abs(wider) > share * math.log(FAR_SPREAD) + margin:
+        return True
+    narrow, wide = sorted((own.deviation, others.deviation))
+    limit = share * FAR_MEAN * min(wide, narrow * math.exp(margin))
+    return abs(own.mean - others.mean) > max(limit, by_chance * wide)
+
+
+def _is_too_few(found: int, rows: int, found_by_all: int, all_rows: int) -> bool:
+    """Return whether a site has far fewer rows with a value than the others, by the G-test."""
+    elsewhere, other_rows = found_by_all - found, all_rows - rows
+    if not (0 <= found < rows and 0 < elsewhere <= other_rows and 4 * found * other_rows < elsewhere * rows):
+        return False
+
+    def likelihood(having: int, among: int) -> float:
+        return sum(count * math.log(count / among) for count in (having, among - having) if count)
+
+    gain = likelihood(found, rows) + likelihood(elsewhere, other_rows) - likelihood(found_by_all, all_rows)
+    return 2 * gain > BEYOND_CHANCE**2
+
+
+def _frequent(pooled: Mapping[str, int]) -> set[str]:
+    least = max(MIN_CELL, FREQUENT * sum(pooled.values())) if len(pooled) > 4 else MIN_CELL
+    return {key for key, rows in pooled.items() if rows >= least}
+
+
+def lacking(own: SiteSummary, part: ColumnSummary, pooled: Mapping[str, int]) -> set[str]:
+    """Return the frequent values that a site has too rarely to tell, although its size would let it."""
+    told = {level.key: level.rows for level in part.levels}
+    rows, all_rows = own.rows - part.missing, sum(pooled.values())
+    untold = rows - sum(told.values())
+    most = min(untold, own.min_cell - 1)
+    return {
+        key
+        for key in _frequent(pooled)
+        if told.get(key, 0) < own.min_cell
+        and rows >= MIN_CELL
+        and _is_too_few(told.get(key, most), rows, pooled[key] + most, all_rows + untold)
+    }
+
+
+def column_flags(own: SiteSummary, part: ColumnSummary, total: PooledColumn) -> Iterator[str]:
+    """Yield what stands out in a site's column, apart from its mean and spread."""
+    if 2 * part.missing > own.rows and part.missing >= 2 * MIN_CELL:
+        yield "sparse"
+    if total.has_many_gaps and has_sign(part, Sign.FILLED):
+        yield Sign.FILLED
+    yield from (sign for sign in (Sign.MISSING_CODE, Sign.PER_UNIT) if has_sign(part, sign))
+    yield from _category_flags(own, part, total.rows) if total.rows else _number_flags(part, total)
+
+
+def _number_flags(part: ColumnSummary, total: PooledColumn) -> Iterator[str]:
+    mean, deviation = spread([part])
+    if deviation:
+        yield "varies"
+    elif part.counted >= MIN_CELL and not part.is_masked and total.deviation and not has_sign(part, Sign.TIME):
+        # By Cantelli's inequality, at most 1 / (1 + z²) of all rows have this number.
+        z = min(abs(mean - total.mean) / total.deviation, LARGEST)
+        is_measured = part.counted >= ENOUGH_ROWS and mean not in range(-1, 10)
+        if is_measured or _is_unlikely(1 / (1 + z * z), part.counted):
+            yield "constant"
+
+
+def _is_unlikely(chance: float, times: int) -> bool:
+    return chance**times < math.erfc(BEYOND_CHANCE / math.sqrt(2))
+
+
+def _category_flags(own: SiteSummary, part: ColumnSummary, pooled: Mapping[str, int]) -> Iterator[str]:
+    told, all_rows = {level.key: level.rows for level in part.levels}, sum(pooled.values())
+    rows = sum(told.values())
+    if part.kind is Kind.EMPTY or not MIN_CELL <= rows < all_rows:
+        return
+    if len(told) > 1:
+        yield "varies"
+    elif not part.has_rare:
+        yield from ["constant"] * _is_unlikely(pooled.get(part.levels[0].key, 0) / all_rows, rows)
+        return
+    if lacking(own, part, pooled):
+        yield from ["lacks"] * (len(pooled) <= FEW_LEVELS)
+        least = max(MIN_CELL, FREQUENT * rows) if len(pooled) > 4 else MIN_CELL
+        only_here = sum(count for key, count in told.items() if count == pooled.get(key) and count >= least)
+        if _is_unlikely(rows / all_rows, only_here):
+            yield "spelling"
+    elif rows >= ENOUGH_ROWS and (part.has_rare or _frequent(pooled) <= told.keys()):
+        yield "complete"
+
+
+def are_coded_differently(first: tuple[int, int], second: tuple[int, int]) -> bool:
+    """Return whether two of `CODINGS` have as many codes, but other ones."""
+    steps = [1 if low < 0 else high - low for low, high in (first, second)]
+    return first != second and steps[0] == steps[1]
+
+
+def negative_labels(label: ColumnSummary, design: Design) -> set[str]:
+    """Return a site's common labels that count as no, unless the job lists all labels."""
+    if design.positive is None or design.classes is not None:
+        return set()
+    return {level.key for level in label.levels} - {*design.positive}
+
+
+def may_miss_events(own: SiteSummary) -> bool:
+    """Return whether a site has no event, but several labels, of which one may be its word for the event."""
+    has_events = own.outcome.has_rare or any(level.key == YES for level in own.outcome.levels)
+    return not has_events and len(negative_labels(own.label, own.design)) > 1

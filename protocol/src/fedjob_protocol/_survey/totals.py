@@ -1,0 +1,136 @@
+"""A survey as one vector of sums, so that only the totals of all sites are known.
+
+Its layout follows from the *blank*: a summary with the columns and values that the manifest declares, and no figures.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._survey.pooling import pool
+from fedjob_protocol._survey.warnings import SOME_SITE
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import (
+    MAX_NOTES,
+    Basis,
+    ColumnSummary,
+    Kind,
+    Leak,
+    SiteSummary,
+    SurveyedSite,
+    TableSurvey,
+)
+from fedjob_protocol.wire import MAX_MESSAGE
+
+ALL_SITES: Final = "all sites"
+COUNTS: Final = ("rows", "held_out", "without_label", "incomplete")
+UNREADABLE: Final = "unreadable"
+"""A further count, for pictures and texts."""
+SUMS: Final = ("missing", "counted", "total", "squares")
+FLAGS: Final = ("is_masked", "unlisted", "unlisted_rare", *Leak)
+"""Numbers of sites: that mask a number; that have a common, or a rare value besides the declared ones; with a leak."""
+_MAX_COUNT: Final = 1 << 53
+_PATIENT_ROWS: Final = "outcome/unlisted"
+"""No program reads this flag, so its higher bits carry `SiteSummary.patient_rows` in the released layout."""
+_SITE_BITS: Final = 14
+"""Room for the number of sites that have one value of it."""
+
+
+def places(summary: SiteSummary) -> Iterator[tuple[str, ColumnSummary]]:
+    """Yield the columns of a summary, each with the prefix of its entries."""
+    yield "label/", summary.label
+    yield "outcome/", summary.outcome
+    if summary.time is not None:
+        yield "time/", summary.time
+    for column in summary.columns:
+        yield f"column/{column.key!r}/", column
+
+
+def survey_layout(blank: SiteSummary) -> list[str]:
+    """Return the entries of the vector in order."""
+    names: list[str] = [*COUNTS, *[UNREADABLE] * bool(blank.design.data_set)]
+    for place, column in places(blank):
+        names += [place + name for name in (*SUMS, *FLAGS)]
+        names += [f"{place}{kind}/{level.key}" for level in column.levels for kind in ("rows", "rare")]
+    return names
+
+
+def with_patient_rows(figures: dict[str, int], patient_rows: int | None) -> dict[str, int]:
+    """Return a site's vector with `SiteSummary.patient_rows`, in a form whose sum shows the largest one."""
+    if not patient_rows:
+        return figures
+    return figures | {_PATIENT_ROWS: 1 << _SITE_BITS * patient_rows.bit_length()}
+
+
+def _patient_rows(totals: Mapping[str, int]) -> int | None:
+    digits = (totals[_PATIENT_ROWS].bit_length() - 1) // _SITE_BITS
+    return 1 << (digits - 1) if digits > 0 else None
+
+
+def total_summary(blank: SiteSummary, totals: Mapping[str, int]) -> SiteSummary:
+    """Return the summary of all sites together. Pooling it gives what pooling their own summaries would."""
+    label, outcome, *others = (_column(column, place, totals) for place, column in places(blank))
+    time = None if blank.time is None else others.pop(0)
+    counts: dict[str, int | None] = {name: _count(totals[name]) for name in COUNTS}
+    counts[UNREADABLE] = _count(totals.get(UNREADABLE, 0)) or None
+    counts["patient_rows"] = _patient_rows(totals)
+    return blank.model_copy(
+        update={**counts, "label": label, "outcome": outcome, "time": time, "columns": tuple(others)}
+    )
+
+
+def pool_totals(
+    blank: SiteSummary, totals: Mapping[str, int], model: str | None
+) -> tuple[TableSurvey, Preparation | None]:
+    """Return survey and preparation as `fedjob_protocol._survey.pooling.pool` does, from the totals."""
+    site = SurveyedSite(client=0, name=ALL_SITES, summary=total_summary(blank, totals))
+    survey, preparation = pool([site], model)
+    unlisted = tuple(
+        f"column {column.name!r} has other values than {shortened([level.name[:30] for level in column.levels], 8)}; "
+        "list all its categories in privacy.columns"
+        for place, column in places(blank)
+        if column in blank.columns and totals[f"{place}unlisted"]
+    )
+    warnings = tuple(line.replace(ALL_SITES, SOME_SITE, 1)[:MAX_MESSAGE] for line in survey.warnings)
+    errors = (*unlisted, *survey.errors)[:MAX_NOTES]
+    survey = survey.model_copy(update={"basis": Basis.TOTALS, "warnings": warnings, "errors": errors})
+    return survey, None if unlisted else preparation
+
+
+def without_figures(survey: TableSurvey) -> TableSurvey:
+    """Return a survey without the figures that its sites have taken from the manifest, which describe no data."""
+
+    def bare(site: SurveyedSite) -> SurveyedSite:
+        label = ColumnSummary(key=site.summary.label.key, name=site.summary.label.name, kind=site.summary.label.kind)
+        summary = site.summary.model_copy(update={"label": label, "outcome": label, "columns": ()})
+        return site.model_copy(update={"summary": summary})
+
+    return TableSurvey(sites=tuple(map(bare, survey.sites)), errors=survey.errors, basis=Basis.MANIFEST)
+
+
+def _column(blank: ColumnSummary, place: str, totals: Mapping[str, int]) -> ColumnSummary:
+    rows = {level.key: _count(totals[f"{place}rows/{level.key}"]) for level in blank.levels}
+    rare = [key for key in rows if totals[f"{place}rare/{key}"]]
+    counted, has_others = _count(totals[f"{place}counted"]), bool(totals[f"{place}unlisted_rare"])
+    if blank.kind is Kind.NUMBER and sum(rows.values()) < counted:  # not only 0 and 1
+        rows, rare = dict.fromkeys(rows, 0), []
+    leaks = {leak for leak in Leak if totals[place + leak]}
+    fields = {
+        "missing": _count(totals[f"{place}missing"]),
+        "counted": counted,
+        "total": totals[f"{place}total"],
+        "squares": totals[f"{place}squares"],
+        "is_masked": bool(totals[f"{place}is_masked"]),
+        "levels": tuple(
+            level.model_copy(update={"rows": rows[level.key]}) for level in blank.levels if rows[level.key]
+        ),
+        "has_rare": bool(rare) or has_others,
+        "has_unknown": has_others or any(not rows[key] for key in rare),
+        "leak": Leak.SEPARATES if len(leaks) > 1 else next(iter(leaks), None),
+    }
+    return blank.model_copy(update=fields)
+
+
+def _count(total: int) -> int:
+    """Keep a total within its field, whatever a party has added."""
+    return min(max(total, 0), _MAX_COUNT)

@@ -1,0 +1,54 @@
+"""One column across the sites."""
+
+import math
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final, TypeAlias
+
+from fedjob_protocol._numerics.sums import centred
+from fedjob_protocol._tables.summary import UNUSABLE, ColumnSummary, Kind, SurveyedSite
+
+BySite: TypeAlias = Mapping[str, ColumnSummary]
+"""By the name of the site; a site that lacks the column is absent."""
+_NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[-+]?[0-9]+)?")
+_NOISE: Final = 1e-18
+"""A standard deviation below this comes from the rounding of the sums."""
+
+
+def in_order(keys: Iterable[str]) -> tuple[str, ...]:
+    """Sort numbers by value, then words by their characters."""
+    return tuple(sorted(keys, key=lambda key: (float(key) if _NUMBER.fullmatch(key) else math.inf, key)))
+
+
+def by_column(sites: Sequence[SurveyedSite]) -> dict[str, BySite]:
+    """Match the columns by their keys."""
+    found: dict[str, dict[str, ColumnSummary]] = {}
+    for site in sites:
+        for column in site.summary.columns:
+            found.setdefault(column.key, {})[site.name] = column
+    return {key: found[key] for key in in_order(found)}
+
+
+def is_left_out(column: BySite) -> bool:
+    """Return whether some site cannot use a column, or none has values in it."""
+    kinds = {part.kind for part in column.values()}
+    return bool(kinds & UNUSABLE) or kinds == {Kind.EMPTY}
+
+
+def level_rows(parts: Iterable[ColumnSummary]) -> Counter[str]:
+    """Add up the rows of each value that was told."""
+    counts = Counter[str]()
+    for part in parts:
+        counts.update({level.key: level.rows for level in part.levels})
+    return counts
+
+
+def spread(parts: Collection[ColumnSummary], *, is_sample: bool = False) -> tuple[float, float]:
+    """Return the pooled mean and standard deviation, of a sample with n - 1; zeros if there are no numbers."""
+    count = sum(part.counted for part in parts)
+    if not count:
+        return 0.0, 0.0
+    mean, squares = centred(count, sum(part.total for part in parts), sum(part.squares for part in parts))
+    deviation = math.sqrt(squares / max(count - is_sample, 1))
+    return mean, deviation if deviation > _NOISE else 0.0

@@ -1,0 +1,56 @@
+"""The state of an exact regression after a step of Newton's method, in the record of its round."""
+
+from enum import StrEnum
+from typing import Final
+
+from pydantic import Field
+
+from fedjob_protocol._tables.summary import Key
+from fedjob_protocol.wire import Answer, ShortText, is_absent
+
+NEWTON: Final = "Newton"
+MAX_PARAMETERS: Final = 500
+
+
+class FitState(StrEnum):
+    """Progress of the method."""
+
+    MOVING = "Moving"
+    CONVERGED = "Converged"
+    COLLINEAR = "Collinear"
+    SEPARATED = "Separated"
+
+
+class Estimate(Answer):
+    """A coefficient in the units of the files, on the scale of the linear predictor."""
+
+    column: Key | None
+    """``None`` for the intercept."""
+    level: Key | None = None
+    estimate: float
+    standard_error: float
+
+
+class Inestimable(Answer):
+    """A coefficient that the rows do not determine."""
+
+    column: Key | None
+    """``None`` for the intercept."""
+    level: Key | None = None
+    reason: ShortText
+
+
+class Fit(Answer):
+    """Result of a step."""
+
+    state: FitState
+    message: ShortText = ""
+    """Names the columns that still move, or that prevent a result."""
+    estimates: tuple[Estimate, ...] = ()
+    """Once it has converged."""
+    degrees_of_freedom: int | None = None
+    """Of Student's t for a family with a dispersion; other estimates are taken as normal."""
+    inestimable: tuple[Inestimable, ...] | None = Field(default=None, exclude_if=is_absent)
+    """With a penalty, `estimates` also has the values that it has given them."""
+    doubt: ShortText | None = Field(default=None, exclude_if=is_absent)
+    """A reason not to trust the estimates or their errors."""

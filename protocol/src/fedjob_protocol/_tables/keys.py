@@ -1,0 +1,85 @@
+"""Names and values without the differences of letter case, blanks and spelling."""
+
+import difflib
+import hashlib
+import math
+import re
+import unicodedata
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from fedjob_protocol._tables.summary import MAX_KEY, NO, YES
+
+_ANSWERS: Final = {
+    **dict.fromkeys(("yes", "true", "ja", "wahr", "oui", "vrai", "sí", "sì", "sim", "verdadero", "vero"), YES),
+    **dict.fromkeys(("no", "false", "nein", "falsch", "non", "faux", "nee", "não", "falso"), NO),
+}
+_SHORT_ANSWERS: Final = {"y": YES, "j": YES, "si": YES, "t": YES, "n": NO, "f": NO}
+_PAIRS: Final = (("y", "n"), ("j", "n"), ("t", "f"), ("si", NO))
+_WHOLE: Final = re.compile(r"([-+]?[0-9]+)(\.0*)?")
+_NUMBER: Final = re.compile(r"[-+]?([0-9]+(\.[0-9]*)?|\.[0-9]+)(e[-+]?[0-9]+)?")
+
+
+def spelling(text: str) -> str:
+    """Return a text in one printable line with single blanks. A long one is cut, and ends in a hash of the whole."""
+    if not text.isprintable():
+        text = "".join(letter for letter in text if letter.isprintable() or letter.isspace())
+    text = " ".join(text.split())
+    if len(text) <= MAX_KEY:
+        return text
+    return f"{text[: MAX_KEY - 17]}~{hashlib.sha256(text.encode()).hexdigest()[:16]}"
+
+
+def folded(text: str) -> str:
+    """Return a text without the differences of letter case, blanks and Unicode forms."""
+    while not text.isascii():  # each step can undo another
+        visible = "".join(letter for letter in text if letter.isprintable() or letter.isspace())
+        before, text = text, unicodedata.normalize("NFKC", visible.casefold())
+        if text == before:
+            return spelling(text)
+    return spelling(text.lower())
+
+
+def name_key(cell: str | float) -> str:
+    """Return the key of a column's name. YAML reads the names ``y`` and ``No`` as booleans."""
+    if isinstance(cell, bool):
+        return "y" if cell else "no"
+    key = folded(str(cell))
+    return whole[1] if (whole := _WHOLE.fullmatch(key)) else key
+
+
+def near_names(key: str, keys: Iterable[str]) -> list[str]:
+    """Return the key that a misspelt one may stand for, if there is one."""
+    keys = list(keys)
+    swapped = [other for other in keys if sorted(other) == sorted(key)]
+    return difflib.get_close_matches(key, keys, n=1, cutoff=0.75) or swapped[:1]
+
+
+def value_key(cell: str | float) -> str:
+    """Return the key of a value: ``1``, ``1.0`` and ``Yes`` give ``1``."""
+    key = folded(str(cell))
+    if whole := _WHOLE.fullmatch(key):
+        return str(int(whole[1]))
+    if _NUMBER.fullmatch(key) and math.isfinite(number := float(key)):
+        return str(int(number)) if number.is_integer() and abs(number) < 1e22 else repr(number)
+    return _ANSWERS.get(key, key)
+
+
+def is_number(key: str) -> bool:
+    """Return whether the key of a value is that of a number."""
+    return bool(_NUMBER.fullmatch(key))
+
+
+def short_answers(keys: Collection[str]) -> dict[str, str]:
+    """Return the meaning of letters such as y and n, if a column's keys show that they are answers."""
+    for pair in _PAIRS:
+        others = {key for key in keys if len(key) <= 2} - {*pair, YES, NO, "u"}
+        if not others and all(key in keys for key in pair):
+            return {key: _SHORT_ANSWERS.get(key, key) for key in pair}
+    return {}
+
+
+def key_among(key: str, known: Collection[str]) -> str:
+    """Return a key as it is among known ones: a single ``y`` does not show that it means yes, but they may."""
+    meaning = _SHORT_ANSWERS.get(key, key)
+    return meaning if key not in known and meaning in known else key

@@ -1,0 +1,231 @@
+"""All that a site tells about its table. It has no row, no minimum or maximum, and no value that few rows have.
+
+A *key* is a name or value without the differences of letter case, blanks and spelling; sites are compared by keys.
+"""
+
+from enum import StrEnum
+from typing import Annotated, Final, Literal, TypeAlias
+
+from pydantic import Field
+
+from fedjob_protocol._numerics.sums import Fixed
+from fedjob_protocol._records.provenance import Provenance, SurveyedProvenance
+from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, ShortText, is_absent
+
+TABLE: Final = "table"
+"""Name of the data set."""
+IMAGES: Final = "images"
+TEXTS: Final = "texts"
+SURVEYED: Final = (TABLE, IMAGES, TEXTS)
+"""The data sets that have a survey. To it, pictures and texts are a table with a label and no inputs."""
+MIN_CELL: Final = 5
+"""Patients who must have a value before it is told, unless a site's policy sets another number."""
+MAX_KEY: Final = 253
+MAX_COLUMNS: Final = 2000
+MAX_LEVELS: Final = 1000
+MAX_NOTES: Final = 100
+YES: Final = "1"
+NO: Final = "0"
+
+Key: TypeAlias = Annotated[Line, Field(max_length=MAX_KEY)]
+Count: TypeAlias = Annotated[int, Field(ge=0, le=1 << 53)]
+
+
+class Kind(StrEnum):
+    """Content of a column. Models use numbers and categories."""
+
+    NUMBER = "Number"
+    CATEGORY = "Category"
+    EMPTY = "Empty"
+    DATE = "Date"
+    IDENTIFIER = "Identifier"
+    TEXT = "Text"
+
+
+UNUSABLE: Final = frozenset({Kind.DATE, Kind.IDENTIFIER, Kind.TEXT})
+
+
+class Outcome(StrEnum):
+    """Kind of the predicted value."""
+
+    CLASSES = "Classes"
+    VALUES = "Values"
+    SURVIVAL = "Survival"
+    NONE = "None"
+    """An analysis without a model. Its label is a column without a name or values."""
+
+
+class Leak(StrEnum):
+    """Degree to which a column determines the label at a site."""
+
+    NONE = "None"
+    SEPARATES = "Separates"
+    REPEATS = "Repeats"
+
+
+class Sign(StrEnum):
+    """A flag that a site raises for a column."""
+
+    MISSING_CODE = "MissingCode"
+    """Enough rows have a number such as 999, far from all others."""
+    PER_UNIT = "PerUnit"
+    """It has a few small whole numbers, and a regression gives it one slope."""
+    FILLED = "Filled"
+    """Its gaps are filled for a regression."""
+    TIME = "Time"
+    """The model uses it as the time of follow-up, or in an offset."""
+    UNUSED = "Unused"
+    """It is empty, so the dot of the formula leaves it out at this site."""
+
+
+class Level(Answer):
+    """A value of a category or label."""
+
+    key: Key
+    name: Key
+    """As the site spells it."""
+    rows: Count
+
+
+class ColumnSummary(Answer):
+    """One column in a site's training rows."""
+
+    key: Key
+    name: Key
+    """As the site spells it."""
+    kind: Kind
+    missing: Count = 0
+    counted: Count = 0
+    """Numbers in `total` and `squares`; 0 if there are too few to tell."""
+    total: Fixed = 0
+    squares: Fixed = 0
+    is_masked: bool = False
+    """True if so few numbers differ from the usual one that they were counted as that one."""
+    levels: Annotated[tuple[Level, ...], Field(max_length=MAX_LEVELS)] = ()
+    """The values that enough rows have; of numbers only if all are 0 or 1."""
+    has_rare: bool = False
+    """True if there are values besides `levels`."""
+    rare_rows: dict[Key, Count] | None = Field(default=None, max_length=10 * MAX_LEVELS, exclude_if=is_absent)
+    """The rows of those that are yes, no, or common at another site, for the totals of a report. No member tells it."""
+    has_unknown: bool = False
+    """True if some of those are not in `Question.known` either."""
+    leak: Leak | None = None
+    """``None`` if the site has too few rows to tell."""
+    title: Key | None = Field(default=None, exclude_if=is_absent)
+    """The variable label or unit that the file has for it."""
+    signs: tuple[Key, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
+    """Values of `Sign`. Those of a newer program are ignored."""
+    coding: tuple[int, int] | None = Field(default=None, exclude_if=is_absent)
+    """The first and last of a few codes that it seems to have, such as 1 and 2."""
+
+
+class Design(Answer):
+    """The settings that all sites have to share."""
+
+    outcome: Outcome
+    label: Key
+    """The label's column; for survival, that of the event."""
+    time: Key | None = None
+    positive: Annotated[tuple[Key, ...], Field(max_length=MAX_LEVELS)] | None = None
+    classes: Annotated[tuple[Key, ...], Field(max_length=MAX_LEVELS)] | None = None
+    drops_missing: bool = False
+    reference: dict[Key, Key] = Field(default={}, max_length=MAX_COLUMNS)
+    is_balanced: bool = False
+    class_weights: dict[Key, Annotated[float, Field(gt=0)]] = Field(default={}, max_length=MAX_LEVELS)
+    roles: dict[Literal["label", "time", "event"], Key] | None = Field(default=None, exclude_if=is_absent)
+    """Without a model: the columns that these parameters name. They are surveyed like all others, with their gaps."""
+    has_formula: bool = Field(default=False, exclude_if=is_absent)
+    """True in a study. The survey then has only the columns that it uses, and the complete rows of its subset."""
+    data_set: Name | None = Field(default=None, exclude_if=is_absent)
+    """`IMAGES` or `TEXTS`; ``None`` for a table. Texts without a label have the outcome `Outcome.NONE`."""
+    window: tuple[float, float] | None = Field(default=None, exclude_if=is_absent)
+    """The stored values that become black and white in a picture with more than 8 bits."""
+
+
+class SiteSummary(Answer):
+    """A site's table."""
+
+    design: Design
+    rows: Count
+    """Training rows."""
+    held_out: Count
+    without_label: Count = 0
+    """Rows that are left out because the label or time is missing."""
+    incomplete: Count = 0
+    """Rows that are left out by ``missing: Drop``."""
+    unreadable: Count | None = Field(default=None, exclude_if=is_absent)
+    """Pictures that cannot be read, or examples without a text or an answer. They are left out."""
+    min_cell: Count = MIN_CELL
+    patient_rows: Count | None = Field(default=None, exclude_if=is_absent)
+    """Set with ``group``; 0 if no patient has several rows. Else the rows that a report takes for one when it hides
+    small counts. It is a power of two, and 1 unless the site tells figures of groups with few patients."""
+    is_partition: bool = False
+    """True if the site is a part of a file that all clients share."""
+    width: Count | None = None
+    """Columns of the file, if they have no names."""
+    label: ColumnSummary
+    """As in the file."""
+    outcome: ColumnSummary
+    """The label after ``positive`` was applied."""
+    time: ColumnSummary | None = None
+    columns: Annotated[tuple[ColumnSummary, ...], Field(max_length=MAX_COLUMNS)]
+    notes: Annotated[tuple[ShortText, ...], Field(max_length=MAX_NOTES)] = ()
+    """The reader's guesses about the file. They quote no cell."""
+    warnings: tuple[ShortText, ...] | None = Field(default=None, max_length=MAX_NOTES, exclude_if=is_absent)
+    """The reader's doubts that the job uses the data as they are meant. They quote no cell."""
+    split_column: Key | None = Field(default=None, exclude_if=is_absent)
+    """A column that seems to state a split, which ``data.parameters.split`` does not name."""
+    repeated: tuple[Key, ...] | None = Field(default=None, max_length=MAX_NOTES, exclude_if=is_absent)
+    """Columns of identifiers by which enough patients have several rows that the model takes as independent."""
+    unmatched: tuple[Key, ...] | None = Field(default=None, max_length=MAX_NOTES, exclude_if=is_absent)
+    """The names in ``ignore`` that the file lacks."""
+    keeps_gaps: bool = Field(default=False, exclude_if=is_absent)
+    """True if the job's model takes gaps and categories as they are."""
+    label_guess: Literal["Site", "Survey"] | None = Field(default=None, exclude_if=is_absent)
+    """The source of the choice between classes and values, if neither the model nor the job says."""
+    provenance: Provenance | None = Field(default=None, exclude_if=is_absent)
+    """In a site's answer. The pooled survey has it apart from the figures."""
+
+
+class Question(Message):
+    """What the sites have told so far that changes a site's summary. The first question is empty."""
+
+    left_out: tuple[Key, ...] = ()
+    """Columns that another site cannot use."""
+    known: dict[Key, tuple[Key, ...]] = Field(default={})
+    """By column with rare values: the values that are common at some site."""
+    has_values: bool = Field(default=False, exclude_if=is_absent)
+    """True if the labels of all sites together are values, although some site has taken its own for classes."""
+
+
+class SurveyedSite(Answer):
+    """A site with its summary."""
+
+    client: ClientIndex
+    name: Name
+    summary: SiteSummary
+
+
+class Basis(StrEnum):
+    """Source of a survey in which no site has told its own figures."""
+
+    TOTALS = "Totals"
+    """A secure sum. The survey has one site, which stands for all."""
+    MANIFEST = "Manifest"
+    """The manifest, with differential privacy. The sites have told only their numbers of rows."""
+
+
+class TableSurvey(Answer):
+    """The survey of a job, in the record of round 0."""
+
+    sites: tuple[SurveyedSite, ...]
+    notes: tuple[ShortText, ...] = ()
+    """Guesses, and columns that are left out."""
+    warnings: tuple[ShortText, ...] = ()
+    errors: tuple[ShortText, ...] = ()
+    """Mismatches with which the model would be wrong; a job fails with them."""
+    basis: Basis | None = Field(default=None, exclude_if=is_absent)
+    checks: tuple[Name, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
+    """The further exchanges whose findings, or whose omission, the warnings include; such as ``Comparison``."""
+    provenance: tuple[SurveyedProvenance, ...] | None = Field(default=None, exclude_if=is_absent)
+    """On its way to the record of round 0. It differs in every job, so the survey's digest leaves it out."""

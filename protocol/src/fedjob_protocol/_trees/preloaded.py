@@ -1,7 +1,0 @@
-"""Importing this starts Numba, which takes over a second. Processes that are forked afterwards need not repeat that."""
-
-import numpy as np
-
-from fedjob_protocol._trees.running import compiled
-
-compiled().divide(*(np.empty(0, kind) for kind in (np.uint32, np.uint8, np.uint8, np.uint32)))

@@ -1,0 +1,34 @@
+"""The settings of a pod that gets code, and the Dockerfile for code that needs an image."""
+
+from collections.abc import Iterable
+from typing import Final
+
+from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol.config import ClientConfig
+
+ARCHIVE_KEY: Final = "code.tar.gz"
+"""Key in the ConfigMap."""
+ARCHIVE_VARIABLE: Final = "FEDJOB_CODE_ARCHIVE"
+DIGEST_VARIABLE: Final = "FEDJOB_CODE_DIGEST"
+FLOWER_PACKAGE: Final = "fedjob_client.flower"
+
+
+class ConfigWithCode(ClientConfig):
+    """Configuration of a pod that gets code."""
+
+    needs_code: bool = False
+    """Never run a trainer of the image. A client that cannot unpack code refuses this field."""
+
+
+def entry_modules(trainer: str, apps: Iterable[object]) -> list[str]:
+    """Return the user's modules that a trainer starts from; ``apps`` are the references to a Flower app's parts."""
+    references = apps if trainer.startswith(f"{FLOWER_PACKAGE}:") else [trainer]
+    return [reference.partition(":")[0] for reference in references if isinstance(reference, str)]
+
+
+def dockerfile(packages: Iterable[str] = (), copies: Iterable[str] = (), *, has_torch: bool = False) -> list[str]:
+    """Return the lines of a Dockerfile that adds libraries and files to a client image."""
+    lines = [f"FROM fedjob.invalid/{'client-torch' if has_torch else 'client'}:{__version__}"]
+    if names := " ".join(sorted(packages)):
+        lines += ["USER root", f"RUN pip install --no-cache-dir {names}", "USER 10001:10001"]
+    return [*lines, *(f"COPY {name} /opt/trainer/{name}" for name in sorted(copies))]

@@ -1,0 +1,208 @@
+"""A member's transfers through cut connections, a hub's forwarder and nginx."""
+
+from contextlib import AsyncExitStack, asynccontextmanager
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from fedjob_aggregator._federation.forwarding import Forwarder, Passage
+from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError, open_session
+from fedjob_client._tasks.transfer.chunked_upload import window
+from fedjob_client._training.encoding import encode_update
+from fedjob_client._training.quantization import narrowed
+from fedjob_protocol._messages.chunked_upload import MAX_IN_FLIGHT, PIECE_BYTES
+from fedjob_protocol._messages.client_api import Destination, ModelOrigin
+from fedjob_protocol._numerics.tensors import decode, encode
+from fedjob_protocol.aggregator_api import TrainingReport
+from fedjob_protocol.training import TrainingConfig
+from tests.support.cutting_proxy import cutting_proxy
+from tests.support.nginx import needs_nginx, nginx
+from tests.support.outside import hand_started
+from tests.support.runs import live_run, manifest, write_manifest
+from tests.support.served import served
+from tests.support.tcp_ports import free_port
+from tests.support.waiting import WAIT_SECONDS, async_wait_until
+from tests.unit.aggregator.harness import JOB, running
+
+MB = 10**6
+URL = "http://aggregator.invalid/v1/rounds/0/updates/0"
+TARGET = Destination(term=1, attempt=1, boot_id="boot", upload_url=URL, failure_url=URL, deadline_seconds=600)
+MODEL = ModelOrigin(model_url="http://aggregator.invalid/v1/models/0")
+WAYS = pytest.mark.parametrize(
+    "way", ["direct", "hub", *(pytest.param(way, marks=needs_nginx) for way in ("nginx", "nginx-hub"))]
+)
+
+
+@pytest.fixture(scope="module")
+def update():
+    values = np.arange(5 * MB, dtype=np.float32)
+    return encode_update({"a": values[:1001], "b": values[1001:]}, examples=7, report=TrainingReport())
+
+
+@asynccontextmanager
+async def connected(folder, way="direct"):
+    """Yield a member's transfer, its link and audit lines, and an aggregator that waits for the initial model."""
+    async with running(folder / "job") as api, AsyncExitStack() as stack:
+        await api.open(0, clients=1, maxModelBytes=1 << 30, deadlineSeconds=600)
+        url, root, lines = api.url, "", []
+        if "hub" in way:
+            forwarder = Forwarder(lambda *_: Passage(api.url, None, ""))
+            stack.push_async_callback(forwarder.close)
+            url, root = await stack.enter_async_context(served(forwarder)), "/jobs/one"
+        if "nginx" in way:
+            url = stack.enter_context(nginx(folder, f"127.0.0.1:{free_port()}", url.removeprefix("http://")))
+        async with cutting_proxy(url) as link, open_session(None) as session:
+            transfer = Transfer(session, job_uid=JOB, roots=[link.url + root])
+            transfer.site_pass, transfer.piece_bytes = "pass", PIECE_BYTES
+            transfer.audit_with(lambda *line: lines.append((link.up.passed_bytes, *line[2:])), requires_tls=False)
+            yield SimpleNamespace(api=api, link=link, transfer=transfer, lines=lines)
+
+
+async def deliver(site, update, target=TARGET, number=0):
+    """Upload with retries, as a member's runner does; return the committed model."""
+
+    async def is_sent():
+        try:
+            await site.transfer.upload(target, update, seconds=WAIT_SECONDS)
+        except TransferError as error:
+            if not error.retryable:
+                raise
+            return False
+        return True
+
+    await async_wait_until(is_sent, "the update is delivered")
+    record = (await site.api.wait(number))["record"]
+    assert record["contributors"][0]["digest"] == update.digest
+    return MODEL.model_copy(update={"digest": record["digest"]})
+
+
+@WAYS
+async def test_a_cut_costs_at_most_a_piece(tmp_path, update, way, monkeypatch):
+    monkeypatch.setattr("fedjob_client._tasks.transfer.chunked_upload.GRACE_SECONDS", WAIT_SECONDS)
+    async with connected(tmp_path, way) as site:
+        up, down = site.link.up, site.link.down
+        up.cuts, down.cuts = ([3 * MB, 7 * MB, 11 * MB, 15 * MB, 19 * MB] for _ in range(2))
+        model = await deliver(site, update)
+        assert (await site.transfer.fetch(model, seconds=WAIT_SECONDS))[1] == model.digest
+    assert not up.cuts
+    assert not down.cuts
+    assert max(up.passed_bytes, down.passed_bytes) < update.size + 5 * MB
+
+
+async def test_transfers_go_on_after_an_outage(tmp_path, update):
+    async with connected(tmp_path, "hub") as site:
+        link = site.link
+        link.up.cuts, link.down.cuts, link.stays_down = [18 * MB], [18 * MB], True
+        with pytest.raises(TransferError):
+            await site.transfer.upload(TARGET, update, seconds=WAIT_SECONDS)
+        link.is_down, before = False, link.up.passed_bytes
+        model = await deliver(site, update)
+        with pytest.raises(TransferError):
+            await site.transfer.fetch(model, seconds=WAIT_SECONDS)
+        link.is_down = False
+        await site.transfer.fetch(model, seconds=WAIT_SECONDS)
+    assert link.up.passed_bytes < update.size + MAX_IN_FLIGHT * MB
+    assert link.down.passed_bytes < update.size + MB
+    assert site.lines[-1][0] >= before, "the resumption has its line"
+
+
+async def test_one_line_precedes_all_pieces(tmp_path, update):
+    async with connected(tmp_path) as site:
+        await deliver(site, update)
+    assert site.lines == [(0, update.size, update.digest)]
+
+
+async def test_a_rounded_update_is_resumed_and_audited_as_it_is_sent(tmp_path):
+    model = {"w": np.zeros((2001, 2001), np.float32)}
+    ones = encode_update({"w": model["w"] + 127}, examples=7, report=TrainingReport())
+    update = narrowed(ones, model, frozenset(model), TrainingConfig(update_type="Int8"))
+    async with connected(tmp_path) as site:
+        await site.api.upload(0, body=encode(model))
+        await site.api.wait(0)
+        await site.api.open(1, clients=1, updateType="Int8")
+        site.link.up.cuts = [3 * MB]
+        target = TARGET.model_copy(update={"upload_url": URL.replace("rounds/0", "rounds/1")})
+        await deliver(site, update, target, 1)
+        assert (decode(await site.api.get("/v1/models/1"))[0]["w"] == 127).all()
+    assert not site.link.up.cuts
+    assert {line[1:] for line in site.lines} == {(update.size, update.digest)}
+
+
+async def test_nothing_leaves_without_its_line(tmp_path, update):
+    def full(*_):
+        raise TransferError("the disk is full", retryable=True)
+
+    async with connected(tmp_path) as site:
+        site.transfer.audit_with(full, requires_tls=False)
+        with pytest.raises(TransferError, match="the disk is full"):
+            await site.transfer.upload(TARGET, update, seconds=WAIT_SECONDS)
+    assert site.link.up.passed_bytes == 0
+
+
+@WAYS
+async def test_a_refused_upload_costs_no_piece(tmp_path, update, way):
+    async with connected(tmp_path, way) as site:
+        with pytest.raises(TransferError) as refused:
+            await site.transfer.upload(TARGET.model_copy(update={"boot_id": "old"}), update, seconds=WAIT_SECONDS)
+    assert refused.value.code == "wrong-boot"
+    assert site.link.up.passed_bytes < 2000
+
+
+@pytest.mark.parametrize(
+    ("status", "tag", "part"), [(200, '"new"', "all"), (206, '"new"', "rest"), (206, '"old"', "start")]
+)
+async def test_a_download_never_joins_parts_that_do_not_belong_together(status, tag, part):
+    ranges = []
+
+    async def answer(request):
+        ranges.append(request.headers.get("Range"))
+        if len(ranges) == 1:
+            response = web.StreamResponse(headers={"ETag": '"old"', "Content-Length": str(8 * MB)})
+            response.force_close()
+            await response.prepare(request)
+            await response.write(b"o" * 4 * MB)
+            return response
+        if status == 200 or not ranges[-1]:
+            return web.Response(body=b"new")
+        length = 8 * MB - request.http_range.start
+        start = 0 if part == "start" else request.http_range.start
+        headers = {"ETag": tag, "Content-Range": f"bytes {start}-{start + length - 1}/{8 * MB}"}
+        return web.Response(status=status, body=bytes(length), headers=headers)
+
+    async with RawTestServer(answer) as server, open_session(None) as session:
+        transfer = Transfer(session, job_uid=JOB, roots=[str(server.make_url(""))])
+        if status == 206:
+            with pytest.raises(TransferError, match="another part"):
+                await transfer.fetch(MODEL, seconds=WAIT_SECONDS)
+        assert (await transfer.fetch(MODEL, seconds=WAIT_SECONDS))[0] == b"new"
+    assert ranges[1]
+
+
+@pytest.mark.parametrize(("megabits", "expected"), [(2, 1), (20, 2), (100, 3), (1000, MAX_IN_FLIGHT)])
+def test_the_pieces_in_flight_follow_the_speed_of_a_link_with_50_ms(megabits, expected):
+    count, sending = 2, 8 * PIECE_BYTES / (megabits * MB)
+    for _ in range(5):
+        count = window(count, max(count * sending, sending + 0.05), 0.05)
+    assert count == expected
+
+
+@pytest.mark.slow
+@needs_nginx
+@pytest.mark.parametrize(
+    ("count", "changes"), [(1, {}), (3, {"privacy": {"secureAggregation": {}}})], ids=["plain", "masked"]
+)
+def test_a_job_with_a_large_model_passes_the_defaults_of_nginx(tmp_path, count, changes):
+    inner, outer = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    wide = {"name": "mlp", "parameters": {"hiddenSizes": [700, 700]}}
+    groups = [{"name": "sites", "external": {"minClients": count}}]
+    job = manifest("proxied", rounds=1, model=wide, data={"name": "digits"}, clientGroups=groups, **changes)
+    with (
+        nginx(tmp_path, outer, inner) as url,
+        live_run(write_manifest(tmp_path, job), tmp_path / "run", "--listen", inner) as run,
+        hand_started(tmp_path, url, count),
+    ):
+        assert run.finish() == 0, run.output
+    assert "too large body" not in (tmp_path / "nginx.log").read_text()

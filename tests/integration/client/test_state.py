@@ -1,0 +1,142 @@
+"""Whole jobs whose clients keep state, and their trials."""
+
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
+from fedjob_protocol.config import CONFIG_VARIABLE
+from tests.support.packings import completed, packed_job
+from tests.support.runs import RUN_SECONDS, Folder, LiveRun, environment, fedjob
+from tests.unit.client.builders import a_config
+
+TRAINERS = """
+import os, time
+import numpy as np
+from fedjob_client.trainer import Update
+
+class Counting:
+    def __init__(self, context):
+        context.load_data()
+        self.index, self.calls = int(os.environ["FEDJOB_CLIENT_INDEX"]), 0
+
+    def init(self, seed):
+        return {"w": np.zeros(1)}
+
+    def step(self):
+        return self.calls + np.random.random() + hash("a") % 97 / 97
+
+    def train(self, params, config):
+        self.calls += 1
+        if (config.round, self.index) == (3, 1) and os.path.exists("crash"):
+            os.remove("crash")
+            os._exit(137)
+        if (config.round, self.index) == (3, 1) and os.path.exists("hang"):
+            os.remove("hang")
+            time.sleep(600)
+        return Update(delta={"w": np.full(1, self.step())}, num_examples=5)
+
+    def evaluate(self, params, config):
+        raise KeyError("no held-out file")
+
+class Reading(Counting):
+    def step(self):
+        self.rows = (row for row in range(3))
+        return float(self.calls)
+"""
+MASKED = {"privacy": {"secureAggregation": {}}, "strategy": {"weighting": "Uniform"}}
+
+
+@pytest.fixture(autouse=True)
+def _trainers(tmp_path):
+    (tmp_path / "counting.py").write_text(TRAINERS)
+
+
+def warnings_of(run):
+    return {item["reason"]: (item["round"], item["message"]) for item in run.document()["status"].get("warnings", ())}
+
+
+@pytest.mark.slow
+@pytest.mark.cold
+def test_a_crash_and_a_process_for_each_round_change_nothing(tmp_path):
+    file = packed_job(tmp_path, 2, 1, "counting:Counting")
+    calm = completed(file, "calm")
+    (tmp_path / "crash").touch()
+    disturbed = completed(file, "disturbed", "--set", "spec.clientPods=PerRound")
+    assert not (tmp_path / "crash").exists()
+    assert disturbed.digests() == calm.digests()
+    assert warnings_of(disturbed) == {}
+
+
+@pytest.mark.parametrize(
+    ("trainer", "spec", "reason", "remedy"),
+    [
+        ("Counting", {}, "StateNotKept", "spec.clientState.persistent"),
+        pytest.param("Counting", MASKED, "StateNotKept", "spec.clientState.persistent", marks=pytest.mark.slow),
+        pytest.param("Reading", MASKED, "StateNotStorable", "Stateful", marks=pytest.mark.slow),
+    ],
+)
+def test_a_job_warns_of_state_at_risk_and_again_when_it_is_lost(tmp_path, trainer, spec, reason, remedy):
+    (tmp_path / "crash").touch()
+    file = packed_job(tmp_path, 3, 1, f"counting:{trainer}", rounds=4, **spec)
+    done = fedjob(
+        "run", file, "--dir", "run", cwd=tmp_path, **{TEMPORARY_STATE_VARIABLE: str(int(trainer == "Counting"))}
+    )
+    assert done.returncode == 0, done.stderr
+    run = Folder(tmp_path / "run")
+    warnings = warnings_of(run)
+    assert {name: number for name, (number, _) in warnings.items()} == {reason: 1, "StateLost": 3}
+    assert remedy in warnings[reason][1]
+    assert "client 1 trained round 3" in warnings["StateLost"][1]
+    assert [record.lost_state for record in run.rounds()] == [None, None, None, (1,), None]
+
+
+@pytest.mark.slow
+def test_try_names_the_state_and_the_hash_seed_and_needs_no_evaluation_that_the_job_lacks(tmp_path):
+    done = fedjob("try", packed_job(tmp_path, 2, 1, "counting:Counting"), cwd=tmp_path)
+    assert done.returncode == 0, done.stderr
+    assert "state: keeps calls" in done.stdout
+    assert "evaluate: skipped, since the job does not evaluate" in done.stdout
+    assert "depends on the order of a set" in done.stderr
+
+
+@pytest.mark.slow
+def test_try_refuses_an_identity_that_is_read_on_import_for_a_host(tmp_path):
+    (tmp_path / "counting.py").write_text(TRAINERS + "SITE = os.environ['FEDJOB_CLIENT_NAME']")
+    done = fedjob("try", packed_job(tmp_path, 2, 2, "counting:Counting"), cwd=tmp_path)
+    assert done.returncode == 1
+    assert "reads FEDJOB_CLIENT_NAME on import" in done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.cold
+@pytest.mark.skipif(sys.platform == "win32", reason="a process cannot replace itself")
+def test_a_client_that_a_person_starts_fixes_its_hash_seed(tmp_path):
+    (tmp_path / "telling.py").write_text("import os, sys\nos._exit(40 + sys.flags.hash_randomization)")
+    config = a_config(trainer="telling:Any", trainerPath=str(tmp_path)).model_dump_json(by_alias=True)
+    variables = environment(**{CONFIG_VARIABLE: config, "PYTHONHASHSEED": ""})
+    command = [sys.executable, "-P", "-m", "fedjob_client", "--port", "0"]
+    assert subprocess.run(command, env=variables, timeout=RUN_SECONDS, check=False).returncode == 40
+
+
+@pytest.mark.slow
+def test_an_interrupted_run_resumes_with_its_state_unless_that_is_damaged(tmp_path):
+    file = packed_job(tmp_path, 2, 1, "counting:Counting")
+    calm = completed(file, "calm")
+    (tmp_path / "hang").touch()
+    live = LiveRun(file, tmp_path / "run")
+    try:
+        live.wait_until(lambda: not (tmp_path / "hang").exists(), "round 3")
+    finally:
+        live.process.send_signal(signal.SIGINT)
+        live.finish()
+    (state,) = tmp_path.glob("run/clients/*/client-1/trainer-2-0.state")
+    whole = state.read_bytes()
+    state.write_bytes(whole[:-1])
+    assert (
+        "cannot be resumed, and was not changed" in fedjob("run", file, "--dir", "run", "--resume", cwd=tmp_path).stderr
+    )
+    state.write_bytes(whole)
+    assert completed(file, "run", "--resume").digests() == calm.digests()

@@ -1,9 +1,0 @@
-import pytest
-
-from tests.unit.aggregator.hub.harness import Hub
-
-
-@pytest.fixture
-async def hub(tmp_path):
-    async with Hub(tmp_path / "heart") as serving:
-        yield serving

@@ -1,0 +1,33 @@
+"""The systemd unit of an agent."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from fedjob_client._federation.service import systemd_unit
+from fedjob_client.errors import SettingsError
+
+
+def unit(folder, python="/bin/python", **variables):
+    return systemd_unit(Path(folder), federation="heart", site="lab", user="me", python=python, environment=variables)
+
+
+def test_a_unit_has_no_password_and_no_further_line():
+    assert "sesame" not in unit("/state", HTTPS_PROXY="http://me:sesame@localhost:3128")
+    with pytest.raises(SettingsError, match="cannot hold"):
+        unit("/state\nUser=root")
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd")
+def test_systemd_reads_odd_paths_as_they_are(tmp_path):
+    (python := tmp_path / "my %h $python").symlink_to(sys.executable)
+    (file := tmp_path / "agent.service").write_text(unit('/a "b" 5%h $HOME', str(python), NO_PROXY="a %h, $b"))
+    command, variables = ["systemd-analyze", "verify", file], os.environ | {"SYSTEMD_LOG_LEVEL": "debug"}
+    read = subprocess.run(command, env=variables, capture_output=True, text=True, check=True)
+    assert f"{file}:" not in read.stderr
+    assert "Environment: NO_PROXY=a %h, $b\n" in read.stdout
+    assert r'--state-dir "/a \"b\" 5%h \$\$HOME"' in read.stdout  # $$ becomes $ at the start

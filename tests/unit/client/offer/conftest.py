@@ -1,9 +1,0 @@
-import pytest
-
-from fedjob_client._agent.offer import profiles, profiling
-
-
-@pytest.fixture(autouse=True)
-def reads_in_this_process(monkeypatch):
-    """Save the start of an interpreter; one test runs the child."""
-    monkeypatch.setattr(profiles, "_in_child", lambda asked: profiling.profiles_json(profiles.QUERIES.dump_json(asked)))

@@ -1,0 +1,42 @@
+"""The clients of a local run get slots among the machine's GPUs."""
+
+import asyncio
+import os
+from types import SimpleNamespace
+
+import pytest
+
+from fedjob_operator._adapters import local
+from fedjob_operator._core.state.actions import CreatePod
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._runtime.forkserver import Forked
+from tests.support.builders import EPOCH, a_job
+from tests.support.waiting import async_wait_until
+
+
+@pytest.mark.skipif(not local.HAS_FORK_SERVER, reason="it replaces the fork server")
+async def test_each_client_gets_the_first_free_slots_and_sees_all_gpus(tmp_path):
+    started = []
+
+    async def start(invocation, *_):
+        (output := asyncio.StreamReader()).feed_eof()
+        started.append((invocation.environment, Forked(stdout=output, lifeline=os.open(os.devnull, os.O_RDONLY))))
+        return started[-1][1]
+
+    (tmp_path / "logs").mkdir()
+    forks, visible = SimpleNamespace(start=start, load=lambda _: None), {"CUDA_VISIBLE_DEVICES": "2,3"}
+    settings = local.LocalSettings(folder=tmp_path, trainer_path=str(tmp_path), forks=forks, environment=visible)
+    pods = local.LocalPods(settings, clock=lambda: EPOCH)
+    groups = [{"name": "a", "gpus": 2}, {"name": "b", "device": "CPU"}, {"name": "c"}, {"name": "d"}]
+    job = a_job().having(clientGroups=[{"replicas": 1, **group} for group in groups]).accepted().build()
+    for index in range(3):
+        await pods.create(job, CreatePod(role=PodRole.CLIENT, index=index, ordinal=0))
+    started[0][1].settle(0)
+    await async_wait_until(lambda: pods.pods()[0].exit, "the end of client 0")
+    await pods.create(job, CreatePod(role=PodRole.CLIENT, index=3, ordinal=0))
+    for _, process in started:
+        process.settle(0)
+    await pods.close()
+    told = [(environment.get("FEDJOB_GPU_SLOT"), environment.get("FEDJOB_GPUS")) for environment, _ in started]
+    assert told == [("0", "2"), (None, None), ("2", None), ("0", None)]
+    assert all(environment["CUDA_VISIBLE_DEVICES"] == "2,3" for environment, _ in started)

@@ -1,0 +1,58 @@
+"""Warnings about a doubtful round, and the rounds that look alike but are sound."""
+
+import pytest
+
+from fedjob_operator._core.diagnostics.round_warnings import doubts
+from fedjob_protocol.aggregator_api import ClientEvaluation
+from tests.support.builders import a_job, contribution, record
+
+OWN = a_job().clients(3, trainer="own:Trainer")
+DIRECTED = (
+    a_job().clients(3, trainer="fedjob_client.flower:App").having(model={"name": "flower", "parameters": {"stage": 1}})
+)
+PERSONAL = a_job().having(model={"name": "mlp", "exclude": ["?2"]})
+SCHEDULED = OWN.having(training={"learningRateSchedule": {"name": "Cosine"}})
+LOSS = {"loss": 1.0}
+
+
+def reported(number, **fields):
+    contributors = [contribution(0), contribution(1).model_copy(update=fields)]
+    return record(number, 0, 1).model_copy(update={"contributors": contributors})
+
+
+def answered(**fields):
+    answers = [ClientEvaluation(client=0, examples=5, metrics=LOSS), ClientEvaluation(client=1, **fields)]
+    return record(1, 0, 1, metrics=LOSS, client_evaluations=answers)
+
+
+DOUBTFUL = {
+    "update of client 1 in round 2 is all zeros": (OWN, reported(2, notices=("ZeroUpdate",))),
+    "update of all clients together in round 1": (a_job(), record(1, 0, 1, is_zero_total=True)),
+    "client 1 did not read FedProx's mu in round 1": (OWN, reported(1, unread=("proximal_mu", "of a newer peer"))),
+    "did not read training.learningRateSchedule": (SCHEDULED, reported(2, unread=("learning_rate", "epochs"))),
+    "not known at client 1; set self.num_test_examples": (OWN, answered(metrics=LOSS)),
+    "the evaluator has only untrained": (PERSONAL.having(evaluation={}), record(1, 0, 1, 2, metrics=LOSS)),
+    "about 2 of 3 clients": (PERSONAL.having(evaluation={"modes": ["Clients"]}), record(1, 0, metrics=LOSS)),
+}
+SOUND = {
+    "a built-in model has converged": (a_job(), reported(2, notices=("ZeroUpdate",))),
+    "a ServerApp only evaluates": (DIRECTED, reported(1, notices=("ZeroUpdate",), examples=1, unread=("proximal_mu",))),
+    "settings are kept from round 1": (OWN, reported(2, unread=("learning_rate", "partition"))),
+    "a client could not evaluate": (OWN, answered(problem="no held-out examples")),
+    "a median has no weights": (OWN.having(strategy={"name": "Median"}), answered(metrics=LOSS)),
+    "all clients have trained": (PERSONAL.having(evaluation={"modes": ["Clients"]}), record(1, 0, 1, 2, metrics=LOSS)),
+    "nothing was evaluated": (PERSONAL.having(evaluation={}), record(1, 0)),
+}
+
+
+@pytest.mark.parametrize("words", DOUBTFUL)
+def test_a_doubtful_round_has_one_warning(words):
+    job, done = DOUBTFUL[words]
+    ((_, message),) = doubts(job.accepted().build(), done)
+    assert words in message
+
+
+@pytest.mark.parametrize("case", SOUND)
+def test_a_sound_round_has_none(case):
+    job, done = SOUND[case]
+    assert list(doubts(job.accepted().build(), done)) == []

@@ -1,0 +1,76 @@
+"""The operator stores a seal before it asks for seeds, and holds a round to it."""
+
+import re
+
+from fedjob_operator._api.status import SecureSum
+from fedjob_operator._api.types import Phase
+from fedjob_operator._core.state.actions import AskParty, DeletePod, ReportFailure, SendSeeds
+from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._core.steps.secure_sums import FINISH_SECONDS
+from fedjob_protocol._messages.party_api import PartyView, RevealTask, RosterTask
+from fedjob_protocol._privacy.secure_api import Purpose, SumName, seal_of
+from fedjob_protocol._records.round_states import RoundState
+from tests.support.builders import EPOCH, a_job, at, decided, failure, info, of_type, only, pod, seen, settled
+from tests.unit.aggregator.builders import a_ready
+
+ROSTER = tuple(map(a_ready, range(3)))
+NAME = SumName(purpose=Purpose.UPDATE, round=1, attempt=1)
+JOB = a_job().clients(5).policy(minReports=3).having(privacy={"secureAggregation": {}}).in_round(1, 0, 1, 2, 3)
+SUM = SecureSum(purpose=Purpose.UPDATE, round=1, clients=(0, 1, 2), seal=seal_of(ROSTER), sealed_at=EPOCH)
+FINGERPRINTS = " ".join(seal_of([ready])[-8:] for ready in ROSTER)
+SEALED = JOB.with_status(secure_sum=SUM.model_copy(update={"fingerprints": FINGERPRINTS}))
+
+
+def masked(state=RoundState.UNMASKING, roster=ROSTER, seed=None, **view):
+    """Return the observation that all parties of a roster have masked."""
+    pods = [pod(PodRole.CLIENT, index).incarnation for index in range(5)]
+    infos = {
+        key: info(index).model_copy(update={"identity": a_ready(index).identity}) for index, key in enumerate(pods)
+    }
+    ready = seen().aggregator(committed=0).ready(*range(5)).with_observed(infos=infos)
+    for each in roster:
+        call = AskParty(
+            pod=pod(PodRole.CLIENT, each.party), sum=NAME, task=RosterTask(job_uid="j", sum=NAME, roster=roster)
+        )
+        ready = ready.answered(call, PartyView(sum=NAME, is_masked=True, seed=seed))
+    return ready.round(1, state, reported=range(3), roster=roster, **view)
+
+
+def test_seeds_are_asked_for_once_all_inputs_are_added_and_the_seal_is_stored():
+    job, step = settled(JOB, masked(RoundState.MASKING))
+    assert (job.status.secure_sum, of_type(step, AskParty)) == (None, [])
+    step = decided(JOB, masked())
+    assert (step.status.secure_sum, of_type(step, AskParty)) == (SEALED.status.secure_sum, [])
+    assert [type(call.task) for call in of_type(settled(SEALED, masked())[1], AskParty)] == [RevealTask] * 3
+    assert only(settled(SEALED, masked(seed="7" * 64))[1], SendSeeds).seeds.seeds.keys() == {0, 1, 2}
+
+
+def test_a_sealed_round_is_repeated_with_the_same_clients_and_fails_with_other_inputs():
+    job, _ = settled(SEALED, masked(RoundState.ABANDONED, failed=[failure(1, "DeadlineExceeded")]))
+    assert (job.status.current_round.attempt, job.status.current_round.selected) == (2, (0, 1, 2))
+    other = (*ROSTER[:2], ROSTER[2].model_copy(update={"tag": "f" * 64}))
+    step = decided(SEALED, masked(roster=other))
+    assert (step.status.phase, step.status.reason, of_type(step, AskParty)) == (Phase.FAILED, "SealBroken", [])
+
+
+def test_a_broken_seal_names_the_party_that_differs_unless_an_older_operator_wrote_it():
+    other = masked(roster=(*ROSTER[:2], ROSTER[2].model_copy(update={"tag": "f" * 64})))
+    message = decided(SEALED, other).status.message
+    assert (re.findall(r"client (\d)", message), "another type of CPU" in message) == (["2"], True)
+    message = decided(JOB.with_status(secure_sum=SUM), other).status.message
+    assert (re.findall(r"client (\d)", message), "one of these parties" in message) == (["0", "1", "2"], True)
+    assert re.findall(r"client (\d)", decided(SEALED, masked(roster=ROSTER[:2])).status.message) == ["2"]
+
+
+def test_an_aggregator_cannot_put_its_own_key_in_a_roster():
+    forged = (*ROSTER[:2], ROSTER[2].model_copy(update={"identity": a_ready(9).identity}))
+    job, step = settled(JOB, masked(roster=forged).with_observed(replies={}))
+    assert (job.status.secure_sum, of_type(step, AskParty), only(step, ReportFailure).client) == (None, [], 2)
+
+
+def test_a_suspension_waits_for_a_sealed_round_for_a_limited_time():
+    _, step = settled(SEALED.edited(suspend=True), masked(), now=at(1))
+    assert (len(of_type(step, AskParty)), of_type(step, DeletePod), step.wake_at) == (3, [], at(FINISH_SECONDS))
+    for job, now in ((SEALED, at(FINISH_SECONDS)), (JOB, at(1))):
+        _, step = settled(job.edited(suspend=True), masked(), now=now)
+        assert (of_type(step, AskParty), bool(of_type(step, DeletePod))) == ([], True)

@@ -1,0 +1,27 @@
+"""Settings for PyTorch's loop are refused where another loop would ignore them."""
+
+import pytest
+
+from fedjob_operator._validation.rules import builtin_problems
+from tests.unit.operator.api_samples import spec
+from tests.unit.operator.validation.test_privacy_rules import FLOWER, RECORDS, clients
+
+TRAINING = {"mixedPrecision": "Float16", "gradientAccumulation": 4}
+OWN = clients(3, trainer="own:Net")
+
+
+def refusals(**fields):
+    return [str(each) for each in builtin_problems(spec(training=TRAINING, **fields)) if "spec.training" in str(each)]
+
+
+@pytest.mark.parametrize(
+    ("fields", "cause"),
+    [({}, "not for the model"), (clients(3, **FLOWER), "Flower"), (OWN | {"privacy": RECORDS}, "for records")],
+)
+def test_both_are_refused_with_the_cause(fields, cause):
+    assert [cause in text for text in refusals(**fields)] == [True, True]
+
+
+@pytest.mark.parametrize("fields", [OWN, {"model": {"name": "image-classifier", "parameters": {"base": "a/b"}}}])
+def test_own_trainers_and_pretrained_models_take_them(fields):
+    assert refusals(**fields) == []

@@ -1,0 +1,41 @@
+"""A made-up trial, and its study in one process."""
+
+import numpy as np
+import pandas as pd
+
+from fedjob_client.testing import simulate
+from fedjob_protocol._schemas.study_result import term_name
+from fedjob_workloads._studies.algorithm import Study
+
+
+def trial(rows=240, seed=0, sites=2):
+    random = np.random.default_rng(seed)
+    table = pd.DataFrame(
+        {
+            "centre": np.arange(rows) % sites,
+            "arm": random.choice(["drug", "placebo"], rows),
+            "stage": random.choice(["early", "late", "middle"], rows),
+            "smoker": random.choice(["No", "Yes"], rows),
+            "grade": random.integers(1, 4, rows),
+            "age": random.integers(20, 90, rows),
+            "crp": random.lognormal(1, 1, rows).round(2),
+            "years": random.uniform(0.5, 4, rows).round(3),
+            "family": random.integers(0, rows // 6, rows) * sites + np.arange(rows) % sites,
+        }
+    )
+    risk = 0.6 * (table.arm == "placebo") + (table.age - 55) / 40
+    return table.assign(
+        ill=(random.logistic(size=rows) < risk) * 1,
+        pressure=(120 + 8 * risk + random.normal(0, 9, rows)).round(1),
+        visits=random.poisson(np.exp(risk) * table.years),
+    )
+
+
+def studied(table, formula, statistics=None, parameters=None, **settings):
+    sites = [part.drop(columns="centre") for _, part in table.groupby("centre")]
+    study = Study(formula=formula, **settings)
+    return simulate(study, sites, statistics=statistics, parameters=parameters, rounds=200).results[0]
+
+
+def effects(result, kind="adjusted"):
+    return {term_name(each.parts): getattr(each, kind) for each in result.regression.coefficients}

@@ -1,0 +1,87 @@
+"""Names and parameters of the models that fine-tune a pretrained base. `fedjob_workloads._finetuning` trains them."""
+
+from typing import Annotated, ClassVar
+
+from pydantic import Field, StrictBool
+
+from fedjob_protocol.declaration import ModelTraits, built_in
+from fedjob_protocol.wire import Message, Number, Sha256Digest, Whole
+
+LayerName = Annotated[str, Field(pattern=r"^[\w.]{1,200}$")]
+
+
+class LoraParameters(Message):
+    """``model.parameters.lora``: Hu et al., "LoRA", arXiv:2106.09685."""
+
+    rank: Annotated[int, Whole(1, 1024)] = 8
+    """Rank of each adapter."""
+    alpha: Annotated[Number, Field(gt=0, le=1e4)] = 16.0
+    """An adapter's output is multiplied by alpha / rank."""
+    targets: Annotated[tuple[LayerName, ...], Field(min_length=1, max_length=64)] | None = None
+    """Ends of the names of the layers that get adapters, such as ``q_proj``. Default: all that can."""
+
+
+class PretrainedParameters(Message):
+    """``model.parameters`` of every pretrained model."""
+
+    base: Annotated[str, Field(min_length=1, max_length=1024)]
+    """Name of a model on the hub, or its folder."""
+    revision: Annotated[str, Field(pattern=r"^[0-9a-f]{40}$")] | None = None
+    """Commit of the base on the hub. Default: the newest."""
+    digest: Sha256Digest | None = None
+    """Of the base's weights, configuration and processor. Each client verifies it."""
+    lora: LoraParameters | None = None
+    """Train adapters and the head, and leave the base frozen. Default: train all weights."""
+
+
+class ImageModelParameters(PretrainedParameters):
+    """``model.parameters`` of ``image-classifier``."""
+
+    image_size: Annotated[int, Whole(8, 2048)] | None = None
+    """Height and width in pixels that pictures are scaled to. Default: those of the base."""
+
+
+class TextModelParameters(PretrainedParameters):
+    """``model.parameters`` of ``text-classifier`` and ``language-model``."""
+
+    max_length: Annotated[int, Whole(4, 131_072)] | None = None
+    """Tokens after which a text is cut. Default: the base's limit, but at most 1024."""
+
+
+class TextClassifierParameters(TextModelParameters):
+    """``model.parameters`` of ``text-classifier``."""
+
+    frozen_embeddings: StrictBool | None = None
+    """Neither train nor send the embeddings of the tokens, a large part of a small base. Default false."""
+
+
+class Pretrained:
+    """Declares a pretrained model, without importing its libraries."""
+
+    traits: ClassVar[ModelTraits]
+    trainer: ClassVar[str]
+    """``module:Class``."""
+
+
+@built_in("image-classifier", ImageModelParameters)
+class ImageClassifier(Pretrained):
+    """The model ``image-classifier``."""
+
+    traits = ModelTraits(title="Fine-tuned image classifier", data_set="images")
+    trainer = "fedjob_workloads._finetuning.trainers.image_classifier:ImageClassifierTrainer"
+
+
+@built_in("text-classifier", TextClassifierParameters)
+class TextClassifier(Pretrained):
+    """The model ``text-classifier``."""
+
+    traits = ModelTraits(title="Fine-tuned text classifier", data_set="texts")
+    trainer = "fedjob_workloads._finetuning.trainers.text_classifier:TextClassifierTrainer"
+
+
+@built_in("language-model", TextModelParameters)
+class LanguageModel(Pretrained):
+    """The model ``language-model``."""
+
+    traits = ModelTraits(title="Fine-tuned language model", data_set="texts", generates_text=True)
+    trainer = "fedjob_workloads._finetuning.trainers.language_model:LanguageModelTrainer"

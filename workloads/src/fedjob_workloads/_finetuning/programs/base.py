@@ -1,0 +1,36 @@
+"""Pin a base and draft the settings for it, for `fedjob init`.
+
+The program takes the model, the base and optionally ``lora`` as arguments, and prints JSON.
+"""
+
+import json
+import sys
+from contextlib import redirect_stdout
+from typing import Any
+
+from fedjob_client.errors import ClientError
+from fedjob_workloads._finetuning.trainers import libraries
+from fedjob_workloads._finetuning.trainers.bases import is_folder, pin
+from fedjob_workloads._finetuning.trainers.defaults import drafted
+
+
+def draft(model: str, base: str, *, lora: bool) -> dict[str, Any]:
+    """Return fields of the spec, and the number of the base's weights; ``base`` may end in ``@REVISION``."""
+    libraries.require(libraries.TRAINING, "fine-tuning")
+    name, _, revision = (base, "", "") if is_folder(base) else base.partition("@")
+    pinned = pin(name, revision or None)
+    return {"spec": drafted(model, pinned, lora), "weights": pinned.num_weights}
+
+
+def main() -> None:
+    """Run the program."""
+    try:
+        with redirect_stdout(sys.stderr):
+            found = draft(sys.argv[1], sys.argv[2], lora="lora" in sys.argv[3:])
+    except ClientError as error:
+        sys.exit(str(error))
+    json.dump(found, sys.stdout)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,251 @@
+"""Find a base in a folder or on the hub, and identify it by the content of its files. PyTorch is not imported."""
+
+import hashlib
+import json
+import math
+import shutil
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Any, Final
+
+from fedjob_client.errors import SettingsError, StoreUnreachableError, one_line
+from fedjob_workloads._finetuning.declaration import PretrainedParameters
+from fedjob_workloads._finetuning.trainers import libraries
+from fedjob_workloads._finetuning.trainers import remote_code_check as inert
+
+CONFIG: Final = "config.json"
+IMAGE_PROCESSOR: Final = ("preprocessor_config.json", "processor_config.json")
+SETTINGS: Final = (CONFIG, "generation_config.json", "tokenizer_config.json", *IMAGE_PROCESSOR)
+VOCABULARIES: Final = (
+    "tokenizer.json",
+    "vocab.json",
+    "vocab.txt",
+    "tokenizer.model",
+    "spiece.model",
+    "spm.model",
+    "sentencepiece.bpe.model",
+)
+INDEX: Final = "model.safetensors.index.json"
+WEIGHTS: Final = ("model.safetensors", "model*-of-*.safetensors")
+FILES: Final = (
+    *SETTINGS,
+    *VOCABULARIES,
+    *("merges.txt", "bpe.codes", "added_tokens.json", "special_tokens_map.json", "chat_template.jinja"),
+    *(INDEX, *WEIGHTS),
+)
+"""The only files that are downloaded, digested and loaded. A change of this list changes digests in manifests."""
+MAX_JSON_BYTES: Final = 100_000_000
+"""As the limit of safetensors for its header."""
+NO_WEIGHTS: Final = ("__metadata__", ".attn.bias", ".masked_bias", ".position_ids")
+"""Older files of GPT-2 and BERT hold their constant masks and positions."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PinnedBase:
+    """A base whose files are on this machine."""
+
+    base: str
+    """Its name on the hub, or its absolute folder."""
+    revision: str | None
+    """The commit; ``None`` for a folder."""
+    digest: str
+    size_bytes: int
+    """Of its files."""
+    num_weights: int
+    files: tuple[Path, ...]
+    config: Mapping[str, Any]
+
+    @property
+    def is_timm(self) -> bool:
+        """True if the library timm has its architecture."""
+        return "pretrained_cfg" in self.config
+
+    @property
+    def data_sets(self) -> set[str]:
+        """The data sets whose examples it has a processor for."""
+        names = {file.name for file in self.files}
+        found = {"images": self.is_timm or names & {*IMAGE_PROCESSOR}, "texts": names & {*VOCABULARIES}}
+        return {name for name, has_processor in found.items() if has_processor}
+
+    @contextmanager
+    def isolated(self) -> Iterator[Path]:
+        """Give a folder with only the pinned files. The libraries would also read others, such as an adapter."""
+        with tempfile.TemporaryDirectory(prefix="fedjob-base-", ignore_cleanup_errors=True) as folder:
+            for file in self.files:
+                try:
+                    Path(folder, file.name).symlink_to(file)
+                except OSError:  # Windows allows links only with a privilege
+                    shutil.copyfile(file, Path(folder, file.name))
+            yield Path(folder)
+
+
+def is_folder(base: str) -> bool:
+    """Return whether ``model.parameters.base`` means a folder, and not a name on the hub."""
+    return base.startswith((".", "~", "/")) or Path(base).is_absolute() or Path(base).is_dir()
+
+
+def pin(base: str, revision: str | None = None) -> PinnedBase:
+    """Download a base unless it is a folder or in the hub's cache, check it, and compute its digest.
+
+    Args:
+        base: A name on the hub, or a folder.
+        revision: A commit, branch or tag on the hub; by default the newest commit.
+
+    Raises:
+        SettingsError: The base does not exist, is damaged, needs code, or has its weights only as pickles.
+        StoreUnreachableError: The hub does not answer.
+    """
+    if not is_folder(base):
+        libraries.require(libraries.HUB, f"base {base}: a download")
+        settings = _download(base, revision, SETTINGS)
+        _read_config(base, settings)  # before gigabytes are downloaded
+        return _pinned(base, settings.name, _download(base, settings.name, FILES))
+    folder = Path(base).expanduser().absolute()
+    if not folder.is_dir():
+        raise SettingsError(f"base {base}: there is no such folder; correct it, or give a name such as OWNER/MODEL")
+    if revision is not None:
+        raise SettingsError(f"base {base}: a folder has no revision; remove it, and pin the folder by its digest")
+    return _pinned(str(folder), None, folder)
+
+
+def verified(settings: PretrainedParameters) -> PinnedBase:
+    """Return the base of a job; raise as `pin` does, or if its digest differs from the manifest's."""
+    is_copy = settings.digest is not None and is_folder(settings.base)  # a site's own copy of a base on the hub
+    pinned = pin(settings.base, None if is_copy else settings.revision)
+    if settings.digest not in (None, pinned.digest):
+        raise SettingsError(
+            f"base {settings.base}: its files have the digest {pinned.digest}, but model.parameters.digest is "
+            f"{settings.digest}; use the same files as the job's author, or correct the digest"
+        )
+    return pinned
+
+
+def _download(base: str, revision: str | None, patterns: Sequence[str]) -> Path:
+    """Return the folder of a commit in the hub's cache. Its name is the commit."""
+    from huggingface_hub import errors, snapshot_download  # noqa: PLC0415 - optional
+    from huggingface_hub.utils import tqdm  # noqa: PLC0415
+
+    class Silent(tqdm):  # type: ignore[misc,no-any-unimported,unused-ignore]
+        def __init__(self, *arguments: Any, **named: Any) -> None:
+            super().__init__(*arguments, **named | {"disable": True})
+
+    try:
+        return Path(snapshot_download(base, revision=revision, allow_patterns=list(patterns), tqdm_class=Silent))
+    except errors.RevisionNotFoundError as error:
+        raise SettingsError(f"base {base}: the hub has no revision {revision} of it; correct the revision") from error
+    except (errors.RepositoryNotFoundError, errors.HFValidationError) as error:
+        raise SettingsError(
+            f"base {base}: it is no folder, and the hub does not offer it; correct the name, or set HF_TOKEN for a "
+            "private or gated model"
+        ) from error
+    except Exception as error:  # the errors of its HTTP library pass through, and that differs between its versions
+        raise StoreUnreachableError(
+            f"base {base}: the download failed ({one_line(error.__cause__ or error)}); check the name, the network and "
+            "the free space in HF_HOME, or name a folder with the model"
+        ) from error
+
+
+def _pinned(base: str, revision: str | None, folder: Path) -> PinnedBase:
+    try:
+        config = _read_config(base, folder)
+        found = (file for file in folder.iterdir() if _matches(file, FILES) and file.is_file())
+        files = tuple(sorted(found, key=lambda file: file.name))
+        return PinnedBase(
+            base=base,
+            revision=revision,
+            num_weights=sum(_count_weights(base, file) for file in _weight_files(base, files)),
+            digest=_digest(files),
+            size_bytes=sum(file.stat().st_size for file in files),
+            files=files,
+            config=config,
+        )
+    except OSError as error:
+        raise SettingsError(f"base {base}: cannot be read: {one_line(error)}") from error
+
+
+def _matches(file: Path, patterns: Sequence[str]) -> bool:
+    return any(fnmatchcase(file.name, pattern) for pattern in patterns)
+
+
+def _read_config(base: str, folder: Path) -> Mapping[str, Any]:
+    """Check all files of settings, and return the model's."""
+    found = {name: _read_json(base, folder / name) for name in SETTINGS if (folder / name).is_file()}
+    if CONFIG not in found:
+        raise SettingsError(
+            f"base {base}: has no {CONFIG}; name a whole model of transformers or timm, as save_pretrained writes it"
+        )
+    for name, settings in found.items():
+        if problem := next(inert.problems(settings), None):
+            raise SettingsError(f"base {base}: its {name} {problem}; choose another base, or write your own trainer")
+    return found[CONFIG]
+
+
+def _read_json(base: str, file: Path) -> Mapping[str, Any]:
+    try:
+        content = json.loads(file.read_text("utf-8")) if file.stat().st_size <= MAX_JSON_BYTES else None
+    except (ValueError, RecursionError):
+        content = None
+    if not isinstance(content, dict):
+        raise SettingsError(f"base {base}: its {file.name} is no JSON object; copy or download the base again")
+    return content
+
+
+def _weight_files(base: str, files: Sequence[Path]) -> list[Path]:
+    """Return the files that transformers takes the weights from."""
+    weights = {file.name: file for file in files if _matches(file, WEIGHTS)}
+    if WEIGHTS[0] in weights:
+        return [weights[WEIGHTS[0]]]
+    index = next((file for file in files if file.name == INDEX), None)
+    if index is None:
+        raise SettingsError(
+            f"base {base}: has no {WEIGHTS[0]}, and pickles such as pytorch_model.bin are never loaded, since they can "
+            "run code; if you trust it, load it yourself and write a folder with save_pretrained"
+        )
+    places = _read_json(base, index).get("weight_map")
+    shards = set(map(str, places.values())) if isinstance(places, dict) else set()
+    if not shards or not shards <= weights.keys():
+        raise SettingsError(f"base {base}: its {INDEX} lists files that are missing or no safetensors; copy it again")
+    return [weights[name] for name in sorted(shards)]
+
+
+def _count_weights(base: str, file: Path) -> int:
+    with file.open("rb") as stream:
+        length = int.from_bytes(stream.read(8), "little")
+        try:
+            header = json.loads(stream.read(length if length <= MAX_JSON_BYTES else 0))
+            tensors = [entry for name, entry in header.items() if name != "__metadata__"]
+            if 8 + length + max(entry["data_offsets"][1] for entry in tensors) == file.stat().st_size:
+                shapes = (entry["shape"] for name, entry in header.items() if not name.endswith(NO_WEIGHTS))
+                return sum(math.prod(map(int, shape)) for shape in shapes)
+        except (ValueError, TypeError, LookupError, AttributeError, RecursionError, OverflowError):
+            pass
+    raise SettingsError(
+        f"base {base}: its {file.name} is incomplete or no safetensors file; copy it again, in a clone with "
+        "`git lfs pull`"
+    )
+
+
+def _digest(files: Sequence[Path]) -> str:
+    """Return the SHA-256 of the lines that ``sha256sum`` prints for the files."""
+    lines = hashlib.sha256()
+    for file in files:
+        with file.open("rb") as stream:
+            lines.update(f"{hashlib.file_digest(stream, 'sha256').hexdigest()}  {file.name}\n".encode())
+    return f"sha256:{lines.hexdigest()}"
+
+
+def check_fit(model: str, data_set: str | None, pinned: PinnedBase) -> None:
+    """Raise `SettingsError` unless a base takes the examples of a model's data set."""
+    if data_set not in pinned.data_sets:
+        lacks, example = (
+            ("image processor", "timm/resnet18.a1_in1k")
+            if data_set == "images"
+            else ("tokenizer", "distilbert/distilbert-base-uncased or HuggingFaceTB/SmolLM2-135M-Instruct")
+        )
+        raise SettingsError(
+            f"base {pinned.base}: has no {lacks}, which {model} needs; choose a base for {data_set}, such as {example}"
+        )

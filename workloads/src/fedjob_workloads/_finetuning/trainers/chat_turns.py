@@ -1,0 +1,201 @@
+"""Find the assistant's turns in the text that a template makes of a chat.
+
+A message is located by a numbered marker in a copy of the chat. Rendering the chat up to each turn instead would take
+quadratic time.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from fedjob_client.errors import DataError
+from fedjob_workloads._finetuning.trainers.chat_template import (
+    ASSISTANT,
+    SAMPLE_QUESTION,
+    USER,
+    Chat,
+    Message,
+    TurnFormat,
+    encoded,
+    rendered,
+)
+
+_MARKER: Final = re.compile(r"fedjobmarker(\d+)x")
+_PLACEHOLDER: Final = "\ue000"
+"""A character for private use, with which no answer begins."""
+_OPEN_THOUGHT: Final = "<think>"
+_CLOSE_THOUGHT: Final = "</think>"
+_CONTENTS: Final = {
+    "system": "the system message",
+    "tool": "the results of tools",
+    USER: "a message of the user",
+    ASSISTANT: "a message of the assistant",
+}
+_NOT_LOCATED: Final = (
+    "an earlier answer of a chat cannot be located in the text of the base's chat template; give chats with one "
+    "answer each, or choose another base"
+)
+
+
+def check_written(tokenizer: Any, history: Chat) -> None:
+    """Raise `DataError` if the template leaves a message, a tool or a tool call out of the prompt."""
+    parts: list[str] = []
+
+    def marked(text: str, part: str) -> str:
+        parts.append(part)
+        return text + _marker(len(parts) - 1)
+
+    def renamed(tool: Message, part: str) -> Message:
+        function = tool["function"]
+        return {**tool, "function": {**function, "name": marked(function["name"], part)}}
+
+    copies = [dict(message) for message in history]
+    for message in copies:
+        if message["content"].strip():
+            part = _CONTENTS.get(message["role"], "a message with an unusual role")
+            message["content"] = marked(message["content"], part)
+        for key in ("tools", "tool_calls"):
+            if key in message:
+                message[key] = [renamed(tool, key) for tool in message[key]]
+    written = set(map(int, _MARKER.findall(rendered(tokenizer, copies, is_open=True))))
+    for number, part in enumerate(parts):
+        if number not in written:
+            raise _left_out(part)
+
+
+def last_answer(tokenizer: Any, chat: Chat, prompt: str, form: TurnFormat) -> str:
+    """Return the text with which the last message of a chat continues its prompt; raise `DataError`."""
+    message = chat[-1]
+    whole = rendered(tokenizer, chat)
+    answer = whole.removeprefix(prompt) if whole.startswith(prompt) else _answer_alone(tokenizer, message)
+    thought, _, conclusion = message["content"].rpartition(_CLOSE_THOUGHT)
+    thought = thought.strip().removeprefix(_OPEN_THOUGHT).strip()
+    if "tool_calls" in message:
+        if not _has_calls(answer, message):
+            raise _left_out("tool_calls")
+        if thought not in answer or conclusion.strip() not in answer:
+            raise _left_out("the text beside tool_calls")
+    elif thought not in answer:  # DeepSeek's template removes thoughts, since it is made for prompts
+        answer = message["content"] + form.last_ending
+    if prompt.rstrip().endswith(_OPEN_THOUGHT):
+        return _within_thought(answer)
+    return answer
+
+
+def _answer_alone(tokenizer: Any, message: Message) -> str:
+    """Return an answer as it follows a bare question, for a template that rewrites a prompt once it is answered."""
+    question = SAMPLE_QUESTION["content"]
+    header = rendered(tokenizer, [SAMPLE_QUESTION], is_open=True).partition(question)[2]
+    turn = rendered(tokenizer, [SAMPLE_QUESTION, message]).partition(question)[2]
+    if turn.startswith(header):
+        return turn.removeprefix(header)
+    other_turn = rendered(tokenizer, [SAMPLE_QUESTION, {"role": ASSISTANT, "content": _PLACEHOLDER}])
+    opening = turn[: _common_length(turn, other_turn.partition(question)[2])]
+    return turn[_end_of_header(tokenizer, header, opening) :]
+
+
+def _end_of_header(tokenizer: Any, header: str, opening: str) -> int:
+    """Return how much of the text before an answer the prompt's header stands for, although the two differ."""
+    ranges = encoded(tokenizer, header)[1]  # whole tokens, since <think> and </think> begin alike
+    shared = max((end for _, end in ranges if opening.startswith(header[:end])), default=0)
+    for start, _ in ranges:
+        tail = header[start:]
+        if start >= shared and tail.strip() and tail in opening[shared:]:
+            return opening.index(tail, shared) + len(tail)
+    return shared
+
+
+def _within_thought(answer: str) -> str:
+    """Return an answer as it follows a thought that the prompt has opened."""
+    if _CLOSE_THOUGHT not in answer:
+        return _CLOSE_THOUGHT + answer
+    if answer.lstrip().startswith(_OPEN_THOUGHT):
+        return answer.partition(_OPEN_THOUGHT)[2].lstrip()
+    return answer
+
+
+def earlier_answers(
+    tokenizer: Any, history: Chat, prompt: str, form: TurnFormat, stops: Sequence[str]
+) -> Iterator[tuple[int, int]]:
+    """Yield the range of characters of each answer within a prompt; raise `DataError`.
+
+    A range includes the answer's ending only if that has one of the ``stops``. Another would teach the model to go on.
+    """
+    turns = [at for at, message in enumerate(history) if message["role"] == ASSISTANT]
+    if not turns:
+        return
+    marked = _with_markers(history, turns)
+    positions = _marker_positions(rendered(tokenizer, marked, is_open=True), prompt, turns)
+    endings = re.compile("|".join(re.escape(text) for text in (form.ending, *stops) if text))
+    limits = [*positions[1:], len(prompt)]
+    for previous, turn, position, limit in zip([None, *turns], turns, positions, limits, strict=False):
+        header = _header(tokenizer, marked, previous, turn, form)
+        start = position + _common_length(header, prompt[position : position + len(header)])
+        ending = endings.search(prompt, start)
+        is_followed_by_answer = turn + 1 < len(history) and history[turn + 1]["role"] == ASSISTANT
+        if ending is None or (ending.start() > limit and not is_followed_by_answer):
+            raise DataError(_NOT_LOCATED)
+        if not _has_calls(prompt[start : ending.start()], history[turn]):
+            raise DataError(_NOT_LOCATED)
+        yield start, ending.start() + _learned_length(ending[0], stops, opens_chat=turn == 0)
+
+
+def _has_calls(answer: str, message: Message) -> bool:
+    return all(call["function"]["name"] in answer for call in message.get("tool_calls", ()))
+
+
+def _learned_length(ending: str, stops: Sequence[str], *, opens_chat: bool) -> int:
+    """Return how many characters of an ending are learned. Released digests depend on those after a stop."""
+    stop_ends = [ending.index(stop) + len(stop) for stop in stops if stop in ending]
+    if not stop_ends:
+        return 0
+    return min(stop_ends) if opens_chat else len(ending)
+
+
+def _with_markers(history: Chat, turns: Sequence[int]) -> Chat:
+    """Return a chat with a marker before each turn. It goes within the blanks of a message, which templates trim."""
+    copies = [dict(message) for message in history]
+    for turn in turns:
+        message = copies[max(turn - 1, 0)]
+        content = message["content"]
+        at = len(content.rstrip()) if turn else len(content) - len(content.lstrip())
+        message["content"] = content[:at] + _marker(turn) + content[at:]
+    return copies
+
+
+def _marker_positions(marked_prompt: str, prompt: str, turns: Sequence[int]) -> list[int]:
+    """Return the position in the prompt of each turn's marker; raise `DataError` if the markers have changed it."""
+    markers = list(_MARKER.finditer(marked_prompt))
+    if [int(marker[1]) for marker in markers] != turns or _MARKER.sub("", marked_prompt) != prompt:
+        raise DataError(_NOT_LOCATED)
+    positions = []
+    inserted = 0
+    for marker in markers:
+        positions.append(marker.start() - inserted)
+        inserted += len(marker[0])
+    return positions
+
+
+def _header(tokenizer: Any, marked: Chat, previous: int | None, turn: int, form: TurnFormat) -> str:
+    """Return the text between a turn's marker and its answer; ``previous`` is the assistant's turn before it."""
+    if turn == 0:
+        return ""
+    before = marked[turn - 1]
+    if before["role"] == USER and before["content"].endswith(_marker(turn)):
+        return form.header
+    excerpt = marked[:turn] if previous is None else [SAMPLE_QUESTION, *marked[previous:turn]]
+    return rendered(tokenizer, excerpt, is_open=True).partition(_marker(turn))[2]
+
+
+def _marker(number: int) -> str:
+    return f"fedjobmarker{number}x"
+
+
+def _common_length(first: str, second: str) -> int:
+    differences = (at for at, (one, other) in enumerate(zip(first, second, strict=False)) if one != other)
+    return next(differences, min(len(first), len(second)))
+
+
+def _left_out(part: str) -> DataError:
+    problem = f"the base's chat template leaves out {part}, so the model would not see that part of a chat"
+    return DataError(f"{problem}; write it into the text of a question or an answer, or choose another base")

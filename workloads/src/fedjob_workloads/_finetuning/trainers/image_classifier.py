@@ -1,0 +1,90 @@
+"""The trainer of ``image-classifier``. Bases of timm are loaded through transformers' ``TimmWrapper``."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import transformers
+from PIL import Image
+from typing_extensions import override
+
+from fedjob_client._gpu import named
+from fedjob_client.errors import SettingsError, one_line
+from fedjob_client.trainer import ClientContext
+from fedjob_workloads._finetuning.declaration import ImageModelParameters
+from fedjob_workloads._finetuning.trainers.bases import PinnedBase
+from fedjob_workloads._finetuning.trainers.classifier import Classifier
+from fedjob_workloads._finetuning.trainers.pretrained import INERT
+
+
+class ImageClassifierTrainer(Classifier):
+    """Classifies images of Pillow."""
+
+    auto_class = "AutoModelForImageClassification"
+
+    def __init__(self, context: ClientContext, base: PinnedBase, settings: ImageModelParameters) -> None:
+        self._size = settings.image_size
+        super().__init__(context, base, settings)
+
+    @override
+    def _load_config(self, folder: Path) -> Any:
+        config = super()._load_config(folder)
+        if self.base.is_timm:
+            for name in ("label_names", "label_descriptions"):  # they would be saved instead of the job's classes
+                vars(config).pop(name, None)
+                config.pretrained_cfg.pop(name, None)
+            (config.model_args or {}).pop("num_classes", None)
+        if self.base.is_timm and self._size:
+            shape = [3, self._size, self._size]
+            config.pretrained_cfg |= {"input_size": shape, "test_input_size": shape}
+        return config
+
+    @override
+    def _load_processor(self, folder: Path, config: Any) -> Any:
+        if self.base.is_timm:  # it is saved as a part of the configuration
+            return transformers.TimmWrapperImageProcessor(config.pretrained_cfg, config.architecture)
+        processor = transformers.AutoImageProcessor.from_pretrained(folder, **INERT)
+        if self._size is None:
+            return processor
+        sizes = _resized(processor.to_dict(), self._size)
+        return transformers.AutoImageProcessor.from_pretrained(folder, **sizes, **INERT)
+
+    @override
+    def _heads(self, model: Any) -> dict[str, Any]:
+        if not self.base.is_timm:
+            return super()._heads(model)
+        found = model.timm_model.get_classifier()
+        heads = found if isinstance(found, tuple) else (found,)  # a distilled model has two
+        return {name: layer for name, layer in model.named_modules() if layer in heads}
+
+    @override
+    def _prepare_export(self, model: Any) -> None:
+        preparation = self.context.preparation
+        if preparation is not None and preparation.design.window is not None:
+            model.config.fedjob_window = list(preparation.design.window)
+
+    @override
+    def _batch(self, items: Sequence[Any]) -> dict[str, Any]:
+        return dict(self.processor(list(items), return_tensors="pt"))
+
+    @override
+    def _try_out(self) -> None:
+        try:
+            with named("trying the base on the GPU"):
+                self._logits([Image.new("RGB", size) for size in ((64, 48), (48, 64))])
+        except (ValueError, RuntimeError, AssertionError) as error:
+            kind = f"{self._size} pixels" if self._size else "mixed sizes"
+            remedy = "remove model.parameters.imageSize" if self._size else "choose another base"
+            raise SettingsError(
+                f"base {self.base.base}: does not take colour pictures of {kind} ({one_line(error)}); {remedy}"
+            ) from error
+
+
+def _resized(processor: dict[str, Any], pixels: int) -> dict[str, Any]:
+    """Return the sizes with which a processor gives another height and width, and crops the same share."""
+    square, size = {"height": pixels, "width": pixels}, processor.get("size") or {}
+    crop = processor.get("crop_size") if processor.get("do_center_crop") else None
+    if crop:
+        scaled = {name: round(value * pixels / crop["height"]) for name, value in size.items() if value}
+        return {"size": scaled, "crop_size": square}
+    return {"size": {"shortest_edge": pixels} if size.get("shortest_edge") else square}

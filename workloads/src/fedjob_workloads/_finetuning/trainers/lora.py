@@ -1,0 +1,64 @@
+"""Freeze a module, and give it adapters."""
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import torch
+from transformers.pytorch_utils import Conv1D
+
+from fedjob_client.errors import SettingsError, one_line
+from fedjob_protocol._codes.errors import shortened
+from fedjob_workloads._finetuning.declaration import LoraParameters
+
+_MAMBA_TYPES: Final = ("mamba", "mamba2", "falcon_mamba", "falcon_h1", "nemotron_h")
+"""The types of models for which PEFT refuses an adapter on ``out_proj``."""
+_FUSED_IN_MAMBA: Final = ("out_proj", "dt_proj")
+"""Layers whose weights a state space block reads without calling them, so that an adapter would be skipped."""
+
+
+def with_adapters(model: Any, settings: LoraParameters, new_layers: Sequence[str]) -> Any:
+    """Return a model of PEFT that trains adapters, and the new layers as a whole.
+
+    Raises:
+        SettingsError: A target matches no layer that can have an adapter.
+    """
+    import peft  # noqa: PLC0415 - takes a second, and most jobs do not need it
+
+    whole = tuple(f"{name}." for name in new_layers)
+    layers = {
+        name: layer
+        for name, layer in model.named_modules()
+        if _can_merge(layer) and layer is not model.get_output_embeddings() and not f"{name}.".startswith(whole)
+    }
+    if settings.targets is None and model.config.model_type in _MAMBA_TYPES:
+        layers = {name: layer for name, layer in layers.items() if not name.endswith(_FUSED_IN_MAMBA)}
+    targets = _chosen(list(layers), settings.targets)
+    config = peft.LoraConfig(
+        r=settings.rank,
+        lora_alpha=settings.alpha,
+        target_modules=targets,
+        modules_to_save=list(new_layers) or None,
+        fan_in_fan_out=isinstance(layers[targets[0]], Conv1D),
+    )
+    try:
+        return peft.get_peft_model(model, config)
+    except ValueError as error:
+        problem = f"PEFT cannot adapt these layers ({one_line(error)[:300]})"
+        raise SettingsError(f"model.parameters.lora.targets: {problem}; list other ones") from error
+
+
+def _can_merge(layer: Any) -> bool:
+    """Return whether adding an adapter to a layer's weights gives the same function. Subclasses compute otherwise."""
+    if type(layer) is torch.nn.Conv2d:
+        return bool(layer.groups == 1 and layer.dilation == (1, 1) and layer.padding_mode == "zeros")
+    return type(layer) in (torch.nn.Linear, Conv1D)
+
+
+def _chosen(names: list[str], targets: Sequence[str] | None) -> list[str]:
+    if not names:
+        raise SettingsError("model.parameters.lora: the base has no layer that can have an adapter; remove lora")
+    for target in targets or ():
+        if not any(f".{name}".endswith(f".{target}") for name in names):
+            known = shortened(sorted({name.rpartition(".")[2] for name in names}), 12)
+            raise SettingsError(f"model.parameters.lora.targets: the base has no layer {target}; use some of {known}")
+    return [name for name in names if targets is None or any(f".{name}".endswith(f".{end}") for end in targets)]

@@ -1,0 +1,216 @@
+"""The part that the trainers of all pretrained models share."""
+
+import copy
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, ClassVar, Final, Literal
+
+import torch
+import transformers
+from typing_extensions import override
+
+from fedjob_client.errors import ClientError, SettingsError, one_line
+from fedjob_client.torch._trainer import TorchTrainer
+from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
+from fedjob_protocol._codes.errors import shortened
+from fedjob_workloads._finetuning.declaration import PretrainedParameters
+from fedjob_workloads._finetuning.trainers.bases import PinnedBase
+from fedjob_workloads._finetuning.trainers.lora import with_adapters
+
+SplitName = Literal["train", "test"]
+INERT: Final = {"trust_remote_code": False, "local_files_only": True}
+"""Arguments of every ``from_pretrained``."""
+
+
+class PretrainedTrainer(TorchTrainer, ABC):
+    """Fine-tunes a model of transformers. A batch is a dict of the module's arguments, and ``labels``.
+
+    Raises:
+        ClientError: The base cannot be loaded, or does not fit the model or the data.
+    """
+
+    splits_batches = True
+    auto_class: ClassVar[str]
+    """The class of transformers that finds the module for a base."""
+    evaluation_rows: ClassVar[int] = 32
+    """Examples in a batch that is not trained on. The usual number is too large for these models."""
+
+    def __init__(self, context: ClientContext, base: PinnedBase, settings: PretrainedParameters) -> None:
+        self.data = context.load_data()
+        self.context, self.base, self.base_digest, self._lora = context, base, base.digest, settings.lora
+        self._check_data()
+        os.environ.setdefault("TOKENIZERS_PARALLELISM", "false")  # its threads would ignore the client's share
+        os.environ["USE_HUB_KERNELS"] = "NO"  # some architectures would download compiled code
+        with self._reading() as folder:
+            # Once, since a base of timm reads the names of ImageNet's classes each time.
+            self._config = context.once(("base's config", self.data.num_classes), lambda: self._load_config(folder))
+            self.processor = self._load_processor(folder, copy.deepcopy(self._config))
+        if self._lora:
+            vars(self)["shared"] = "trainable"
+        super().__init__(context)
+        with torch.no_grad():
+            context.once("the base computes", self._try_out)
+        self.model.train()
+
+    @abstractmethod
+    def _check_data(self) -> None:
+        """Raise `ClientError` if the data are of another kind than the model learns from."""
+
+    @abstractmethod
+    def _load_processor(self, folder: Path, config: Any) -> Any:
+        """Return the tokenizer or image processor."""
+
+    @abstractmethod
+    def _try_out(self) -> None:
+        """Raise `SettingsError` unless the module, which is in evaluation mode, computes as the trainer expects."""
+
+    @abstractmethod
+    def _batch(self, items: Sequence[Any]) -> dict[str, Any]:
+        """Return the tensors for some examples. Training, evaluation and prediction all use it."""
+
+    def _load_config(self, folder: Path) -> Any:
+        return transformers.AutoConfig.from_pretrained(folder, **INERT)
+
+    def _renew_head(self, model: Any, absent: set[str]) -> list[str]:  # noqa: ARG002 - for classifiers
+        """Initialise the layers that are specific to the job's classes, and return the names of all new layers."""
+        return []
+
+    def _prepare_export(self, model: Any) -> None:
+        """Add the settings that predictions need to the module that is about to be saved."""
+
+    def _rows(self, split: SplitName) -> Sequence[int]:
+        """Return the positions of the examples that can be used."""
+        return range(len(getattr(self.data, split)))
+
+    @contextmanager
+    def _reading(self) -> Iterator[Path]:
+        """Give the folder of the base, and explain the errors of reading it."""
+        try:
+            with _quiet(), self.base.isolated() as folder:
+                yield folder
+        except (ClientError, MemoryError):
+            raise
+        except Exception as error:  # transformers raises errors of many types
+            raise SettingsError(
+                f"base {self.base.base}: transformers cannot load it as {self.context.model.name} "
+                f"({one_line(error)[:300]}); choose another base"
+            ) from error
+
+    @override
+    def make_model(self) -> Any:
+        with self._reading() as folder:
+            model, found = getattr(transformers, self.auto_class).from_pretrained(
+                folder,
+                config=copy.deepcopy(self._config),
+                dtype=torch.float32,  # small steps would vanish in the 16 bits that many bases are stored in
+                use_safetensors=True,
+                ignore_mismatched_sizes=True,
+                output_loading_info=True,
+                **INERT,
+            )
+        model.name_or_path = model.config.name_or_path = self.base.base
+        absent = {*found["missing_keys"], *(key for key, *_ in found["mismatched_keys"])}
+        absent &= dict(model.named_parameters(remove_duplicate=False)).keys()
+        new = self._renew_head(model, absent)
+        if random := sorted(key for key in absent if not key.startswith(tuple(f"{name}." for name in new))):
+            raise SettingsError(
+                f"base {self.base.base}: has no weights for {shortened(random, 3)}, which would be random; choose a "
+                f"base that was trained for {self.context.model.name}"
+            )
+        return (with_adapters(model, self._lora, new) if self._lora else model).eval()
+
+    @override
+    def make_loader(self, split: SplitName, batch_size: int, generator: Any = None) -> Iterable[Any]:
+        examples = getattr(self.data, split)
+
+        def collate(rows: list[int]) -> dict[str, Any]:
+            return {"labels": torch.from_numpy(examples.y[rows])} | self._batch([examples.x[row] for row in rows])
+
+        size, is_training = batch_size if split == "train" else self.evaluation_rows, split == "train"
+        loader: Iterable[Any] = torch.utils.data.DataLoader(
+            self._rows(split), size, shuffle=is_training, generator=generator, collate_fn=collate
+        )
+        return loader
+
+    @override
+    def make_optimizer(self, parameters: Iterable[Any], config: TrainConfig) -> Any:
+        optimizer = super().make_optimizer(parameters, config)
+        if config.optimizer.name != "SGD":
+            for group in optimizer.param_groups:
+                group["fused"] = True  # on the CPU, a plain step of Adam takes nearly as long as a small batch
+        return optimizer
+
+    @override
+    def _fedjob_epoch_size(self, loader: Any) -> int:
+        return len(loader.dataset)  # also if `count` gives tokens
+
+    @override
+    def _fedjob_only_reads_params(self, method: str) -> bool:
+        return True  # no subclass is a user's
+
+    @override
+    def train(self, params: Params, config: TrainConfig) -> Update:
+        with unfilled():
+            return super().train(params, config)
+
+    @override
+    def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
+        with unfilled():
+            return super().evaluate(params, config)
+
+    def save_pretrained(self, params: Params, folder: Path, class_names: Sequence[str] | None = None) -> None:
+        """Write a folder that ``transformers.pipeline`` loads: weights with merged adapters, labels and processor."""
+        self.load(params)
+        model = copy.deepcopy(self.model).merge_and_unload() if self._lora else self.model
+        if class_names is not None and self.data.num_classes is not None:
+            name_classes(model.config, class_names)
+        self._prepare_export(model)
+        with self._reading() as source:  # some tokenizers copy a file of the base
+            processor = self._load_processor(source, model.config)
+            with _unexplained():
+                model.save_pretrained(folder)
+                processor.save_pretrained(folder)
+
+
+def name_classes(config: Any, names: Sequence[str]) -> None:
+    """Replace the classes of a configuration."""
+    config.id2label, config.label2id = dict(enumerate(names)), {name: at for at, name in enumerate(names)}
+
+
+@contextmanager
+def unfilled() -> Iterator[None]:
+    """Keep PyTorch's deterministic mode from filling each new tensor with NaN, which takes up to a fifth of a step.
+
+    That only guards against code that reads a tensor before it is written.
+    """
+    settings: Any = torch.utils.deterministic
+    before, settings.fill_uninitialized_memory = settings.fill_uninitialized_memory, False
+    try:
+        yield
+    finally:
+        settings.fill_uninitialized_memory = before
+
+
+@contextmanager
+def _unexplained() -> Iterator[None]:
+    """Keep a failure to write from being blamed on the base."""
+    try:
+        yield
+    except Exception as error:  # safetensors has its own errors for a full disk
+        raise ClientError(f"the model cannot be written: {one_line(error)}") from error
+
+
+@contextmanager
+def _quiet() -> Iterator[None]:
+    """Hide progress bars, and the report about the new head, which `make_model` checks itself."""
+    logs = transformers.utils.logging
+    level = logs.get_verbosity()
+    logs.disable_progress_bar()
+    logs.set_verbosity_error()
+    try:
+        yield
+    finally:
+        logs.set_verbosity(level)

@@ -1,0 +1,121 @@
+"""The tokenizer of a base, and the texts that its limit cuts."""
+
+import logging
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+
+import transformers
+from typing_extensions import override
+
+from fedjob_client.errors import DataError, RefusedError, SettingsError
+from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
+from fedjob_workloads._finetuning.declaration import TextModelParameters
+from fedjob_workloads._finetuning.trainers.bases import PinnedBase
+from fedjob_workloads._finetuning.trainers.libraries import require_sentencepiece
+from fedjob_workloads._finetuning.trainers.pretrained import INERT, PretrainedTrainer, SplitName
+
+DEFAULT_MAX_LENGTH: Final = 1024
+TRUNCATED: Final = "truncated"
+"""The metric with the share of examples that were cut."""
+_OFFSET_POSITIONS: Final = ("roberta", "camembert", "mpnet", "longformer", "xmod")
+"""Types of models whose first two positions are reserved for padding."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Lengths:
+    usable: Sequence[int]
+    """Positions of the examples that have something to learn within the limit."""
+    truncated_share: float
+
+
+class TextTrainer(PretrainedTrainer, ABC):
+    """Base of the trainers of ``text-classifier`` and ``language-model``."""
+
+    def __init__(self, context: ClientContext, base: PinnedBase, settings: TextModelParameters) -> None:
+        self._wanted_length = settings.max_length
+        self._lengths: dict[SplitName, _Lengths] = {}
+        super().__init__(context, base, settings)
+
+    @abstractmethod
+    def _measure(self, item: Any) -> tuple[int, bool]:
+        """Return the tokens of an example before it is cut, and whether it can be used after that."""
+
+    @override
+    def _load_processor(self, folder: Path, config: Any) -> Any:
+        try:
+            tokenizer = transformers.AutoTokenizer.from_pretrained(folder, **INERT)
+        except (ValueError, ImportError):
+            if any(folder.glob("*.model")) and not (folder / "tokenizer.json").exists():
+                require_sentencepiece(self.base.base)
+            raise
+        self.max_positions = _max_positions(config, tokenizer)
+        self.max_length = self._wanted_length or min(self.max_positions, DEFAULT_MAX_LENGTH)
+        if self.max_length > self.max_positions:
+            raise SettingsError(
+                f"model.parameters.maxLength: {self.max_length} is more than the {self.max_positions} tokens that "
+                f"{self.base.base} takes; lower it"
+            )
+        # A new token for padding would need a new embedding. The attention mask hides any token.
+        if tokenizer.pad_token is None or tokenizer.pad_token_id >= config.get_text_config().vocab_size:
+            tokenizer.pad_token = tokenizer.eos_token or tokenizer.unk_token
+        if tokenizer.pad_token is None:
+            raise SettingsError(f"base {self.base.base}: its tokenizer has no token to pad with; choose another base")
+        return tokenizer
+
+    @override
+    def _rows(self, split: SplitName) -> Sequence[int]:
+        return self._measured(split).usable
+
+    def _measured(self, split: SplitName) -> _Lengths:
+        if split not in self._lengths:
+            key = ("lengths of texts", self.context.index, split)
+            self._lengths[split] = self.context.once(key, lambda: self._count(split))
+        return self._lengths[split]
+
+    def _count(self, split: SplitName) -> _Lengths:
+        found = [self._measure(item) for item in getattr(self.data, split).x]
+        usable = [row for row, (_, is_usable) in enumerate(found) if is_usable]
+        cut = sum(length > self.max_length for length, _ in found)
+        kind, limit = "training" if split == "train" else "held-out", f"{self.max_length} tokens"
+        limits = self.context.disclosure
+        if limits and not limits.allow_small_groups and any(size > self.max_length and not ok for size, ok in found):
+            raise RefusedError(
+                f"statistics.allowSmallGroups: some examples have no answer in their first {limit}, so the limit "
+                "would choose among the site's examples; raise model.parameters.maxLength, or shorten their prompts"
+            )
+        if found and not usable:
+            raise DataError(
+                f"none of the {kind} examples has an answer or a text within its first {limit}; raise "
+                "model.parameters.maxLength, or check that each chat has a turn of the assistant"
+            )
+        if cut:
+            _log.warning(
+                "cutting %d of %d %s texts after %s (model.parameters.maxLength)", cut, len(found), kind, limit
+            )
+        if lost := len(found) - len(usable):
+            _log.warning("leaving out %d %s examples with nothing to learn in their first %s", lost, kind, limit)
+        return _Lengths(usable=usable, truncated_share=cut / max(len(found), 1))
+
+    @override
+    def train(self, params: Params, config: TrainConfig) -> Update:
+        """Train, and weight the update by examples, also if a batch counts its tokens."""
+        update, lengths = super().train(params, config), self._measured("train")
+        metrics = {**update.metrics, TRUNCATED: lengths.truncated_share}
+        return replace(update, num_examples=len(lengths.usable), metrics=metrics) if update.num_examples else update
+
+    @override
+    def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
+        return {**super().evaluate(params, config), TRUNCATED: self._measured("test").truncated_share}
+
+
+def _max_positions(config: Any, tokenizer: Any) -> int:
+    """Return the most tokens that a base takes. A tokenizer without a limit tells a huge number."""
+    positions = getattr(config.get_text_config(), "max_position_embeddings", None) or 0
+    if positions <= 0:
+        return int(tokenizer.model_max_length)
+    return int(positions) - 2 * any(name in config.model_type for name in _OFFSET_POSITIONS)

@@ -1,0 +1,104 @@
+"""Turn texts, prompts and chats into tokens, and mark those that a language model learns."""
+
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from fedjob_client._datasets.media.examples import PromptAnswer
+from fedjob_client.errors import DataError
+from fedjob_workloads._finetuning.trainers.chat_template import ASSISTANT, USER, Chat, encoded, rendered, turn_format
+from fedjob_workloads._finetuning.trainers.chat_turns import check_written, earlier_answers, last_answer
+
+
+class Tokens(NamedTuple):
+    """The tokens of an example."""
+
+    ids: list[int]
+    is_learned: list[bool]
+
+
+def tokens_of(tokenizer: Any, item: str | PromptAnswer | Chat, base_stops: frozenset[int] = frozenset()) -> Tokens:
+    """Return all tokens of an example; raise `DataError` if the base cannot take it.
+
+    They begin with `prompt_ids`, and the answer ends with one of `stop_ids`. ``base_stops`` are the tokens at which
+    the base's own settings end a generation.
+    """
+    if isinstance(item, PromptAnswer) and tokenizer.chat_template:
+        return _chat_tokens(tokenizer, [*_asked(item), {"role": ASSISTANT, "content": item.answer}], base_stops)
+    end = [] if tokenizer.eos_token_id is None else [tokenizer.eos_token_id]
+    if isinstance(item, PromptAnswer):
+        prompt = prompt_ids(tokenizer, item)
+        answer = tokenizer(item.answer, add_special_tokens=False, verbose=False)["input_ids"] + end
+        return Tokens(prompt + answer, [False] * len(prompt) + [True] * len(answer))
+    if isinstance(item, str):
+        ids = prompt_ids(tokenizer, item) + end
+        return Tokens(ids, [True] * len(ids))
+    return _chat_tokens(tokenizer, item, base_stops)
+
+
+def prompt_ids(tokenizer: Any, item: str | PromptAnswer | Chat) -> list[int]:
+    """Return the tokens that a model continues: a whole text, a prompt, or a chat without its last answer."""
+    if isinstance(item, str) or (isinstance(item, PromptAnswer) and not tokenizer.chat_template):
+        ids: list[int] = tokenizer(item if isinstance(item, str) else item.prompt, verbose=False)["input_ids"]
+        return ids[:-1] if ids[-1:] == [tokenizer.eos_token_id] else ids  # some tokenizers end every text
+    chat = _asked(item) if isinstance(item, PromptAnswer) else item
+    text = rendered(tokenizer, chat[:-1] if chat and chat[-1]["role"] == ASSISTANT else chat, is_open=True)
+    return list(tokenizer(text, add_special_tokens=False, verbose=False)["input_ids"])
+
+
+def stop_ids(tokenizer: Any, base_stops: frozenset[int]) -> list[int]:
+    """Return the tokens that end a prediction: the base's, the end of a text, and the end of a turn."""
+    stops = _with_end_of_text(tokenizer, base_stops)
+    with suppress(DataError):  # plain texts need no template, and chats are refused where they are read
+        stops |= {turn_format(tokenizer, stops).stop}
+    return sorted(stops)
+
+
+def _with_end_of_text(tokenizer: Any, stops: frozenset[int]) -> frozenset[int]:
+    return stops if tokenizer.eos_token_id is None else stops | {tokenizer.eos_token_id}
+
+
+def _asked(item: PromptAnswer) -> Chat:
+    return [{"role": USER, "content": item.prompt}]
+
+
+def _chat_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> Tokens:
+    last = max((at for at, message in enumerate(chat) if message["role"] == ASSISTANT), default=0)
+    tokens = _answered_tokens(tokenizer, chat[: last + 1], base_stops) if last else Tokens([], [])
+    if last and last == len(chat) - 1:
+        return tokens
+    # The messages after the last answer teach nothing, but the digests of released jobs depend on their length.
+    ids = encoded(tokenizer, rendered(tokenizer, chat))[0]
+    if ids[: len(tokens.ids)] != tokens.ids:
+        return tokens
+    return Tokens(ids, tokens.is_learned + [False] * (len(ids) - len(tokens.ids)))
+
+
+def _answered_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> Tokens:
+    """Return the tokens of a chat that ends with an answer."""
+    form = turn_format(tokenizer, _with_end_of_text(tokenizer, base_stops))
+    stops = stop_ids(tokenizer, base_stops)
+    history = chat[:-1]
+    check_written(tokenizer, history)
+    prompt = rendered(tokenizer, history, is_open=True)
+    ids, ranges = encoded(tokenizer, prompt)
+
+    in_answer = bytearray(len(prompt))
+    stop_texts = [text for text in tokenizer.convert_ids_to_tokens(stops) if text]
+    for start, end in earlier_answers(tokenizer, history, prompt, form, stop_texts):
+        in_answer[start:end] = b"\1" * (end - start)
+    is_learned = [_overlaps(in_answer, start, end) for start, end in ranges]
+
+    answer = last_answer(tokenizer, chat, prompt, form)
+    joined = encoded(tokenizer, prompt + answer)[0]
+    answer_ids = joined[len(ids) :]
+    if joined[: len(ids)] != ids:  # a token spans the border, which no prediction can repeat
+        answer_ids = encoded(tokenizer, answer)[0]
+    if set(stops).isdisjoint(answer_ids):
+        answer_ids.append(form.stop)
+    return Tokens(ids + answer_ids, is_learned + [True] * len(answer_ids))
+
+
+def _overlaps(in_answer: bytearray, start: int, end: int) -> bool:
+    if start == end:  # some tokenizers give a blank an empty range
+        return start > 0 and all(in_answer[start - 1 : start + 1])
+    return any(in_answer[start:end])

@@ -1,0 +1,83 @@
+"""Turn the flags of the sites' outlines into warnings. Reports print them, so they quote only the study."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput
+from fedjob_protocol._schemas.study_outline import SiteOutline
+from fedjob_protocol._survey import warnings as _warnings
+from fedjob_protocol._survey.mismatches import Findings
+from fedjob_protocol._survey.rules import CODINGS
+from fedjob_protocol._survey.warnings import _AS_GAP, CHECK_UNIT, RECODE, SOME_SITE
+from fedjob_workloads._studies.inputs.flags import OTHER_SHARE, InputFlag, flag_name, sites_by_flag
+from fedjob_workloads._studies.survival.advice import competing_events
+
+
+def plain_findings(inputs: Sequence[StudyInput], sites: Mapping[str, SiteOutline]) -> Findings:
+    """Compare the outlines of sites, which are given by name."""
+    flagged = sites_by_flag(inputs, sites)
+    return described(inputs, {flag: shortened(names, 5) for flag, names in flagged.items()})
+
+
+def masked_findings(inputs: Sequence[StudyInput], counts: Mapping[str, int]) -> Findings:
+    """Return the findings, given the number of sites that have raised each flag."""
+    sites = {flag: SOME_SITE for flag, count in counts.items() if count}
+    for position in range(len(inputs)):
+        if counts[flag_name(position, InputFlag.NEARLY_FAR)] > 1:
+            sites[flag_name(position, InputFlag.FAR)] = SOME_SITE
+    return described(inputs, sites)
+
+
+def described(inputs: Sequence[StudyInput], sites: Mapping[str, str]) -> Findings:
+    """Return the findings, given the sites that have raised each flag."""
+    warnings: list[str] = []
+    notes: list[str] = []
+    for position, study_input in enumerate(inputs):
+        warnings += _input_warnings(study_input, position, sites)
+        if withholding := sites.get(flag_name(position, InputFlag.WITHHELD)):
+            reason = "the site has too few patients for quartiles, or its policy allows none"
+            notes.append(f"{withholding}: the numbers of {_subject(study_input)} are not compared: {reason}")
+    if OTHER_SHARE in sites:
+        columns = shortened([repr(each.name) for each in inputs if each.kind is InputKind.SUBSET_COLUMN], 8)
+        problem = "the subset keeps a very different share of the rows than at the other sites"
+        warnings.append(f"{sites[OTHER_SHARE]}: {problem}; check the units, codes and gaps of {columns} there")
+    return Findings(warnings=[*dict.fromkeys(warnings)], notes=[*dict.fromkeys(notes)])
+
+
+def _input_warnings(study_input: StudyInput, position: int, sites: Mapping[str, str]) -> Iterator[str]:
+    def having(flag: InputFlag | tuple[int, int]) -> str:
+        return sites.get(flag_name(position, flag), "")
+
+    name = repr(study_input.name)
+    if where := having(InputFlag.MISSING_CODE):
+        yield _warnings.missing_code(where, name)
+    if where := having(InputFlag.PLACEHOLDER_DATE):
+        problem = "has a date such as 1900-01-01 or 9999-12-31 that stands out from all its others"
+        yield f"{where}: column {name} {problem}; if that stands for a gap, {_AS_GAP}"
+    if where := having(InputFlag.CONSTANT):
+        yield f"{where}: column {name} is constant there; if its value stands for a gap, {_AS_GAP}"
+    if having(InputFlag.CENSORED_CODES):
+        yield competing_events(study_input.name)
+    codings = {coding: having(coding).replace(SOME_SITE, "one or more sites") for coding in CODINGS if having(coding)}
+    if line := _warnings.other_codes(name, codings):
+        yield line
+    elif where := having(InputFlag.OTHER_SPELLING):
+        values = shortened([*map(repr, study_input.named_values)], 5)
+        problem = f"lacks a value that the subset names ({values}), and has one that other sites lack"
+        yield f"{where}: column {name} {problem}; if they mean the same, spell them alike with {RECODE}"
+    elif where := having(InputFlag.FAR):
+        problem = f"{where}: {_subject(study_input)} has a median far from that of the others"
+        if study_input.kind is InputKind.SUBSET_COLUMN:
+            yield f"{problem} before the subset applies; {CHECK_UNIT}"
+        else:
+            yield f"{problem}; check the units, codes and dates from which it is computed"
+
+
+def _subject(study_input: StudyInput) -> str:
+    match study_input.kind:
+        case InputKind.SUBSET_COLUMN | InputKind.DATE:
+            return f"column {study_input.name!r}"
+        case InputKind.SUBSET_DURATION | InputKind.DURATION:
+            return f"the duration {study_input.name}"
+        case InputKind.TERM | InputKind.EVENT:
+            return study_input.name

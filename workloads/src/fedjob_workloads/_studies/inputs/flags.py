@@ -1,0 +1,195 @@
+"""The rules by which a site's outline stands out, with and without masks.
+
+A server may invent the totals. So a flag depends only on the outline, and no totals make a function here fail.
+"""
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from enum import StrEnum
+from statistics import median
+from typing import Final
+
+from fedjob_protocol._numerics.sums import added
+from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput
+from fedjob_protocol._schemas.study_outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
+from fedjob_protocol._survey.flags import NEARLY_FAR
+from fedjob_protocol._survey.rules import BEYOND_CHANCE, CODINGS, ENOUGH_ROWS, Sample, is_far
+from fedjob_workloads._studies.inputs.totals import (
+    PooledInput,
+    PooledOutline,
+    mean_quartiles,
+    outline_sums,
+    pooled_outline,
+)
+
+OTHER_SHARE: Final = "other_share"
+"""The flag of a site that keeps a very different share of its rows."""
+SHARE_DIFFERENCE: Final = 0.2
+SHARE_ODDS_RATIO: Final = 10.0
+_NORMAL_RANGE: Final = 1.349
+"""The interquartile range of the standard normal distribution."""
+_EFFICIENCY: Final = 0.5
+"""Quartiles are about as precise as the mean and standard deviation of this share of the patients."""
+
+
+class InputFlag(StrEnum):
+    """A flag that a site raises for an input."""
+
+    WITHHELD = "withheld"
+    MISSING_CODE = "missing_code"
+    PLACEHOLDER_DATE = "placeholder_date"
+    CENSORED_CODES = "censored_codes"
+    CONSTANT = "constant"
+    FAR = "far"
+    NEARLY_FAR = "nearly_far"
+    OTHER_SPELLING = "other_spelling"
+
+
+def flag_name(position: int, flag: InputFlag | tuple[int, int]) -> str:
+    """Return the name of a flag, or of a coding, for the input at a position."""
+    return f"{position}/{flag}"
+
+
+def flag_layout(inputs: Sequence[StudyInput]) -> list[str]:
+    """Return the names of all flags."""
+    names = [OTHER_SHARE]
+    for position, study_input in enumerate(inputs):
+        names += [flag_name(position, flag) for flag in InputFlag]
+        if study_input.kind is InputKind.SUBSET_COLUMN:
+            names += [flag_name(position, coding) for coding in CODINGS]
+    return names
+
+
+def flags_against_totals(site: SiteOutline, pooled: PooledOutline) -> list[str]:
+    """Return the flags of a site that compares itself with all other sites together."""
+    rows = KeptRows(pooled.rows.kept - site.rows.kept, pooled.rows.offered - site.rows.offered)
+    pairs = zip(pooled.inputs, site.inputs, strict=True)
+    quartiles = [_without(total.quartiles, outline.quartiles) for total, outline in pairs]
+    return [*_site_flags(site, pooled, rows, quartiles)]
+
+
+def sites_by_flag(inputs: Sequence[StudyInput], sites: Mapping[str, SiteOutline]) -> dict[str, list[str]]:
+    """Compare each site with the median site, which one wrong site does not move; two sites with each other."""
+    pooled = pooled_outline(inputs, added(map(outline_sums, sites.values())))
+    rows = _usual_rows([site.rows for site in sites.values() if site.rows.kept])
+    by_input = zip(*(site.inputs for site in sites.values()), strict=True)
+    quartiles = [_usual_quartiles(outlines) for outlines in by_input]
+    flagged: dict[str, list[str]] = {}
+    for name, site in sites.items():
+        for flag in _site_flags(site, pooled, rows, quartiles):
+            flagged.setdefault(flag, []).append(name)
+    return flagged
+
+
+def _site_flags(
+    site: SiteOutline, pooled: PooledOutline, usual_rows: KeptRows, usual_quartiles: Sequence[Quartiles | None]
+) -> Iterator[str]:
+    for position, outline in enumerate(site.inputs):
+        if outline.has_missing_code:
+            yield flag_name(position, InputFlag.MISSING_CODE)
+        if outline.has_placeholder_date:
+            yield flag_name(position, InputFlag.PLACEHOLDER_DATE)
+        if outline.censors_several_codes:
+            yield flag_name(position, InputFlag.CENSORED_CODES)
+    if site.is_partition:  # the parts of one file differ by design
+        return
+    if _keeps_other_share(site.rows, usual_rows):
+        yield OTHER_SHARE
+    for position, outline in enumerate(site.inputs):
+        for flag in _differences(outline, pooled.inputs[position], usual_quartiles[position]):
+            yield flag_name(position, flag)
+
+
+def _differences(
+    outline: InputOutline, pooled: PooledInput, usual: Quartiles | None
+) -> Iterator[InputFlag | tuple[int, int]]:
+    if outline.is_withheld:
+        yield InputFlag.WITHHELD
+    if outline.coding:
+        yield outline.coding
+    if _has_other_spelling(outline, pooled):
+        yield InputFlag.OTHER_SPELLING
+    if usual is None:
+        return
+    if outline.is_constant and abs(usual.median) > usual.interquartile_range:  # a rare count is 0 by chance
+        yield InputFlag.CONSTANT
+    if outline.quartiles and _have_other_medians(outline.quartiles, usual):
+        here = _as_sample(outline.quartiles)
+        elsewhere = _as_sample(usual)
+        if is_far(here, elsewhere, is_time=pooled.input.is_time):
+            yield InputFlag.FAR
+        elif is_far(here, elsewhere, NEARLY_FAR, is_time=pooled.input.is_time):
+            yield InputFlag.NEARLY_FAR
+
+
+def _have_other_medians(first: Quartiles, second: Quartiles) -> bool:
+    """The range alone is no evidence: it differs widely by chance if three quarters of the patients have one value."""
+    wider_range = max(first.interquartile_range, second.interquartile_range)
+    return abs(first.median - second.median) > wider_range / 5
+
+
+def _has_other_spelling(outline: InputOutline, pooled: PooledInput) -> bool:
+    """Return whether a site lacks a value that the subset names, and has one that may stand for it."""
+    sites = pooled.sites_by_value
+    if len(outline.common_values) == 1 and sum(sites.values()) == pooled.sites_with_values:
+        return False  # one value at each site describes the sites, as their names do
+    with_named = max((sites.get(value, 0) for value in outline.lacking_values), default=0)
+    unnamed = {*outline.common_values} - {*map(value_hash, pooled.input.named_values)}
+    if not with_named or not unnamed:
+        return False
+    with_unnamed = min(sites.get(value, 0) for value in unnamed)
+    # A site has only one of two spellings, and most sites have one.
+    return pooled.sites_with_values / 2 < with_named + with_unnamed <= pooled.sites_with_values
+
+
+def _keeps_other_share(here: KeptRows, elsewhere: KeptRows) -> bool:
+    if not (0 < here.kept <= here.offered and 0 < elsewhere.kept <= elsewhere.offered):
+        return False
+    low, high = sorted([here.kept / here.offered, elsewhere.kept / elsewhere.offered])
+    if high - low < SHARE_DIFFERENCE or high * (1 - low) < SHARE_ODDS_RATIO * low * (1 - high):
+        return False
+    together = KeptRows(here.kept + elsewhere.kept, here.offered + elsewhere.offered)
+    g_statistic = 2 * (_log_likelihood(here) + _log_likelihood(elsewhere) - _log_likelihood(together))
+    return g_statistic > BEYOND_CHANCE**2
+
+
+def _log_likelihood(rows: KeptRows) -> float:
+    return sum(count * math.log(count / rows.offered) for count in (rows.kept, rows.offered - rows.kept) if count)
+
+
+def _as_sample(quartiles: Quartiles) -> Sample:
+    rows = math.ceil(_EFFICIENCY * quartiles.patients)
+    return Sample(rows, quartiles.median, quartiles.interquartile_range / _NORMAL_RANGE)
+
+
+def _without(total: Quartiles | None, part: Quartiles | None) -> Quartiles | None:
+    if total is None or part is None:
+        return total
+    return mean_quartiles(
+        total.patients - part.patients,
+        total.patients * total.median - part.patients * part.median,
+        total.patients * total.interquartile_range - part.patients * part.interquartile_range,
+    )
+
+
+def _usual_quartiles(outlines: Sequence[InputOutline]) -> Quartiles | None:
+    sites = [outline.quartiles for outline in outlines if outline.quartiles]
+    sites = [site for site in sites if site.patients >= ENOUGH_ROWS] or sites
+    if len(sites) <= 2:
+        return next(iter(sites), None)
+    patients, medians, ranges = zip(*sites, strict=True)
+    return Quartiles(_size_of_median_site(patients), median(medians), median(ranges))
+
+
+def _usual_rows(sites: Sequence[KeptRows]) -> KeptRows:
+    sites = [site for site in sites if site.offered >= ENOUGH_ROWS]
+    if len(sites) <= 2:
+        return next(iter(sites), KeptRows(0, 0))
+    offered = _size_of_median_site([site.offered for site in sites])
+    share = median(site.kept / site.offered for site in sites)
+    return KeptRows(math.ceil(share * offered), offered)
+
+
+def _size_of_median_site(sizes: Sequence[int]) -> int:
+    """A median over the sites is about as precise as half of them together."""
+    return int(median(sizes) * len(sizes) / 2)

@@ -1,0 +1,170 @@
+"""The exchanges that compare a study's subset, dates and computed terms between the sites.
+
+They are apart from the survey, so that they change neither its sealed sums nor the model's preparation.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, TypeAlias
+
+from typing_extensions import override
+
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput, study_inputs
+from fedjob_protocol._schemas.study_outline import SiteOutline
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._statistics.interface import EXAMPLES, Inquiry, StatisticSite, SurveyCheck
+from fedjob_protocol._statistics.survey import distinct_names
+from fedjob_protocol._survey.flags import THIS_SITE
+from fedjob_protocol._survey.mismatches import Findings
+from fedjob_protocol._survey.warnings import CHECK_UNIT
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import TableSurvey
+from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
+from fedjob_protocol.wire import Message
+from fedjob_workloads._studies.inputs.findings import described, masked_findings, plain_findings
+from fedjob_workloads._studies.inputs.flags import InputFlag, flag_layout, flags_against_totals
+from fedjob_workloads._studies.inputs.totals import PooledOutline, outline_layout, outline_sums, pooled_outline
+
+_OMISSION: Final = "the sites were not compared in the subset, dates and computed terms"
+
+
+class AskedInputs(Message):
+    """The question for the outlines. A site describes only the inputs that follow from its own copy of the study."""
+
+    inputs: tuple[StudyInput, ...] = ()
+
+
+@dataclass(slots=True, kw_only=True)
+class _OnlyTotals(Findings):
+    """The result under masks, where the findings take a further exchange."""
+
+    pooled: PooledOutline
+
+
+OutlineState: TypeAlias = Inquiry[AskedInputs, Findings]
+FlagState: TypeAlias = Inquiry[PooledOutline, Findings]
+
+
+@dataclass(frozen=True, kw_only=True)
+class InputSurvey(SurveyCheck[AskedInputs]):
+    """Compares the sites' outlines; under masks, adds them up for `InputComparison`."""
+
+    traits = Traits(trains=False, needs_all_sites=True, stops_itself=True)
+    purpose = Purpose.INPUT_SURVEY
+    title = "the survey of the study's inputs"
+    omission = _OMISSION
+    question_type = AskedInputs
+    answer_type = SiteOutline
+    max_clients = 8
+
+    study: StudyParameters | None = None
+    site_names: Mapping[int, str] = field(default_factory=dict)
+
+    @override
+    def question_after(self, survey: TableSurvey, preparation: Preparation) -> AskedInputs | None:
+        if self.study is None:
+            return None
+        surveyed = {feature.key for feature in preparation.features}
+        numeric = {feature.key for feature in preparation.features if feature.levels is None}
+        far_columns = _far_columns(survey)
+        inputs = []
+        for study_input, node in study_inputs(self.study.selection(surveyed)).items():
+            if study_input.kind is InputKind.SUBSET_COLUMN:
+                is_needed = True
+            elif study_input.kind is InputKind.TERM:
+                is_needed = node.columns.isdisjoint(far_columns)  # one mistake draws one warning
+            elif study_input.kind is InputKind.EVENT:
+                is_needed = node.columns <= numeric
+            else:
+                is_needed = node.columns.isdisjoint(surveyed)  # a surveyed column has no dates
+            if is_needed:
+                inputs.append(study_input)
+        return AskedInputs(inputs=tuple(inputs)) if inputs else None
+
+    @override
+    def ask(self, state: OutlineState) -> Mapping[str, Channel]:
+        if not state.is_masked:
+            return {self.answer_channel: Each(about="flags and rounded quartiles of each input")}
+        return {EXAMPLES: Each(), **dict.fromkeys(outline_layout(state.question.inputs), Sum())}
+
+    @override
+    def check_disclosure(self, state: OutlineState, site: StatisticSite) -> None:
+        if site.has_noise:
+            raise DisclosureError("this job has differential privacy, so no figures come from its tables")
+
+    @override
+    def contribute(self, state: OutlineState, site: StatisticSite) -> Mapping[str, Any]:
+        outline = site.outline(state.question.inputs)
+        if not state.is_masked:
+            return {self.answer_channel: outline}
+        return {EXAMPLES: outline.analysed, **outline_sums(outline)}
+
+    @override
+    def update(self, state: OutlineState, totals: Totals) -> OutlineState:
+        inputs = state.question.inputs
+        if state.is_masked:
+            return replace(state, result=_OnlyTotals(pooled=pooled_outline(inputs, totals.values)))
+        answers = totals[self.answer_channel]
+        sites = {name: answers[client] for client, name in distinct_names(self.site_names, answers).items()}
+        for name, outline in sites.items():
+            if len(outline.inputs) != len(inputs):
+                raise AlgorithmError(f"{name}: describes other inputs than the study has; upgrade its client")
+        return replace(state, result=plain_findings(inputs, sites))
+
+    @override
+    def further_checks(self, findings: Findings) -> Sequence[SurveyCheck[Any]]:
+        return [InputComparison(pooled=findings.pooled)] if isinstance(findings, _OnlyTotals) else []
+
+
+@dataclass(frozen=True, kw_only=True)
+class InputComparison(SurveyCheck[PooledOutline]):
+    """Each site holds its outline against the totals, which all parties sign, and adds flags to a secure sum."""
+
+    traits = Traits(trains=False, needs_all_sites=True, stops_itself=True)
+    purpose = Purpose.INPUT_COMPARISON
+    title = "the comparison of the study's inputs"
+    omission = _OMISSION
+    question_type = PooledOutline
+
+    pooled: PooledOutline | None = None
+
+    @override
+    def question_after(self, survey: TableSurvey, preparation: Preparation) -> PooledOutline | None:
+        return self.pooled
+
+    @override
+    def ask(self, state: FlagState) -> Mapping[str, Channel]:
+        return {EXAMPLES: Each(), **dict.fromkeys(flag_layout(_inputs(state)), Sum())}
+
+    @override
+    def check_disclosure(self, state: FlagState, site: StatisticSite) -> None:
+        if site.has_noise or not state.is_masked:
+            raise DisclosureError(
+                "sites compare themselves only with secure aggregation, and without differential privacy"
+            )
+
+    @override
+    def contribute(self, state: FlagState, site: StatisticSite) -> Mapping[str, Any]:
+        inputs = _inputs(state)
+        outline = site.outline(inputs)
+        flags = flags_against_totals(outline, state.question)
+        if not outline.is_partition:
+            # Together with another site, being nearly far draws the job's warning.
+            logged = {flag.replace(InputFlag.NEARLY_FAR, InputFlag.FAR): THIS_SITE for flag in flags}
+            site.tell_owner(self.title, described(inputs, logged).warnings)
+        return {EXAMPLES: outline.analysed, **dict.fromkeys(flags, 1)}
+
+    @override
+    def update(self, state: FlagState, totals: Totals) -> FlagState:
+        return replace(state, result=masked_findings(_inputs(state), totals.values))
+
+
+def _inputs(state: FlagState) -> list[StudyInput]:
+    return [pooled.input for pooled in state.question.inputs]
+
+
+def _far_columns(survey: TableSurvey) -> set[str]:
+    """Return the keys of the columns whose unit the survey has doubted."""
+    doubts = "\n".join(line for line in survey.warnings if CHECK_UNIT in line)
+    return {column.key for column in survey.sites[0].summary.columns if f"column {column.name!r}" in doubts}

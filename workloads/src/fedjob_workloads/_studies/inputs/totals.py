@@ -1,0 +1,110 @@
+"""The outlines of all sites as one vector of sums."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from pydantic import Field
+
+from fedjob_protocol._numerics.sums import from_fixed, to_fixed
+from fedjob_protocol._schemas.study_inputs import StudyInput
+from fedjob_protocol._schemas.study_outline import LARGEST_FIGURE, VALUE_HASHES, KeptRows, Quartiles, SiteOutline
+from fedjob_protocol._tables.summary import Count
+from fedjob_protocol.wire import MAX_SAFE_INTEGER, Message
+
+_HASHES_PER_SUM: Final = 8
+_BITS_PER_HASH: Final = 24
+"""Several counts of sites share one sum of 256 bits, so that a long subset fits into a member's answer."""
+
+
+class PooledInput(Message):
+    """One input over all sites."""
+
+    input: StudyInput
+    quartiles: Quartiles | None = None
+    sites_with_values: Count = 0
+    sites_by_value: dict[int, Count] = Field(default={}, max_length=VALUE_HASHES)
+    """By the hash of a value: the number of sites at which it is common."""
+
+
+class PooledOutline(Message):
+    """The totals with which each site is compared."""
+
+    rows: KeptRows
+    inputs: tuple[PooledInput, ...]
+
+
+def outline_layout(inputs: Sequence[StudyInput]) -> list[str]:
+    """Return the entries of the vector in order. Those of an input begin with its position."""
+    names = ["kept", "offered"]
+    for position, study_input in enumerate(inputs):
+        names += [f"{position}/{name}" for name in ("patients", "median", "range")]
+        if study_input.named_values:
+            names.append(f"{position}/sites")
+            names += [f"{position}/values/{block}" for block in range(VALUE_HASHES // _HASHES_PER_SUM)]
+    return names
+
+
+def outline_sums(site: SiteOutline) -> dict[str, int]:
+    """Return a site's part of the vector."""
+    sums = Counter[str]()
+    if site.rows.kept:  # the census warns of a site that keeps none
+        sums.update(kept=site.rows.kept, offered=site.rows.offered)
+    for position, outline in enumerate(site.inputs):
+        if quartiles := outline.quartiles:
+            sums[f"{position}/patients"] = quartiles.patients
+            sums[f"{position}/median"] = quartiles.patients * to_fixed(quartiles.median)
+            sums[f"{position}/range"] = quartiles.patients * to_fixed(quartiles.interquartile_range)
+        for value in set(outline.common_values):
+            name, shift = _place_of_value(position, value)
+            sums[name] += 1 << shift
+            sums[f"{position}/sites"] = 1
+    return dict(sums)
+
+
+def pooled_outline(inputs: Sequence[StudyInput], totals: Mapping[str, int]) -> PooledOutline:
+    """Read the total of the vectors."""
+    sums = Counter(totals)
+    rows = KeptRows(_count(sums["kept"]), _count(sums["offered"]))
+    pooled = (_pooled_input(study_input, position, sums) for position, study_input in enumerate(inputs))
+    return PooledOutline(rows=rows, inputs=tuple(pooled))
+
+
+def mean_quartiles(patients: int, sum_of_medians: float, sum_of_ranges: float) -> Quartiles | None:
+    """Divide sums that are weighted by the patients; return ``None`` if no sites could have given them."""
+    if patients <= 0:
+        return None
+    median = sum_of_medians / patients
+    interquartile_range = sum_of_ranges / patients
+    if abs(median) > LARGEST_FIGURE or not 1 / LARGEST_FIGURE <= interquartile_range <= LARGEST_FIGURE:
+        return None
+    return Quartiles(patients, median, interquartile_range)
+
+
+def _pooled_input(study_input: StudyInput, position: int, sums: Counter[str]) -> PooledInput:
+    sites_by_value = {}
+    for value in range(VALUE_HASHES if study_input.named_values else 0):
+        name, shift = _place_of_value(position, value)
+        if sites := (sums[name] >> shift) % (1 << _BITS_PER_HASH):
+            sites_by_value[value] = sites
+    quartiles = mean_quartiles(
+        _count(sums[f"{position}/patients"]),
+        from_fixed(sums[f"{position}/median"]),
+        from_fixed(sums[f"{position}/range"]),
+    )
+    return PooledInput(
+        input=study_input,
+        quartiles=quartiles,
+        sites_with_values=_count(sums[f"{position}/sites"]),
+        sites_by_value=sites_by_value,
+    )
+
+
+def _place_of_value(position: int, value: int) -> tuple[str, int]:
+    block, place = divmod(value, _HASHES_PER_SUM)
+    return f"{position}/values/{block}", place * _BITS_PER_HASH
+
+
+def _count(total: int) -> int:
+    """Keep a total within its field, whatever a party has added."""
+    return min(max(total, 0), MAX_SAFE_INTEGER)

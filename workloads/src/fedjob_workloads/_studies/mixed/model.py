@@ -1,0 +1,72 @@
+"""The regressions with ``(1 | .site)``."""
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from typing_extensions import override
+
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._formula.tree import FormulaError
+from fedjob_workloads._studies.design.model_matrix import Design
+from fedjob_workloads._studies.mixed.linear import RestrictedFit
+from fedjob_workloads._studies.mixed.logistic import MarginalFit, MarginalLikelihood
+from fedjob_workloads._studies.mixed.scatter import SCATTER, Scatter
+from fedjob_workloads._studies.plan import DESIGN
+from fedjob_workloads._studies.regression.fit import Estimates, Estimator
+from fedjob_workloads._studies.regression.glm import GlmModel
+from fedjob_workloads._studies.regression.model import Model
+from fedjob_workloads._studies.task import Task
+
+FEW_SITES: Final = 30
+"""Below this, Student's t with the sites' degrees of freedom is clearly wider than the normal distribution."""
+EXTREME_DEVIATION: Final = 4.0
+
+
+class _MixedModel(Model):
+    @override
+    def preparations(self) -> Mapping[str, Task]:
+        plan = self.plan
+        if len(plan.sites) < 2:
+            raise FormulaError("(1 | .site) needs rows from at least two sites, but only one has any; remove it")
+        return {**GlmModel(plan).preparations(), **({SCATTER: Scatter(plan)} if plan.is_done(DESIGN) else {})}
+
+    @override
+    def warnings(self, estimates: Estimates) -> Iterable[str]:
+        plan, varies = self.plan, self.plan.memory(SCATTER)["varies"]
+        if estimates.site_deviation == 0:
+            yield "the variance between sites is estimated as 0 (a singular fit), so (1 | .site) changes no estimate"
+        if len(plan.sites) == 2:
+            yield "two sites tell little about the variance between sites; prefer .site to (1 | .site)"
+        constant = [
+            column.name
+            for at, column in enumerate(plan.design.columns)
+            if column.factors and not varies[at] and at not in estimates.reasons
+        ]
+        if constant and len(plan.sites) < FEW_SITES:
+            problem = f"only whole sites differ in {shortened(constant, 4)}"
+            yield f"{problem}; with fewer than {FEW_SITES} sites, the interval of such a term is likely too narrow"
+
+
+class LinearMixedModel(_MixedModel):
+    """As ``lmer``. Restricted likelihoods of different columns cannot be compared."""
+
+    has_comparable_deviances = False
+
+    @override
+    def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
+        return RestrictedFit(design, self.plan.outcome, self.plan.rows)
+
+
+class LogisticMixedModel(_MixedModel):
+    """As ``glmer`` with ``nAGQ = 25``."""
+
+    @override
+    def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
+        plan = self.plan
+        return MarginalFit(MarginalLikelihood(design, plan.outcome), plan.rows, GlmModel(plan).estimator(design))
+
+    @override
+    def warnings(self, estimates: Estimates) -> Iterable[str]:
+        yield from super().warnings(estimates)
+        if (estimates.site_deviation or 0) > EXTREME_DEVIATION:
+            yield "the odds differ extremely between sites, so the quadrature may be inexact; check the outcome's codes"

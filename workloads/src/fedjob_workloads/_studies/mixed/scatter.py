@@ -1,0 +1,72 @@
+"""Split the products of the columns and the outcome into their parts within and between sites."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.estimability import ALIASED, basis_of
+from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.design.model_matrix import Design
+from fedjob_workloads._studies.design.outcome import Outcome
+from fedjob_workloads._studies.plan import Plan
+from fedjob_workloads._studies.task import DONE, Memory, Task
+
+SCATTER: Final = "scatter"
+
+
+def mean_and_scatter(blocks: Iterable[Floats]) -> tuple[Floats, Floats]:
+    """Return the mean row and the products of the deviations from it, in one pass that loses no digits."""
+    rows, mean, scatter = 0, np.zeros(1), np.zeros((1, 1))
+    for block in blocks:
+        centre = block[0] + (block - block[0]).mean(axis=0)  # exact for a constant column
+        deviations, shift, share = block - centre, centre - mean, len(block) / (rows + len(block))
+        scatter = scatter + deviations.T @ deviations + rows * share * np.outer(shift, shift)
+        rows, mean = rows + len(block), mean + share * shift
+    return mean, scatter
+
+
+def response(frame: Frame, design: Design, outcome: Outcome) -> Floats:
+    """Return the outcome; for a linear model, less its offset."""
+    return outcome.values(frame) - (design.offset(frame) if outcome.model == "linear" else 0.0)
+
+
+@dataclass(frozen=True)
+class Scatter(Task):
+    """Refuses a variance that the data cannot tell. Its memory says whether each column ``varies`` within sites."""
+
+    plan: Plan
+
+    @override
+    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+        shape = (len(self.plan.design) + 1,) * 2
+        return {
+            "within": Sum(shape, about="the products of the columns and the outcome around their means"),
+            "between": Sum(shape, about="the products of these means, times the rows"),
+        }
+
+    @override
+    def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
+        design = self.plan.design
+        y = response(frame, design, self.plan.outcome)
+        mean, scatter = mean_and_scatter(np.column_stack([x, y[rows]]) for rows, x in design.blocks(frame))
+        return {"within": scatter, "between": len(frame) * np.outer(mean, mean)}
+
+    @override
+    def update(self, memory: Memory, totals: Memory) -> Memory:
+        plan, within = self.plan, totals["within"]
+        if not within[-1, -1]:
+            problem = f"the outcome {plan.outcome.variable.text} does not vary within any site"
+            raise AlgorithmError(f"{problem}, so (1 | .site) would explain all of it; check the outcome")
+        products = within + totals["between"]
+        rank, rank_within = (basis_of(each[:-1, :-1], plan.rows).directions.shape[1] for each in (products, within))
+        if rank - rank_within >= len(plan.sites):
+            problem = "the other terms tell all sites apart, so (1 | .site) has no variance to estimate"
+            raise AlgorithmError(f"{problem}; remove it, or terms that are constant at each site, such as .site")
+        if plan.rows <= rank_within + len(plan.sites):
+            raise AlgorithmError("(1 | .site) needs more rows than sites and coefficients together; use fewer terms")
+        return {DONE: 1, "varies": np.diagonal(within)[:-1] > ALIASED * plan.rows}

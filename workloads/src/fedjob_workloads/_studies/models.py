@@ -1,0 +1,21 @@
+"""Choose the kind of regression."""
+
+from fedjob_protocol._schemas.study_parameters import COX, ORDINAL
+from fedjob_workloads._studies.mixed.model import LinearMixedModel, LogisticMixedModel
+from fedjob_workloads._studies.plan import Plan
+from fedjob_workloads._studies.regression.glm import GlmModel
+from fedjob_workloads._studies.regression.model import Model
+from fedjob_workloads._studies.regression.ordinal import OrdinalModel
+from fedjob_workloads._studies.survival.cox import CoxModel
+
+
+def model_of(plan: Plan) -> Model:
+    """Return the one that fits a study's formula."""
+    if plan.outcome.model == COX:
+        return CoxModel(plan)
+
+    if plan.outcome.model == ORDINAL:
+        return OrdinalModel(plan)
+    if plan.formula.has_random_intercept:
+        return LinearMixedModel(plan) if plan.outcome.model == "linear" else LogisticMixedModel(plan)
+    return GlmModel(plan)

@@ -1,0 +1,41 @@
+"""A kind of regression, as the sections of a study use it."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import ClassVar
+
+from fedjob_workloads._studies.design.model_matrix import Design
+from fedjob_workloads._studies.plan import DESIGN, Plan
+from fedjob_workloads._studies.regression.fit import Estimates, Estimator
+from fedjob_workloads._studies.task import Task
+
+
+@dataclass
+class Model(ABC):
+    """Fits the study's outcome to any of its columns."""
+
+    plan: Plan
+    has_comparable_deviances: ClassVar[bool] = True
+    """False if terms are tested by Wald's statistic instead."""
+
+    def preparations(self) -> Mapping[str, Task]:
+        """Return the tasks that all its fits wait for, as `Section.tasks` does."""
+        return {}
+
+    @property
+    def is_ready(self) -> bool:
+        """True once fits can begin."""
+        return all(map(self.plan.is_done, (DESIGN, *self.preparations())))
+
+    @abstractmethod
+    def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
+        """Return the task that fits some columns, which may be none."""
+
+    def within_sites(self, design: Design) -> Estimator | None:  # noqa: ARG002 - for subclasses
+        """Return the task that fits columns without an intercept, while each site keeps a baseline to itself."""
+        return None
+
+    def warnings(self, estimates: Estimates) -> Iterable[str]:  # noqa: ARG002 - for subclasses
+        """Return what makes the fitted formula doubtful."""
+        return ()

@@ -1,0 +1,85 @@
+"""Cox's proportional hazards, as R's ``coxph`` fits them."""
+
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from typing import Final
+
+from typing_extensions import override
+
+from fedjob_protocol._steps.layout import MAX_EXACT
+from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_workloads._studies.design.model_matrix import Design
+from fedjob_workloads._studies.regression.fit import Estimates, Estimator, NewtonFit
+from fedjob_workloads._studies.regression.model import Model
+from fedjob_workloads._studies.survival.disclosure import NO_CONSENT, STRATIFY, USE_GRID
+from fedjob_workloads._studies.survival.event_times import EVENT_TIMES, EventTimes
+from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP, FollowUp
+from fedjob_workloads._studies.survival.likelihood import OVERFLOWS, AcrossSites, CoxLikelihood, WithinSites
+from fedjob_workloads._studies.survival.times import is_stratified_by_site
+from fedjob_workloads._studies.task import DONE, Memory, Task
+
+MAX_OVERFLOWS: Final = 10
+"""Halving a wild step takes fewer. A fit that keeps overflowing has its maximum out of reach."""
+
+
+class CoxModel(Model):
+    """A baseline hazard for each stratum, with Efron's method for ties."""
+
+    @cached_property
+    def event_times(self) -> EventTimes:
+        """The task `EVENT_TIMES`."""
+        return EventTimes(self.plan)
+
+    @property
+    def may_sum_by_time(self) -> bool:
+        """True if the sites can be asked for that. Each decides itself whether a grid is wide enough."""
+        return self.plan.has_event_times or self.plan.parameters.time_grid is not None
+
+    @override
+    def preparations(self) -> Mapping[str, Task]:
+        if is_stratified_by_site(self.plan.formula):
+            return {FOLLOW_UP: FollowUp(self.plan)}
+        if not self.may_sum_by_time:
+            raise AlgorithmError(NO_CONSENT)
+        return {FOLLOW_UP: FollowUp(self.plan), EVENT_TIMES: self.event_times}
+
+    @override
+    def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
+        return _CoxFit(self.likelihood(design, is_robust=is_robust), self.plan.rows, is_robust)
+
+    @override
+    def within_sites(self, design: Design) -> Estimator:
+        return _CoxFit(self._within_sites(design), self.plan.rows)
+
+    @override
+    def warnings(self, estimates: Estimates) -> Iterator[str]:
+        if self.plan.parameters.robust and self.plan.formula.start and not self.plan.formula.cluster:
+            yield "the robust errors take each row for a patient; if a patient has several, add cluster(id)"
+
+    def likelihood(self, design: Design, *, is_robust: bool = False) -> CoxLikelihood:
+        """Return that of some columns in the formula's strata; raise `AlgorithmError` if a round cannot hold it."""
+        if is_stratified_by_site(self.plan.formula):
+            return self._within_sites(design)
+        timeline = self.event_times.timeline
+        if timeline is None or len(timeline.cells) * (len(design) + 1) >= MAX_EXACT:
+            problem = "the events have too many different times to add up each column of the model at each of them"
+            remedy = "use a wider timeGrid" if self.plan.parameters.time_grid else USE_GRID
+            raise AlgorithmError(f"{problem}; {remedy}, or {STRATIFY}")
+        offset = float(self.plan.memory(FOLLOW_UP)["offset"])
+        return AcrossSites(
+            design=design, event_times=self.event_times, timeline=timeline, mean_offset=offset, is_robust=is_robust
+        )
+
+    def _within_sites(self, design: Design) -> CoxLikelihood:
+        # Beside a model on the grid, exact times would make the rounding look like confounding.
+        grid = None if is_stratified_by_site(self.plan.formula) else self.plan.parameters.time_grid
+        return WithinSites(design=design, outcome=self.plan.outcome, grid=grid)
+
+
+class _CoxFit(NewtonFit):
+    """Gives up after `MAX_OVERFLOWS`, since evaluations near that edge take several rounds each."""
+
+    @override
+    def update(self, memory: Memory, totals: Memory) -> Memory:
+        count = memory.get(OVERFLOWS, 0) + bool(totals.get(OVERFLOWS))
+        return {**super().update(memory, totals), OVERFLOWS: count, **({DONE: 1} if count >= MAX_OVERFLOWS else {})}

@@ -1,0 +1,162 @@
+"""Cox's likelihood within sites, in one round, and across them, in two."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.sums import LARGEST
+from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.design.model_matrix import Design
+from fedjob_workloads._studies.design.outcome import Outcome
+from fedjob_workloads._studies.regression.fit import Derivatives, Likelihood
+from fedjob_workloads._studies.survival.efron import DERIVATIVES, LARGEST_PREDICTOR, EventTerms, RowTerms
+from fedjob_workloads._studies.survival.event_times import EventTimes
+from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, timeline_of
+from fedjob_workloads._studies.survival.times import exact_times, own_strata, tolerance_at
+from fedjob_workloads._studies.task import Memory
+
+OVERFLOWS: Final = "overflows"
+_OVERFLOWS: Final = {OVERFLOWS: Sum(about="whether a hazard is too large or small to compute")}
+_PRECISE: Final = (2.0**-70, 2.0**90)
+"""The sums of risks that a `Sum` carries with all their digits, also when they are multiplied by a column."""
+_RESCALING: Final = 150
+"""Bits by which a slot outside that range is moved towards it."""
+
+
+@dataclass(kw_only=True)
+class CoxLikelihood(Likelihood):
+    """The partial likelihood. If a site reports `OVERFLOWS`, the loss is infinite, so that the step is halved."""
+
+    design: Design
+    typical_time: float | None = None
+    """If set, the derivatives also cover each column's product with time, whose coefficient is 0."""
+
+    def _weightings(self, timeline: Timeline) -> Floats:
+        if self.typical_time is None:
+            return np.ones((1, len(timeline.times)))
+        return np.vander(timeline.times / self.typical_time - 1, 3, increasing=True).T
+
+    def _derivative_sums(self) -> dict[str, Sum]:
+        count, size = 1 if self.typical_time is None else 3, len(self.design)
+        return {
+            "loss": Sum(about="half the deviance"),
+            "score": Sum((count, size), about="sums for each coefficient (the score)"),
+            "information": Sum((count, size, size), about="sums for each pair of coefficients (the information)"),
+        }
+
+    def _derivatives(self, *parts: Memory) -> Derivatives:
+        loss, score, information = _added(*parts).values()
+        if self.typical_time is None:
+            return Derivatives(float(loss), score[0], information[0])
+        return Derivatives(float(loss), score[:2].ravel(), np.block([[*information[:2]], [*information[1:]]]))
+
+
+@dataclass(kw_only=True)
+class WithinSites(CoxLikelihood):
+    """Each site compares its own rows, and sends nothing by time."""
+
+    outcome: Outcome
+    grid: float | None
+
+    @override
+    def ask(self, at: Floats, interim: Memory) -> Mapping[str, Sum]:
+        return self._derivative_sums() | _OVERFLOWS
+
+    @override
+    def contribute(self, at: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
+        rows, events = self._terms(at, frame)
+        weightings = self._weightings(self._risk_sets(frame).timeline)
+        sums = _added(rows.derivatives(events.hazards, weightings), events.derivatives(weightings))
+        return {**sums, OVERFLOWS: float(rows.overflows)}
+
+    @override
+    def combine(self, at: Floats, interim: Memory, totals: Memory) -> Derivatives:
+        return _out_of_reach(at) if totals[OVERFLOWS] else self._derivatives(totals)
+
+    @override
+    def scores(self, at: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
+        rows, events = self._terms(at, frame)
+        yield slice(None), rows.score_residuals(events.hazards, events.centres())
+
+    def _terms(self, at: Floats, frame: Frame) -> tuple[RowTerms, EventTerms]:
+        sets, predictors = self._risk_sets(frame), self.design.predictors(frame, at)
+        centre = predictors[sets.has_event].mean() if sets.has_event.any() else 0.0
+        rows = RowTerms(frame, self.design, sets, predictors - centre)
+        return rows, EventTerms(sets.timeline, rows.cell_sums())
+
+    def _risk_sets(self, frame: Frame) -> RiskSets:
+        def compute() -> RiskSets:
+            times, strata = exact_times(frame, self.outcome.values(frame)).rounded(self.grid), own_strata(frame)
+            stops, tolerance = times.stop[times.has_event], tolerance_at(float(times.distinct.mean()))
+            return RiskSets(timeline_of(strata[times.has_event], stops, np.ones(len(stops)), tolerance), strata, times)
+
+        return frame.once(("own risk sets", self.outcome, self.grid), compute)
+
+
+@dataclass(kw_only=True)
+class AcrossSites(CoxLikelihood):
+    """The first round sums the risks by time. Given the hazards, the second needs no pair of columns by time."""
+
+    event_times: EventTimes
+    timeline: Timeline
+    mean_offset: float
+    is_robust: bool
+    """Only then do the sites receive the columns' means by time."""
+
+    @override
+    def ask(self, at: Floats, interim: Memory) -> Mapping[str, Sum]:
+        if "hazards" in interim:
+            return self._derivative_sums()
+        about = "for each time with an event, a sum of each column over the rows at risk, and over tied events"
+        return {"risks": Sum((len(at) + 1, len(self.timeline.cells)), about=about), **_OVERFLOWS}
+
+    @override
+    def contribute(self, at: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
+        rows = self._rows(at, frame)
+        if "hazards" in interim:
+            return rows.derivatives(interim["hazards"], self._weightings(self.timeline))
+        risks = np.ldexp(rows.cell_sums(), self._exponents(interim)[self.timeline.cells])
+        return {"risks": np.clip(risks, -LARGEST, LARGEST), OVERFLOWS: float(rows.overflows)}
+
+    @override
+    def combine(self, at: Floats, interim: Memory, totals: Memory) -> Derivatives | Memory:
+        if "hazards" in interim:
+            return self._derivatives(totals, interim)
+        if totals[OVERFLOWS]:
+            return _out_of_reach(at)
+        cells, exponents = self.timeline.cells, self._exponents(interim)
+        if (excess := np.digitize(np.bincount(cells, totals["risks"][0]), _PRECISE) - 1).any():
+            if np.abs(exponents).max() > 2 * LARGEST_PREDICTOR:
+                raise AlgorithmError(
+                    "no row is at risk at the time of an event, so a file has changed; start a new job"
+                )
+            return {"exponents": exponents - _RESCALING * excess}
+        events = EventTerms(self.timeline, np.ldexp(totals["risks"], -exponents[cells]))
+        centres = events.centres() if self.is_robust else {}
+        return {"hazards": events.hazards, **events.derivatives(self._weightings(self.timeline)), **centres}
+
+    @override
+    def scores(self, at: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
+        yield slice(None), self._rows(at, frame).score_residuals(interim["hazards"], interim)
+
+    def _rows(self, at: Floats, frame: Frame) -> RowTerms:
+        predictors = self.design.predictors(frame, at) - self.mean_offset
+        return RowTerms(frame, self.design, self.event_times.risk_sets(frame), predictors)
+
+    def _exponents(self, interim: Memory) -> Any:
+        return interim.get("exponents", np.zeros(len(self.timeline.times))).astype(np.int32)
+
+
+def _added(*parts: Memory) -> dict[str, Any]:
+    return {name: sum(part[name] for part in parts) for name in DERIVATIVES}
+
+
+def _out_of_reach(at: Floats) -> Derivatives:
+    if not at.any():
+        raise AlgorithmError("the offset differs by hundreds between rows; give it as a logarithm")
+    return Derivatives(np.inf, np.zeros(len(at)), np.eye(len(at)))

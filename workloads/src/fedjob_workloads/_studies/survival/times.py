@@ -1,0 +1,74 @@
+"""The times of a site's rows, exact or on the study's grid."""
+
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+
+from fedjob_protocol._formula.terms import Formula
+from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._numerics.array_types import Floats
+from fedjob_workloads._studies.design.model_frame import Frame
+
+NEARLY_TIED: Final = 2.0**-26
+"""The tolerance of R's ``aeqSurv``."""
+
+
+class Times(NamedTuple):
+    """Each row is at risk after its start, up to and including its stop."""
+
+    start: Floats
+    """Minus infinity for ``Surv(time, event)``, whose rows are at risk at 0, too."""
+    stop: Floats
+    has_event: Any
+
+    @property
+    def distinct(self) -> Floats:
+        """The different starts and stops, in order."""
+        return np.unique(np.concatenate([self.start[self.start >= 0], self.stop]))
+
+    def rounded(self, grid: float | None) -> "Times":
+        """Round both times up. A row that lies within one step is then never at risk, and loses its event."""
+        if grid is None:
+            return self
+        start, stop = _rounded_up(self.start, grid), _rounded_up(self.stop, grid)
+        return Times(start, stop, self.has_event & (start < stop))
+
+
+def exact_times(frame: Frame, events: Any) -> Times:
+    """Return the times as the formula computes them."""
+    formula = frame.selection.formula
+    assert formula.time is not None
+    start = frame.numbers(formula.start) if formula.start else np.full(len(frame), -np.inf)
+    return Times(start, np.abs(frame.numbers(formula.time)), events > 0)  # -0.0 has other bits than 0.0
+
+
+def tolerance_at(mean_time: float) -> float:
+    """Return the distance up to which two times are tied, given the mean of the distinct times."""
+    return NEARLY_TIED * max(mean_time, 1.0)
+
+
+def is_stratified_by_site(formula: Formula) -> bool:
+    """Return whether the model compares no rows of different sites."""
+    return any(node.is_constant(SITE) for node in formula.strata)
+
+
+def combinations(columns: Iterable[Any], rows: int) -> Any:
+    """Return a number from 0 for each row, which is the same for rows that are equal in all columns."""
+    codes = np.zeros(rows, dtype=np.int64)
+    for column in columns:
+        codes = np.unique(codes * rows + np.unique(column, return_inverse=True)[1], return_inverse=True)[1]
+    return codes
+
+
+def own_strata(frame: Frame) -> Any:
+    """Return each row's stratum, numbered by first rows so that sums do not depend on how a file was saved."""
+    columns = (frame.values[node.key].data for node in frame.selection.formula.strata if node.columns)
+    _, first, codes = np.unique(combinations(columns, len(frame)), return_index=True, return_inverse=True)
+    return first[codes]
+
+
+def _rounded_up(times: Floats, grid: float) -> Floats:
+    with np.errstate(over="ignore"):
+        rounded = np.ceil(np.round(times / grid, 8)) * grid  # 2.1 / 0.3 is just above 7
+    return np.where(np.isfinite(rounded), rounded, times)

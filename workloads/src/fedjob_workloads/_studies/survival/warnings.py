@@ -1,0 +1,81 @@
+"""Warnings about a formula with ``Surv()`` that need no fit: competing events, and the outcome among the terms."""
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+import numpy as np
+
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._formula.functions import operands, source_column, unwrapped
+from fedjob_protocol._formula.terms import Formula, distinct
+from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_workloads._studies.design.evaluation import evaluate
+from fedjob_workloads._studies.design.values import Values
+from fedjob_workloads._studies.plan import Plan
+from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS, competing_events
+
+_CENSORING: Final = re.compile(
+    r"0|no|none|ltfu|unknown|no[\W_]event|event[\W_]free"
+    r"|(\d+[\W_]+)?(alive|living|censor|lost|withdr[ae]w|drop|emigrat|moved|end[\W_]of|completed|ongoing).*"
+)
+_DEATH: Final = re.compile(r"dead|death|died|deceased")
+
+
+def survival_doubts(plan: Plan) -> Iterator[str]:
+    """Yield the warnings."""
+    formula = plan.formula
+    if formula.time is None:
+        return
+    if _may_compete(_censored_levels(plan)) or _selects_one_cause(formula.outcome, formula.time):
+        yield competing_events(formula.outcome.text)
+    yield from _outcome_among_terms(formula, formula.time)
+
+
+def _censored_levels(plan: Plan) -> list[str]:
+    """Return the values of the event's column that count as no event, as far as the census knows them."""
+    event = plan.formula.outcome
+    if source_column(event):
+        return [level for level in plan.outcome.levels if level not in plan.outcome.events]
+    column, *others = distinct(node for node in event.walk() if node.kind == "Column")
+    if others or column.key not in plan.level_rows:
+        return []
+    levels = plan.levels(column)
+    one_row_each = Values(np.arange(len(levels), dtype=float), "Category", levels, column.key in plan.worded)
+    try:
+        is_event = evaluate(event, dict.fromkeys(column.columns, one_row_each)).data
+    except FormulaError:  # each site has computed it, but the pooled levels may mix words and codes
+        return []
+    return [level for level, value in zip(levels, is_event, strict=True) if value == 0]
+
+
+def _may_compete(censored: list[str]) -> bool:
+    if len(censored) == 1:
+        return bool(_DEATH.fullmatch(censored[0]))
+    return not all(map(_CENSORING.fullmatch, censored))
+
+
+def _selects_one_cause(event: Node, time: Node) -> bool:
+    """Recognise ``died & cause == "cancer"``, but not ``died & days <= 90``."""
+    event = unwrapped(event)
+    if not event.is_call("&"):
+        return False
+    return len({part.columns for part in event.arguments if part.columns.isdisjoint(time.columns)}) > 1
+
+
+def _outcome_among_terms(formula: Formula, time: Node) -> Iterator[str]:
+    known_later = (time.columns | formula.outcome.columns) - _origin_columns(time)
+    if formula.start:
+        known_later -= formula.start.columns
+    in_terms = [variable for term in formula.terms for variable in term]
+    right_side = distinct([*in_terms, *formula.offsets, *formula.strata])
+    if names := [variable.text for variable in right_side if variable.columns & known_later]:
+        problem = f"the time or event of Surv() is on both sides of the formula, in {shortened(names, 4)}"
+        remedy = f"remove it after the ~; for an effect that changes with time, {SEPARATE_PERIODS}"
+        yield f"{problem}, so the outcome predicts itself and the estimates are not valid; {remedy}"
+
+
+def _origin_columns(time: Node) -> set[str]:
+    """Return the columns from which a time is counted, such as the second in ``exit - entry``."""
+    differences = (node for node in time.walk() if node.is_call("-", "difftime"))
+    return {key for node in differences for origin in operands(node)[1:] for key in origin.columns}

@@ -1,0 +1,297 @@
+"""Boosted trees as the tensors of a checkpoint, and their predictions.
+
+The nodes of all trees follow each other in flat arrays. Those of one tree are in breadth-first order, so the children
+of its k-th split are its nodes 2k + 1 and 2k + 2, and no array of links could form a cycle.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, fields, replace
+from functools import cached_property
+from itertools import pairwise
+from typing import Any, Final, NamedTuple, Self, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._trees.parameters import TreeParameters
+
+Array: TypeAlias = NDArray[Any]
+
+MAX_NODES: Final = 2047
+"""Of one tree."""
+WORD: Final = 32
+"""A set of categories is stored as whole numbers of so many bits."""
+NODE_FIELDS: Final = ("columns", "thresholds", "gaps_go_left", "values", "gains", "rows", "covers")
+_WIDE: Final = frozenset({"base_margin", "values", "gains", "rows", "sets"})
+_WHOLE: Final = {
+    "classes": (0, (1 << 16) - 1),
+    "levels": (0, (1 << 16) - 1),
+    "edge_counts": (0, 254),
+    "magnitude": (-1000, 1000),
+    "sizes": (1, MAX_NODES),
+    "columns": (-1, 1 << 20),
+    "gaps_go_left": (0, 1),
+    "rows": (0, 1 << 53),
+    "sets": (0, (1 << WORD) - 1),
+}
+
+
+class Tree(NamedTuple):
+    """One tree, with an entry per node in each array. Node 0 is the root, and children follow their parents."""
+
+    output: int
+    """The margin to which its leaves are added."""
+    left: Array
+    """-1 for a leaf."""
+    right: Array
+    column: Array
+    """A position in ``preparation.inputs``; -1 for a leaf."""
+    threshold: Array
+    """A number goes left if it is smaller, in float32. It is 0 for leaves and for splits of categories."""
+    categories: tuple[tuple[int, ...] | None, ...]
+    """For a split of categories, those that go right; otherwise ``None``."""
+    gaps_go_left: Array
+    value: Array
+    """What a leaf adds to the margin, with the learning rate; for a split, what it would have added as a leaf."""
+    gain: Array
+    """As XGBoost counts it: twice the estimated decrease of the loss. It is 0 for a leaf."""
+    rows: Array
+    """The training rows of all sites."""
+    cover: Array
+    """The sum of their curvatures."""
+
+
+class Importance(NamedTuple):
+    """An entry for each of ``preparation.inputs``."""
+
+    gain: Array
+    splits: Array
+
+
+@dataclass(frozen=True, eq=False, kw_only=True)
+class Forest:
+    """All trees of a job. Each field is a tensor of the checkpoint, with one axis."""
+
+    classes: Array
+    """One number: that of the classes, or 0 if the forest predicts a number."""
+    levels: Array
+    """For each input, the number of its categories, or 0 for a number."""
+    edge_counts: Array
+    edges: Array
+    """The borders of the bins, input after input. Round 1 finds them."""
+    base_margin: Array
+    """For each output, the margin before the first tree. Round 1 finds it."""
+    magnitude: Array
+    """One number: two to this power was above the size of every gradient in the last round."""
+    sizes: Array
+    """The nodes of each tree. A round has one tree for each output."""
+    columns: Array
+    thresholds: Array
+    gaps_go_left: Array
+    values: Array
+    gains: Array
+    rows: Array
+    covers: Array
+    sets: Array
+    """For each split of categories, a bit for each level, which is set if the level goes right."""
+
+    @classmethod
+    def empty(cls, preparation: Preparation, parameters: TreeParameters | None = None) -> Self:  # noqa: ARG003
+        """Return the model before round 1, which is the same for all parameters."""
+        classes, levels = len(preparation.classes), [len(each.levels or ()) for each in preparation.inputs]
+        tensors: dict[str, Any] = {each.name: [] for each in fields(cls)}
+        tensors |= {"classes": [classes], "levels": levels, "edge_counts": [0] * len(levels), "magnitude": [0]}
+        return cls.of(tensors | {"base_margin": [0.0] * (classes if classes > 2 else 1)})
+
+    @classmethod
+    def of(cls, tensors: Mapping[str, Any]) -> Self:
+        """Read the tensors of a checkpoint, of any type of floats; raise `ValueError` unless they are a forest."""
+        names = [each.name for each in fields(cls)]
+        if odd := sorted({*names} ^ {*tensors}):
+            raise ValueError(f"the model is no forest: it {'lacks' if odd[0] in names else 'has'} a tensor {odd[0]!r}")
+        forest = cls(**{name: _read(name, tensors[name]) for name in names})
+        if fault := forest._fault():
+            raise ValueError(f"the model is no forest: {fault}")
+        return forest
+
+    def tensors(self) -> dict[str, Array]:
+        """Return the tensors of the checkpoint."""
+        return {each.name: getattr(self, each.name).astype(_stored_type(each.name)) for each in fields(self)}
+
+    @property
+    def outputs(self) -> int:
+        """The number of margins of a row: that of the classes if they are more than two, otherwise 1."""
+        return len(self.base_margin)
+
+    @property
+    def rounds(self) -> int:
+        """The number of trees for each output."""
+        return len(self.sizes) // self.outputs
+
+    @cached_property
+    def starts(self) -> Array:
+        """The first node of each tree, and the number of all nodes."""
+        return offsets(self.sizes)
+
+    @cached_property
+    def set_starts(self) -> Array:
+        """The first word in `sets` of each node, and the number of all words."""
+        return offsets(np.append(words_for(self.levels), 0)[self.columns])
+
+    @cached_property
+    def lefts(self) -> Array:
+        """The left child of each node, counted within its tree, or -1. The right one follows it."""
+        before = offsets(self.columns >= 0)
+        return np.where(self.columns >= 0, 2 * (before[:-1] - np.repeat(before[self.starts[:-1]], self.sizes)) + 1, -1)
+
+    def fits(self, preparation: Preparation) -> bool:
+        """Tell whether a preparation has the forest's numbers of classes, inputs and levels."""
+        levels = [len(each.levels or ()) for each in preparation.inputs]
+        return bool(self.classes[0] == len(preparation.classes)) and self.levels.tolist() == levels
+
+    def extends(self, earlier: "Forest") -> bool:
+        """Tell whether the margins of another forest are those of this one's first rounds, so a cache may go on."""
+        same = ("levels", "base_margin")
+        begun = ("sizes", "columns", "thresholds", "gaps_go_left", "values", "sets")
+        return all(np.array_equal(getattr(self, name), getattr(earlier, name)) for name in same) and all(
+            np.array_equal(getattr(self, name)[: len(part := getattr(earlier, name))], part) for name in begun
+        )
+
+    def with_nodes(self, parts: Mapping[str, Any]) -> Self:
+        """Return the forest with further ``sizes``, ``sets`` and `NODE_FIELDS`."""
+        longer = {name: np.concatenate([getattr(self, name), _read(name, part)]) for name, part in parts.items()}
+        return replace(self, **longer)
+
+    def margins(self, x: Array, *, first_round: int = 0, out: Array | None = None, threads: int = 1) -> Array:
+        """Return the sums of base margin and leaves in float64, as ``(rows, outputs)``.
+
+        Trees are added in their order, so the bits are the same in one call or several, and with any threads.
+
+        Args:
+            x: ``(rows, inputs)``, read as float32. A category is its position, and a gap is NaN.
+            first_round: The number of rounds to skip. With 0, the sums start at the base margin.
+            out: Receives the result. If rounds are skipped, it has their margins.
+            threads: The most that may be used.
+        """
+        from fedjob_workloads._trees.boosting.walk import add_leaves  # noqa: PLC0415 - it imports this module
+
+        x = np.ascontiguousarray(x, dtype=np.float32)
+        if x.ndim != 2 or x.shape[1] != len(self.levels):
+            raise ValueError(f"the trees take rows of {len(self.levels)} inputs, not an array of shape {x.shape}")
+        if not 0 <= first_round <= self.rounds or (first_round and out is None):
+            raise ValueError(f"skipping {first_round} of {self.rounds} rounds needs their margins")
+        out = np.empty((len(x), self.outputs)) if out is None else out
+        if out.shape != (len(x), self.outputs) or out.dtype != np.float64:
+            raise ValueError(f"the margins need float64 of shape {(len(x), self.outputs)}")
+        if not first_round:
+            out[:] = self.base_margin
+        add_leaves(self, first_round * self.outputs, x, out, threads)
+        return out
+
+    def predictions(self, margins: Array) -> Array:
+        """Return probabilities as ``(rows, classes)``, or values as ``(rows,)``."""
+        if not self.classes[0]:
+            return margins[:, 0].copy()
+        scores = margins if self.outputs > 1 else np.column_stack([np.zeros(len(margins)), margins[:, 0]])
+        powers = np.exp(scores - scores.max(axis=1, keepdims=True))
+        return np.asarray(powers / powers.sum(axis=1, keepdims=True))
+
+    def tree(self, number: int) -> Tree:
+        """Return one tree."""
+        nodes = slice(*self.starts[number : number + 2])
+        left, borders = self.lefts[nodes], self.set_starts[nodes.start : nodes.stop + 1].tolist()
+        return Tree(
+            output=number % self.outputs,
+            left=left,
+            right=np.where(left < 0, -1, left + 1),
+            column=self.columns[nodes],
+            threshold=self.thresholds[nodes],
+            categories=tuple(
+                tuple(np.flatnonzero(as_bits(self.sets[begin:end])).tolist()) if end > begin else None
+                for begin, end in pairwise(borders)
+            ),
+            gaps_go_left=self.gaps_go_left[nodes].astype(bool),
+            value=self.values[nodes],
+            gain=self.gains[nodes],
+            rows=self.rows[nodes],
+            cover=self.covers[nodes],
+        )
+
+    def trees(self) -> Iterator[Tree]:
+        """Yield the trees round by round, and within a round output by output."""
+        return map(self.tree, range(len(self.sizes)))
+
+    def importance(self) -> Importance:
+        """Return the total gain and the number of splits of each input."""
+        is_split, inputs = self.columns >= 0, len(self.levels)
+        columns = self.columns[is_split]
+        gain = np.bincount(columns, self.gains[is_split], inputs).astype(np.float64)
+        return Importance(gain, np.bincount(columns, minlength=inputs))
+
+    def _fault(self) -> str | None:
+        """Check all on which an index depends, since kernels check none."""
+        if len(self.classes) != 1 or len(self.magnitude) != 1 or len(self.edge_counts) != len(self.levels):
+            return "its description has the wrong length"
+        if self.outputs != (self.classes[0] if self.classes[0] > 2 else 1) or len(self.sizes) % self.outputs:
+            return "its trees do not match its classes"
+        if not are_edges(self.edges, self.edge_counts, self.levels):
+            return "the edges of its bins are not in order"
+        if any(len(getattr(self, name)) != self.starts[-1] for name in NODE_FIELDS):
+            return "the sizes of its trees do not match its nodes"
+        if self.columns.max(initial=-1) >= len(self.levels) or len(self.sets) != self.set_starts[-1]:
+            return "its splits do not match its inputs"
+        splits = np.diff(offsets(self.columns >= 0)[self.starts])
+        places = np.arange(self.starts[-1]) - np.repeat(self.starts[:-1], self.sizes)
+        if (2 * splits + 1 != self.sizes).any() or ((self.lefts >= 0) & (self.lefts <= places)).any():
+            return "its nodes do not form trees"
+        return None
+
+
+def offsets(sizes: Array) -> Array:
+    """Return where each of several parts begins, and where the last one ends."""
+    result = np.zeros(len(sizes) + 1, np.int64)
+    np.cumsum(sizes, out=result[1:])
+    return result
+
+
+def words_for(levels: Any) -> Any:
+    """Return the length of a set of categories."""
+    return (levels + WORD - 1) // WORD
+
+
+def as_bits(words: Any) -> Array:
+    """Return 0 or 1 for each level of a set."""
+    return np.unpackbits(np.asarray(words).astype("<u4").view(np.uint8), bitorder="little")
+
+
+def as_words(bits: Array) -> tuple[int, ...]:
+    """Return the set of the levels whose entry is not 0."""
+    padded = np.zeros(words_for(len(bits)) * WORD, np.uint8)
+    padded[: len(bits)] = bits
+    return tuple(np.packbits(padded, bitorder="little").view("<u4").tolist())
+
+
+def are_edges(edges: Array, counts: Array, levels: Array) -> bool:
+    """Tell whether only numbers have edges, and those of each input rise."""
+    if len(counts) != len(levels) or counts.sum() != len(edges) or counts[levels > 0].any():
+        return False
+    inputs = np.repeat(np.arange(len(counts)), counts)
+    return bool(((edges[1:] > edges[:-1]) | (inputs[1:] > inputs[:-1])).all())
+
+
+def _stored_type(name: str) -> type[np.floating[Any]]:
+    return np.float64 if name in _WIDE else np.float32
+
+
+def _read(name: str, tensor: Any) -> Array:
+    with np.errstate(over="ignore"):
+        values = np.array(tensor, dtype=_stored_type(name))
+    if values.ndim != 1 or not np.isfinite(values).all():
+        raise ValueError(f"the model is no forest: its tensor {name!r} is no list of finite numbers")
+    if name not in _WHOLE:
+        return values
+    low, high = _WHOLE[name]
+    if len(values) and not (low <= values.min() and values.max() <= high and (np.rint(values) == values).all()):
+        raise ValueError(f"the model is no forest: its tensor {name!r} needs whole numbers from {low} to {high}")
+    return values.astype(np.int64)

@@ -1,0 +1,297 @@
+"""The loops of boosted trees, for Numba. Import them through `running.compiled`; each is compiled at its first call.
+
+They check no index. They use neither ``fastmath`` nor a library's ``exp`` and ``log``, only operations that IEEE 754
+defines to the bit, so a row's result depends on neither the processor nor its place in a vector. Indices are unsigned,
+which spares the test for negative ones. All is in one file, because Numba's cache notices changes of no other.
+"""
+
+# mypy: disable-error-code="untyped-decorator"
+
+import math
+from typing import Any, Final
+
+import numba
+import numpy as np
+from llvmlite import ir  # type: ignore[import-untyped]  # comes with Numba
+from numba import extending, types
+
+from fedjob_workloads._trees.boosting.forest import Array
+
+u64: Final = np.uint64
+AHEAD: Final = 16
+"""The rows by which a fetch precedes the use."""
+BLOCK: Final = 256
+"""Rows whose intermediate values stay in the first-level cache."""
+STRIDE: Final = 260
+"""Cells from one column to the next. With 256, the first cells of all would compete for one set of the cache."""
+ROUNDER: Final = 1.5 * 2.0**52
+"""A sum with it has the other term, rounded, in its last bits."""
+LIMB_BITS: Final = 25
+LIMB_MASK: Final = (1 << LIMB_BITS) - 1
+LOSS_STEPS: Final = 4.0**LIMB_BITS
+LN2: Final = 0.6931471805599453
+EXP_TERMS: Final = tuple(1 / math.factorial(power) for power in range(10, -1, -1))
+LOG_TERMS: Final = tuple(2 / power for power in range(17, 0, -2))
+
+njit: Any = numba.njit
+intrinsic: Any = extending.intrinsic
+kernel = njit(nogil=True, cache=True, error_model="numpy", no_cfunc_wrapper=True)
+inlined = njit(error_model="numpy", no_cpython_wrapper=True, no_cfunc_wrapper=True, forceinline=True)
+
+
+@intrinsic
+def _add_four(_: Any, cells: Any, cell: Any, slots: Any, slot: Any, first: Any, second: Any) -> Any:  # noqa: ARG001 - Numba passes their types
+    """Add a pair to the cells of four columns, each with one vector instruction, which LLVM does not find by itself."""
+
+    def generate(context: Any, builder: Any, signature: Any, values: Any) -> None:
+        whole, lane = ir.IntType(64), ir.IntType(32)
+        pair = ir.VectorType(whole, 2)
+        to, source = (context.make_array(signature.args[at])(context, builder, values[at]).data for at in (0, 2))
+        to, source = builder.gep(builder.bitcast(to, pair.as_pointer()), [values[1]]), builder.gep(source, [values[3]])
+        both = builder.insert_element(builder.insert_element(pair(None), values[4], lane(0)), values[5], lane(1))
+        for column in range(4):
+            own = builder.zext(builder.load(builder.gep(source, [whole(column)])), whole)
+            place = builder.gep(builder.gep(to, [own]), [whole(column * STRIDE)])
+            builder.store(builder.add(builder.load(place, align=8), both), place, align=8)
+
+    return types.void(cells, types.int64, slots, types.int64, types.int64, types.int64), generate
+
+
+@intrinsic
+def _prefetch(_: Any, array: Any, at: Any) -> Any:  # noqa: ARG001 - as above
+    """Begin to load ``array.flat[at]``."""
+
+    def generate(context: Any, builder: Any, signature: Any, values: Any) -> None:
+        address, flag = ir.IntType(8).as_pointer(), ir.IntType(32)
+        data = context.make_array(signature.args[0])(context, builder, values[0]).data
+        kind = ir.FunctionType(ir.VoidType(), [address, flag, flag, flag])
+        place = builder.bitcast(builder.gep(data, [values[1]]), address)
+        builder.call(builder.module.declare_intrinsic("llvm.prefetch", [address], kind), [place, *map(flag, (0, 3, 1))])
+
+    return types.void(array, types.int64), generate
+
+
+@intrinsic
+def _polynomial(_: Any, value: Any, terms: Any) -> Any:  # noqa: ARG001 - as above
+    """Apply Horner's rule to a tuple, without the loop that would keep the caller's from using vectors."""
+
+    def generate(_: Any, builder: Any, __: Any, values: Any) -> Any:
+        total = builder.extract_value(values[1], 0)
+        for at in range(1, len(terms)):
+            total = builder.fadd(builder.fmul(total, values[0]), builder.extract_value(values[1], at))
+        return total
+
+    return types.float64(types.float64, terms), generate
+
+
+@intrinsic
+def _same_bits(_: Any, value: Any) -> Any:
+    """Read a float64 as int64, or the reverse."""
+    result = types.int64 if value == types.float64 else types.float64
+    return result(value), lambda context, builder, _, values: builder.bitcast(values[0], context.get_value_type(result))
+
+
+@inlined
+def _exp(value: float) -> Any:
+    """For values up to 0, with a relative error below 1e-12."""
+    value = value if value > -700.0 else -700.0  # noqa: FURB136 - also replaces NaN
+    shifted = value * (1 / LN2) + ROUNDER
+    rest = value - (shifted - ROUNDER) * LN2
+    return _polynomial(rest, EXP_TERMS) * _same_bits((_same_bits(shifted) + 1023) << 52)
+
+
+@inlined
+def _log(value: float) -> Any:
+    """For values from 1, with an error below 1e-9."""
+    bits = _same_bits(value)
+    fraction = _same_bits(bits & ((1 << 52) - 1) | (1023 << 52))
+    ratio = (fraction - 1.0) / (fraction + 1.0)
+    return _polynomial(ratio * ratio, LOG_TERMS) * ratio + ((bits >> 52) - 1023) * LN2
+
+
+@inlined
+def _whole(value: float) -> Any:
+    """Round a number below 2^51. Unlike a conversion, this has vector instructions on every processor."""
+    return _same_bits(value + ROUNDER) - _same_bits(ROUNDER)
+
+
+@kernel
+def squared_error(margins: Array, labels: Array, factors: Array, row_bits: int, out: Array) -> tuple[int, int, int]:
+    """Write the pairs of some rows; return the number that exceed the limit, and the two limbs of the loss."""
+    to_gradient, limit, to_loss = factors[0], factors[2], factors[3]
+    excess = high = low = 0
+    for row in range(len(labels)):
+        error = margins[row] - labels[row]
+        fits = abs(error) <= limit
+        out[2 * row] = _whole((error if fits else 0.0) * to_gradient)
+        out[2 * row + 1] = (1 << row_bits) + 1
+        loss = _whole(min((error * to_loss) * (error * to_loss), 1.0) * LOSS_STEPS)
+        excess, high, low = excess + (not fits), high + (loss >> LIMB_BITS), low + (loss & LIMB_MASK)
+    return excess, high, low
+
+
+@kernel
+def logistic(
+    margins: Array, labels: Array, factors: Array, row_bits: int, out: Array, weights: Array
+) -> tuple[int, int, int]:
+    """As `squared_error`, for two classes. A curvature is at least one unit, so that no sum of them is 0."""
+    to_gradient, to_curvature, to_loss, of_no, of_yes = factors[0], factors[1], factors[3], weights[0], weights[1]
+    high = low = 0
+    for row in range(len(labels)):
+        sign = 1.0 - 2.0 * labels[row]
+        against, weight = sign * margins[row], of_no if sign > 0.0 else of_yes
+        power = _exp(-abs(against))
+        likelier = 1.0 / (1.0 + power)
+        out[2 * row] = _whole(sign * (likelier if against > 0.0 else power * likelier) * weight * to_gradient)
+        out[2 * row + 1] = (max(_whole(power * likelier * likelier * weight * to_curvature), 1) << row_bits) + 1
+        loss = _whole(min((_log(1.0 + power) + max(against, 0.0)) * weight * to_loss, 1.0) * LOSS_STEPS)
+        high, low = high + (loss >> LIMB_BITS), low + (loss & LIMB_MASK)
+    return 0, high, low
+
+
+@kernel
+def add_powers(margins: Array, tops: Array, powers: Array, totals: Array) -> None:
+    """The first step of `softmax`, for one class."""
+    for row in range(len(margins)):
+        powers[row] = _exp(margins[row] - tops[row])
+        totals[row] += powers[row]
+
+
+@kernel
+def softmax(
+    powers: Array, totals: Array, labels: Array, weights: Array, output: int, factors: Array, row_bits: int, out: Array
+) -> None:
+    """Write the pairs of some rows for one of several classes, with a weight for each row."""
+    to_gradient, to_curvature = factors[0], 2.0 * factors[1]  # XGBoost's factor
+    for row in range(len(labels)):
+        share = powers[row] / totals[row]
+        out[2 * row] = _whole((share - (labels[row] == output)) * weights[row] * to_gradient)
+        out[2 * row + 1] = (max(_whole(share * (1.0 - share) * weights[row] * to_curvature), 1) << row_bits) + 1
+
+
+@kernel
+def softmax_loss(totals: Array, shortfalls: Array, weights: Array, to_loss: float) -> tuple[int, int, int]:
+    """Return as `squared_error`, given how far the margin of each row's class is below its highest."""
+    high = low = 0
+    for row in range(len(totals)):
+        loss = _whole(min((_log(totals[row]) + shortfalls[row]) * weights[row] * to_loss, 1.0) * LOSS_STEPS)
+        high, low = high + (loss >> LIMB_BITS), low + (loss & LIMB_MASK)
+    return 0, high, low
+
+
+@kernel
+def find_bins(values: Array, edges: Array, gap: int, out: Array) -> None:
+    """Write how many of 255 edges are at most each value. They form a heap, whose search needs no branch."""
+    for row in range(len(values)):
+        value, node = values[row], 1
+        for _ in range(8):
+            node = 2 * node + (edges[u64(node)] <= value)
+        out[row] = gap if math.isnan(value) else node - 256
+
+
+@kernel
+def add_rows(slots: Array, pairs: Array, rows: Array, table: Array, places: Array, out: Array) -> None:
+    """Add the pairs of some rows to a table of zeros, and move some places of it to ``out``.
+
+    A row and column have the place ``column * STRIDE + slots[row, column]``. A constant stride is part of the
+    instruction, which saves a quarter of the time.
+    """
+    count, width = len(rows), slots.shape[1]
+    for at in range(count):
+        later = np.int64(rows[u64(min(at + AHEAD, count - 1))])
+        _prefetch(slots, later * width)
+        _prefetch(slots, later * width + width - 1)
+        _prefetch(pairs, 2 * later)
+        row, column = rows[u64(at)], 0
+        first, second = pairs[row, 0], pairs[row, 1]
+        while column < width:
+            _add_four(table, column * STRIDE, slots, row * width + column, first, second)
+            column += 4
+    for cell in range(len(places)):
+        place = u64(places[cell])
+        out[cell, 0], out[cell, 1] = table[place, 0], table[place, 1]
+        table[place, 0] = table[place, 1] = 0
+
+
+@kernel
+def divide(rows: Array, bins: Array, goes_left: Array, scratch: Array) -> int:
+    """Move the rows that go left to the front, and return their number. Both parts keep their order."""
+    left = right = u64(0)
+    for at in range(u64(len(rows))):
+        row = rows[at]
+        step = u64(goes_left[bins[row]])
+        rows[left] = scratch[right] = row
+        left, right = left + step, right + (u64(1) - step)
+    for at in range(right):
+        rows[left + at] = scratch[at]
+    return np.int64(left)  # type: ignore[return-value]
+
+
+@kernel
+def add_leaves(rows: Array, bins: Array, goes_left: Array, left: float, right: float, margins: Array) -> None:
+    """Add the value of its side to the margin of each of some rows."""
+    mask = _same_bits(left) ^ _same_bits(right)
+    for at in range(len(rows)):
+        row = rows[at]
+        margins[row] += _same_bits(_same_bits(right) ^ (mask * goes_left[bins[row]]))  # without a branch
+
+
+@kernel
+def best_split(
+    cells: Array, starts: Array, gradient: int, packed: int, row_bits: int, l2: float, rows: int, curvature: float
+) -> tuple[float, int, int, int, int, int]:
+    """Find the split of a node with the highest score, among those that leave enough rows and curvature on each side.
+
+    Returns:
+        The score; the column, or -1; the first bin that goes right; 1 if gaps go left; both sums of the left side.
+    """
+    best, mask = (0.0, -1, 0, 0, 0, 0), (1 << row_bits) - 1
+    for column in range(len(starts) - 1):
+        first, gap = starts[column], starts[column + 1] - 1
+        for gaps_go_left in range(2 if cells[gap, 1] else 1):
+            left, left_packed = gaps_go_left * cells[gap, 0], gaps_go_left * cells[gap, 1]
+            for cell in range(first, gap):
+                right, right_packed = float(gradient - left), packed - left_packed
+                below, above = float(left_packed >> row_bits), float(right_packed >> row_bits)
+                if min(left_packed & mask, right_packed & mask) >= rows and min(below, above) >= curvature:
+                    score = float(left) * float(left) / (below + l2) + right * right / (above + l2)
+                    if score > best[0]:
+                        best = (score, column, cell - first, gaps_go_left, left, left_packed)
+                left, left_packed = left + cells[u64(cell), 0], left_packed + cells[u64(cell), 1]
+    return best
+
+
+@kernel
+def walk(  # noqa: PLR0913, PLR0917 - a kernel takes no objects
+    x: Array,
+    links: Array,
+    thresholds: Array,
+    values: Array,
+    sets: Array,
+    roots: Array,
+    depths: Array,
+    out: Array,
+    at: Array,
+) -> None:
+    """Add the leaves of some trees to the margins. See `walk.Links`; ``at`` is unsigned, and has `BLOCK` entries.
+
+    The rows of a block descend together, so that their loads overlap.
+    """
+    for first in range(0, len(x), BLOCK):
+        begin, size = u64(first), u64(min(BLOCK, len(x) - first))
+        for tree in range(len(roots)):
+            for row in range(size):
+                at[row] = roots[tree]
+            for _ in range(depths[tree]):
+                for row in range(size):
+                    node = at[row]
+                    value = x[begin + row, links[node, 1]]
+                    step = np.int64(value >= thresholds[node])
+                    if math.isnan(value):
+                        step = np.int64(links[node, 2])
+                    elif links[node, 3] and 0 <= value < links[node, 3]:
+                        step = sets[links[node, 4] + (np.int64(value) >> 5)] >> (np.int64(value) & 31) & 1
+                    at[row] = links[node, 0] + step
+            output = u64(tree % out.shape[1])
+            for row in range(size):
+                out[begin + row, output] += values[at[row]]

@@ -1,0 +1,43 @@
+"""Load the kernels, and run them on several threads."""
+
+import os
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from functools import cache
+from importlib import import_module
+from itertools import pairwise
+from typing import Any, Final, TypeVar
+
+from fedjob_protocol._runtime.process import NUMBA_CACHE_VARIABLE, compiled_code_folder
+
+Item = TypeVar("Item")
+Result = TypeVar("Result")
+
+ROWS_PER_THREAD: Final = 30_000
+"""Fewer do not pay for its start."""
+
+
+@cache
+def compiled() -> Any:
+    """Return the module `kernels`. Only now is Numba imported, which takes half a second."""
+    if NUMBA_CACHE_VARIABLE not in os.environ:  # the installation may be read-only
+        os.environ[NUMBA_CACHE_VARIABLE] = str(compiled_code_folder(os.environ))
+    return import_module("fedjob_workloads._trees.boosting.kernels")
+
+
+def worthwhile(threads: int, rows: int) -> int:
+    """Return the threads to use for a pass over some rows."""
+    return max(1, min(threads, rows // ROWS_PER_THREAD))
+
+
+def shares(rows: int, parts: int) -> list[slice]:
+    """Divide rows evenly."""
+    return [slice(*ends) for ends in pairwise(rows * part // parts for part in range(parts + 1))]
+
+
+def each(work: Callable[[Item], Result], items: Iterable[Item], threads: int) -> list[Result]:
+    """Return the results in order. Unlike Numba's, the threads end with the call, so the process can still fork."""
+    if threads == 1:
+        return [work(item) for item in items]
+    with ThreadPoolExecutor(threads, "trees") as pool:
+        return list(pool.map(work, items))

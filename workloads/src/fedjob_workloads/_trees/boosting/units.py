@@ -1,0 +1,66 @@
+"""The units in which gradients and losses become integers, chosen so that no total can overflow.
+
+A cell of a histogram has two int64: the sum of the gradients, and the sum of the curvatures above the number of rows.
+"""
+
+import math
+from dataclasses import dataclass
+from typing import Final
+
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._trees.boosting.forest import Array
+
+MAX_ROW_BITS: Final = 26
+"""This leaves a row's curvature 11 bits. With a million rows it has 23."""
+MAGNITUDES: Final = range(-900, 200, 4)
+"""The powers of two by which errors are counted. The last is far above all labels, which are within float32."""
+_LIMB: Final = 2.0**25
+"""As in the kernels. Sums of limbs are exact in float64."""
+_MOST_BITS: Final = 50
+"""Of a row's number, which kernels round within a float64."""
+_LOSS_BITS: Final = 11
+"""A row's loss of a classification counts up to two to this power, times its weight."""
+
+
+@dataclass(frozen=True, slots=True)
+class Units:
+    """The powers of two of one round."""
+
+    classes: int
+    row_bits: int
+    """All sites have fewer rows than two to this power."""
+    magnitude: int
+    """No gradient is larger than two to this power."""
+
+    @property
+    def gradient(self) -> float:
+        """The value of 1 in a sum of gradients."""
+        return math.ldexp(1.0, self.magnitude - min(62 - self.row_bits, _MOST_BITS))
+
+    @property
+    def curvature(self) -> float:
+        """The value of 1 in a sum of curvatures. That of a number is 1 for every row."""
+        if not self.classes:
+            return 1.0
+        largest = self.magnitude - (2 if self.classes == 2 else 1)
+        return math.ldexp(1.0, largest - min(63 - 2 * self.row_bits, _MOST_BITS))
+
+    def rows(self, packed: int) -> int:
+        """Return the rows of a cell."""
+        return packed & ((1 << self.row_bits) - 1)
+
+
+def weights_magnitude(preparation: Preparation) -> int:
+    """Return the magnitude of a classification, whose gradients are at most the weights of the classes."""
+    return math.ceil(math.log2(max(preparation.class_weights or (1.0,))))
+
+
+def loss_factor(classes: int, magnitude: int) -> float:
+    """Return what brings a row's loss, or the error of a number, below 1."""
+    return math.ldexp(1.0, -magnitude - (_LOSS_BITS if classes else 0))
+
+
+def total_loss(classes: int, magnitude: int, limbs: Array) -> float:
+    """Return the log loss or the squared error, from the sums of the two limbs of the rows' shares."""
+    share, factor = float(limbs[0] + limbs[1] / _LIMB) / _LIMB, loss_factor(classes, magnitude)
+    return share / factor if classes else share / factor / factor

@@ -1,0 +1,12 @@
+"""Name and traits of boosted trees. Their algorithm grows them, and `fedjob_workloads._trees.trainer` uses them."""
+
+from fedjob_protocol.declaration import ModelTraits, built_in
+from fedjob_workloads._trees.parameters import BOOSTING, TREES, TreeParameters
+
+
+@built_in(TREES, TreeParameters)
+class Trees:
+    """The model ``trees``."""
+
+    traits = ModelTraits(title="Gradient-boosted trees", algorithm=BOOSTING, is_forest=True)
+    takes_images = False
