@@ -98,7 +98,7 @@ test: $(VENV)/.dev ## Set everything up and run the quick tests; needs no cluste
 	$(PYTEST) -m "not slow" tests/unit tests/integration tests/contract tests/released tests/portable $(ARGS)
 	@$(MAKE) --no-print-directory test-simulator ARGS=
 
-test-all: $(VENV)/.dev ## Run every suite that has not passed at this commit (AGAIN=1: those too); ARGS=--subset samples the faults (needs the git history, and what test-api and e2e need)
+test-all: $(VENV)/.dev ## Run every suite that has not passed since its files changed (AGAIN=1: those too); ARGS=--subset samples the faults (needs the git history, and what test-api and e2e need)
 	@$(BIN)/python -m tests.suites $(if $(AGAIN),--again) $(SUITES)
 
 test-install: $(VENV)/.dev ## Install the wheel in an empty environment and run a job (all ways to install: QUICK=)

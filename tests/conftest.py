@@ -1,6 +1,5 @@
 """Shared test configuration. No test depends on the speed of the machine."""
 
-import json
 import logging
 import os
 from collections.abc import Iterator
@@ -11,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from fedjob_protocol._runtime.system import HAS_FORK_SERVER
-from tests.suites import COUNTS_VARIABLE
+from tests.suites import COUNTS_VARIABLE, Recorder
 from tests.support.forks.starts import Launcher, forking
 from tests.support.processor_time import ProcessorTime
 
@@ -37,6 +36,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the plugins that options ask for."""
+    if counts_file := os.environ.get(COUNTS_VARIABLE):
+        config.pluginmanager.register(Recorder(counts_file), "test-all")
     if shown_files := config.getoption("--processor-time"):
         config.pluginmanager.register(ProcessorTime(shown_files), "processor-time")
     path = config.getoption("--faults-report")
@@ -44,15 +45,6 @@ def pytest_configure(config: pytest.Config) -> None:
         from tests.faults.report import Collector  # noqa: PLC0415 - needs the programs, which few tests do
 
         config.pluginmanager.register(Collector(path), "faults-report")
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    """Pass the counts to the table of `make test-all`."""
-    if (path := os.environ.get(COUNTS_VARIABLE)) and not hasattr(config, "workerinput"):
-        counts = {name: len(terminalreporter.getreports(name)) for name in ("passed", "failed", "skipped")}
-        counts["failed"] += len(terminalreporter.getreports("error"))
-        with Path(path).open("a") as file:
-            print(json.dumps(counts), file=file)
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -1,5 +1,6 @@
 """Access to this repository's files and documentation."""
 
+import os
 import re
 import subprocess
 from functools import cache
@@ -35,9 +36,14 @@ def files() -> tuple[Path, ...]:
     return tuple(path for name in listed.split("\0") if name and (ROOT / (path := Path(name))).is_file())
 
 
+@cache
 def pages() -> list[Path]:
     """List the Markdown files of the repository."""
-    return sorted(path for path in ROOT.rglob("*.md") if not _SKIPPED.intersection(path.relative_to(ROOT).parts))
+    paths = []
+    for folder, subfolders, names in os.walk(ROOT):
+        subfolders[:] = set(subfolders) - _SKIPPED  # the environments have 100,000 files
+        paths += [Path(folder, name) for name in names if name.endswith(".md")]
+    return sorted(paths)
 
 
 def blocks(page: Path, language: str) -> list[str]:

@@ -18,7 +18,7 @@ ARCHITECTURE = ROOT / "ARCHITECTURE.md"
 MAKEFILE = (ROOT / "Makefile").read_text(encoding="utf-8")
 TARGETS = {name for line in re.findall(r"^\.PHONY: (.+)$", MAKEFILE, re.MULTILINE) for name in line.split()}
 
-SOURCES = ("protocol", "operator", "images", "cli", "docs", "examples", "tests", "bench")
+SOURCES = ("protocol", "workloads", "operator", "images", "cli", "docs", "examples", "tests", "bench")
 
 
 def name(path: Path) -> str:
@@ -63,10 +63,14 @@ def test_shell_blocks_are_valid_bash(page):
         assert checked.returncode == 0, f"{checked.stderr}\n{block}"
 
 
+@pytest.fixture(scope="module")
+def sources():
+    return [f"/{name(path)}" for folder in SOURCES for path in (ROOT / folder).rglob("*.py")]
+
+
 @pytest.mark.parametrize("page", pages(), ids=name)
-def test_named_source_files_exist(page):
+def test_named_source_files_exist(page, sources):
     named = re.findall(r"`((?:[\w.-]+/)*[\w-]+\.py)`", page.read_text(encoding="utf-8"))
-    sources = [f"/{name(path)}" for folder in SOURCES for path in (ROOT / folder).rglob("*.py")]
     assert [file for file in named if not any(source.endswith(f"/{file}") for source in sources)] == []
 
 

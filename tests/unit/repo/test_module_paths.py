@@ -1,9 +1,11 @@
 """A module's path says whether it is public, and every path that the code spells out exists."""
 
 import ast
+import importlib
 import re
 
 from fedjob_protocol._codes.packages import OUR_PACKAGES
+from fedjob_protocol._compat.old_names import MOVED
 from tests.support.repository import DISTRIBUTIONS, ROOT, section, source_modules
 
 MODULES = source_modules()
@@ -42,7 +44,7 @@ def exists(path):
     attribute = None
     while module and module not in MODULES:
         module, _, attribute = module.rpartition(".")
-    if attribute is None:
+    if attribute in (None, "__path__"):
         return True
     tree = ast.parse(MODULES[module].read_bytes())
     return any(attribute in (getattr(node, "name", None), getattr(node, "id", None)) for node in ast.walk(tree))
@@ -55,3 +57,20 @@ def test_every_module_in_a_string_exists():
         if "._compat" not in module:
             paths.update(DOTTED_PATH.findall(file.read_text(encoding="utf-8")))
     assert sorted(path for path in paths - LOGGER_NAMES if not exists(path)) == []
+
+
+def test_every_old_path_leads_to_modules_that_exist():
+    for package in OUR_PACKAGES:
+        importlib.import_module(package)
+    successors = {successor for listed in MOVED.values() for successor in listed}
+    assert successors - MODULES.keys() == set()
+
+
+def test_every_folder_says_which_file_to_read_first():
+    silent = []
+    for module, file in MODULES.items():
+        if file.name == "__init__.py":
+            description = ast.get_docstring(ast.parse(file.read_bytes())) or ""
+            if "Start with" not in " ".join(description.split()):
+                silent.append(module)
+    assert silent == []

@@ -1,6 +1,8 @@
 """`make test-all` remembers which suites have passed, with real git and make."""
 
 import re
+import shutil
+import sys
 from pathlib import Path
 
 import pytest
@@ -49,6 +51,32 @@ def test_a_pass_does_not_count_for_other_files(change):
     run("good")
     command("sh", "-c", change)
     assert (run("good"), run("good")) == ((0, ["good"]), (0, []))
+
+
+def test_a_pass_outlasts_a_commit_and_changes_of_the_pages_and_tests_that_it_has_not_read():
+    for name in ("docs/read.md", "docs/other.md", "tests/__init__.py", "tests/a/__init__.py", "tests/b/test_b.py"):
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).touch()
+    shutil.copy(suites.__file__, "tests")
+    Path("tests/a/test_a.py").write_text("def test_page(): open('docs/read.md').close()\n")
+    Path("tests/conftest.py").write_text(
+        "import os\nfrom tests.suites import *\n"
+        "def pytest_configure(config): config.pluginmanager.register(Recorder(os.environ[COUNTS_VARIABLE]))\n"
+    )
+    pytest_command = f"PYTEST_ADDOPTS= PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 {sys.executable} -B -m pytest tests/a"
+    Path("Makefile").write_text(f"real:\n\t@echo $@ >> .cache/ran; {pytest_command}\n")
+    assert run("real") == (0, ["real"])
+
+    command("sh", "-c", f"echo >> docs/other.md && echo >> tests/b/test_b.py && {COMMIT}")
+    assert run("real") == (0, [])
+    for name in ("docs/read.md", "tests/a/test_a.py"):
+        command("sh", "-c", f"echo >> {name}")
+        assert run("real") == (0, ["real"])
+
+
+def test_a_change_during_a_later_suite_ends_an_earlier_pass(capsys):
+    run("good", "editing")
+    assert re.search("good +FILES CHANGED", capsys.readouterr().out)
 
 
 def test_a_sample_does_not_count_for_the_whole(monkeypatch):
