@@ -3,7 +3,7 @@
 import gc
 import os
 from collections.abc import Callable
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from fedjob_client._differential.tables import check_preparation
 from fedjob_client._lifecycle.generators import current_states, set_states
@@ -12,9 +12,11 @@ from fedjob_client._lifecycle.model_signature import MeaningTracker
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.state_files import Step
+from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.site_cache import SiteCache
+from fedjob_client._training.wrappers import current_preparation, examples_of, inner_trainer, table_of
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import Cancelled
 from fedjob_client.settings import set_identity
@@ -68,6 +70,26 @@ class Loaded:
         if (trainer := self.current_trainer) is None:
             raise Refusal(ErrorCode.UNAVAILABLE, "the trainer failed, and a new one is not ready yet")
         return trainer
+
+    @property
+    def table(self) -> TableTrainer | None:
+        """The wrapper that holds the client's table, images or texts; ``None`` if the trainer reads its own data."""
+        return table_of(self.trainer)
+
+    @property
+    def examples(self) -> ExampleTrainer | None:
+        """The same object as `table` for the data sets ``images`` and ``texts``, and otherwise ``None``."""
+        return examples_of(self.trainer)
+
+    @property
+    def preparation(self) -> Preparation | None:
+        """The rules by which the rows of `table` become examples; ``None`` before the survey, or without a table."""
+        return current_preparation(self.trainer)
+
+    @property
+    def inner(self) -> Any:
+        """The trainer that the job names, without wrappers. Before the survey of a table, this raises `DataError`."""
+        return inner_trainer(self.trainer)
 
     def held_out(self) -> Split:
         """Return the client's held-out examples; raise `DataError` if it has none."""
