@@ -203,3 +203,8 @@ def _model_in(annotation: Any) -> type[BaseModel] | None:
     if isinstance(annotation, type) and issubclass(annotation, BaseModel):
         return annotation
     return next((model for item in get_args(annotation) if (model := _model_in(item)) is not None), None)
+
+
+def comparable_name(name: str) -> str:
+    """Return the name of a column or category in a form in which letter case and blanks make no difference."""
+    return " ".join(name.casefold().split())

@@ -20,6 +20,7 @@ from pydantic import Field
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, LearningRateSchedule, Strategy
 from fedjob_operator._api.status import LayoutEntry
 from fedjob_operator._api.types import ClientPods, EvaluationMode, NumRounds, count_of
+from fedjob_operator._api.workload import built_in_model_name, rules_of, strategy_rules_of
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol._registry.algorithm_traits import study_of, traits_of
 from fedjob_protocol._registry.builtin import STRATEGIES
@@ -27,11 +28,12 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.summary import SURVEYED, TABLE, Outcome
+from fedjob_protocol._user_code.settings import FLOWER_PACKAGE
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings, Weighting
 from fedjob_protocol.algorithms import Traits
+from fedjob_protocol.config import DataOverride, DataSpec
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_protocol.wire import Message, Number
-from fedjob_workloads._trees.parameters import BOOSTING
 
 
 def group_size(group: ClientGroup) -> int:
@@ -142,7 +144,7 @@ def algorithm_title(spec: FederatedJobSpec) -> str:
 
 def has_trees(spec: FederatedJobSpec) -> bool:
     """Return whether each round adds trees to the job's model."""
-    return built_in_model(spec).algorithm == BOOSTING
+    return built_in_model(spec).is_forest
 
 
 def traits(spec: FederatedJobSpec) -> Traits:
@@ -177,7 +179,7 @@ def is_newton(spec: FederatedJobSpec) -> bool:
 
 def built_in_model(spec: FederatedJobSpec) -> ModelTraits:
     """Return the traits of the job's model; the defaults if only custom trainers use its name."""
-    return model_traits(spec.model.name if any(group.trainer is None for group in spec.client_groups) else None)
+    return model_traits(built_in_model_name(spec))
 
 
 def reads_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
@@ -193,10 +195,21 @@ def is_surveyed(spec: FederatedJobSpec, group: ClientGroup) -> bool:
     return name == TABLE or (name in SURVEYED and is_ours)
 
 
+def data_set_name(spec: FederatedJobSpec, override: DataSpec | DataOverride | None) -> str | None:
+    """Return the data set that the ``data`` of a group or the evaluator names, or else that of the job."""
+    if override is not None and override.name:
+        return override.name
+    return spec.data.name if spec.data else None
+
+
 def built_in_data(spec: FederatedJobSpec, group: ClientGroup) -> str | None:
-    """Return the name of a group's data, unless it has a custom trainer."""
-    name = (group.data.name if group.data else None) or (spec.data.name if spec.data else None)
-    return name if group.trainer is None else None
+    """Return the name of a group's data set, unless it has a custom trainer."""
+    return data_set_name(spec, group.data) if group.trainer is None else None
+
+
+def has_flower_app(spec: FederatedJobSpec) -> bool:
+    """Return whether the trainer of any group is a Flower app."""
+    return any(group.trainer.startswith(FLOWER_PACKAGE) for group in spec.client_groups if group.trainer)
 
 
 def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
@@ -214,9 +227,45 @@ def has_formula(spec: FederatedJobSpec) -> bool:
     return issubclass(STRATEGIES.get(spec.strategy.name, object), StudyParameters)
 
 
+def planned_rounds(spec: FederatedJobSpec) -> int | None:
+    """Return the number of rounds that progress is measured against; ``None`` if ``spec.rounds`` is only a limit."""
+    return strategy_rules_of(spec).planned_rounds(spec)
+
+
 def rounds_text(spec: FederatedJobSpec, count: int, total: int | None = None) -> str:
-    """Return a count such as ``3/20``. The limit of a study says nothing about its progress, so it is left out."""
-    return str(count) if has_formula(spec) else f"{count}/{total or spec.rounds}"
+    """Return a job's progress, such as ``3/20``, or ``3`` if it has no planned number of rounds."""
+    planned = planned_rounds(spec)
+    if planned is None:
+        return str(count)
+    return f"{count}/{total or planned}"
+
+
+def yields_model(spec: FederatedJobSpec) -> bool:
+    """Return whether the job's checkpoints are models, rather than the state of an analysis."""
+    return strategy_rules_of(spec).yields_model
+
+
+def can_resume(spec: FederatedJobSpec) -> bool:
+    """Return whether a new job can usefully continue from the model of this one after a failure."""
+    return rules_of(spec).can_resume(traits(spec))
+
+
+def data_sections(spec: FederatedJobSpec) -> dict[str, DataSpec | DataOverride]:
+    """Return ``spec.data`` and the ``data`` of each group by their paths, as far as they are set."""
+    sections: dict[str, DataSpec | DataOverride] = {}
+    if spec.data is not None:
+        sections["spec.data"] = spec.data
+    for index, group in enumerate(spec.client_groups):
+        if group.data is not None:
+            sections[f"spec.clientGroups[{index}].data"] = group.data
+    return sections
+
+
+def data_name_path(index: int, group: ClientGroup) -> str:
+    """Return the path of the section that names the data set of a group: its own ``data``, or the job's."""
+    if group.data is not None and group.data.name is not None:
+        return f"spec.clientGroups[{index}].data"
+    return "spec.data"
 
 
 def study_parameters(spec: FederatedJobSpec) -> StudyParameters | None:

@@ -6,13 +6,11 @@ from typing import Final
 
 from pydantic import Field
 
-from fedjob_operator._api.resolve import client_privacy, sites_of
+from fedjob_operator._api.resolve import sites_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import ColumnsStatus, KeptVolume, LayoutEntry
 from fedjob_operator._api.types import Document, Index, Label, as_object
-from fedjob_operator._api.v1alpha1 import GROUP, JOB_LABEL, JOB_UID_LABEL, FederatedJob
-from fedjob_operator._validation.rules import immutable_changes
-from fedjob_protocol._codes.errors import shortened
+from fedjob_operator._api.v1alpha1 import GROUP, JOB_LABEL, JOB_UID_LABEL
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol.wire import Answer, is_absent
 
@@ -53,11 +51,12 @@ class VolumeRecord(Answer):
         whole = self.model_dump_json(by_alias=True, exclude_none=True)
         if len(whole.encode()) <= MAX_RECORD_BYTES or self.spec is None:
             return whole
-        short = self.model_copy(update={"spec": None, "privacy_digest": _privacy_digest(self.spec)})
+        short = self.model_copy(update={"spec": None, "privacy_digest": digest_of_privacy(self.spec)})
         return short.model_dump_json(by_alias=True, exclude_none=True)
 
 
-def _privacy_digest(spec: FederatedJobSpec) -> str | None:
+def digest_of_privacy(spec: FederatedJobSpec) -> str | None:
+    """Return the digest of ``spec.privacy``, if the spec has that field."""
     return digest_of("privacy", spec.privacy) if spec.privacy else None
 
 
@@ -97,28 +96,3 @@ def recorded_spec(spec: FederatedJobSpec) -> FederatedJobSpec:
     return spec.model_copy(
         update={"client_groups": groups, "evaluation": spec.evaluation.model_copy(update={"template": None})}
     )
-
-
-def mismatch(job: FederatedJob, claim: Document, record: VolumeRecord) -> str | None:
-    """Return why a job must not continue a claim. It may differ as a suspended job may, and in its storage."""
-    name, spec, old = claim["metadata"]["name"], job.spec, record.spec
-    if record.namespace != job.metadata.namespace:
-        return f"claim {name} is from namespace {record.namespace}; restore it there"
-    is_reader, recorded = spec.aggregator.storage.read_only, _privacy_digest(old) if old else record.privacy_digest
-    # No one's word is enough for this. A reader may claim less protection for the models than they had, but no other.
-    if recorded != _privacy_digest(spec) and (client_privacy(spec) if is_reader else old is None):
-        found = "another spec.privacy" if recorded else "no spec.privacy"
-        return f"claim {name} is from a job with {found}; use the same, or start from its model with model.initFrom"
-    if is_reader:
-        return None
-    if old is None:
-        if annotation(claim, VOUCHED_ANNOTATION) == job.metadata.name:
-            return None
-        command = f"kubectl annotate pvc {name} -n {record.namespace} {VOUCHED_ANNOTATION}={job.metadata.name}"
-        return f"claim {name} does not record its spec; if this job has the same one, run `{command}`"
-    free: dict[str, object] = {"suspend": True, "managed_by": spec.managed_by, "object_store": spec.object_store}
-    free["aggregator"] = old.aggregator.model_copy(update={"storage": spec.aggregator.storage})
-    if old.code and spec.code and old.code.digest == spec.code.digest:
-        free["code"] = spec.code
-    problems = immutable_changes(old.model_copy(update=free), spec, layout=record.layout)
-    return f"claim {name} is from a job with another spec: {shortened(problems, 3, '; ')}" if problems else None

@@ -5,30 +5,18 @@ from collections.abc import Mapping
 from signal import SIGTERM
 from typing import Any, Final
 
-from fedjob_operator._api.resolve import built_in_model, federation_of, has_tls
+from fedjob_operator._api.resolve import federation_of, has_tls
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import INIT_FOLDER
 from fedjob_operator._api.status import Images, Serving
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
-from fedjob_operator._build.disruption import spreading
-from fedjob_operator._build.pod_parts import (  # noqa: F401 - the constants are released names of this module
-    GRACE_SECONDS,
-    SCRATCH_SIZE,
-    TERMINATION_LOG,
-    VISIBLE_GPUS,
-    annotations_of,
-    http_probe,
-    pod_spec,
-    program_container,
-    templated,
-)
-from fedjob_workloads._finetuning.base_storage import with_room_for_base
-from fedjob_operator._build.state_volume import with_state_volume
+from fedjob_operator._api.workload import Rules, rules_of
 from fedjob_operator._build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
 from fedjob_operator._build.claims import STATE_VOLUME, client_claims
 from fedjob_operator._build.code import aggregator_code, algorithm_variables, code_of, code_volumes
 from fedjob_operator._build.config import client_config, ledger_variables, server_config
+from fedjob_operator._build.disruption import spreading
 from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import (
     AGGREGATOR_CONTAINER,
@@ -45,14 +33,30 @@ from fedjob_operator._build.names import (
     selecting_labels,
     service_host,
 )
+from fedjob_operator._build.pod_parts import (  # noqa: F401 - the constants are released names of this module
+    GRACE_SECONDS,
+    SCRATCH_SIZE,
+    TERMINATION_LOG,
+    VISIBLE_GPUS,
+    annotations_of,
+    http_probe,
+    pod_spec,
+    program_container,
+    templated,
+)
 from fedjob_operator._build.pod_security import check_allowed
 from fedjob_operator._build.queues import queue_metadata
-from fedjob_operator._core.state.client_state import STATE_FOLDER
+from fedjob_operator._build.state_volume import with_state_volume
+from fedjob_operator._core.scheduling.leadership import replica_name
 from fedjob_operator._core.state.actions import CreatePod
+from fedjob_operator._core.state.client_state import STATE_FOLDER
 from fedjob_operator._core.state.clients import client_group, external_groups, pod_name
 from fedjob_operator._core.state.gpus import GPU_RESOURCE, gpu_limits, gpus_of
-from fedjob_operator._core.scheduling.leadership import replica_name
 from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, READY_PATH, model_path
+from fedjob_protocol._messages.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
+from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._runtime.gpus import gpus_variable
 from fedjob_protocol._user_code.settings import ConfigWithCode
 from fedjob_protocol.config import (
@@ -62,10 +66,6 @@ from fedjob_protocol.config import (
     STOPPED_EXIT_CODE_VARIABLE,
     ClientConfig,
 )
-from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION
-from fedjob_protocol._privacy.settings import PrivacyUnit, differential
-from fedjob_protocol._messages.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
-from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, READY_PATH, model_path
 
 MEMBERS_FOLDER: Final = "/members"
 """Mount path of the Secrets with the tokens of members."""
@@ -225,12 +225,12 @@ def _client_spec(
     job: FederatedJob, index: int, container: Document, volumes: list[Document], settings: JobSettings
 ) -> Document:
     spec = pod_spec(container, volumes, settings)
-    return with_room_for_base(spec) if _fine_tunes(job, index) else spec
+    return _trainer_rules(job, index).client_pod(spec)
 
 
-def _fine_tunes(job: FederatedJob, index: int) -> bool:
-    """Return whether a client has the built-in trainer of a pretrained model."""
-    return built_in_model(job.spec).data_set is not None and client_group(job, index).trainer is None
+def _trainer_rules(job: FederatedJob, index: int) -> Rules:
+    """Return the rules for a client's pod: those of the job's workload, or the defaults if it has a custom trainer."""
+    return rules_of(job.spec) if client_group(job, index).trainer is None else Rules()
 
 
 def _initial_model_volumes(job: FederatedJob, container: Document) -> list[Document]:
@@ -246,7 +246,7 @@ def _client_container(
     job: FederatedJob, config: ClientConfig, resources: Mapping[str, Any], settings: JobSettings
 ) -> Document:
     images, code = job.status.images or Images(), code_of(job, config.index)
-    needs_torch = code is not None or _fine_tunes(job, config.index)
+    needs_torch = code is not None or _trainer_rules(job, config.index).uses_torch
     default = (images.client_torch if needs_torch else None) or images.client or settings.client.image
     if code and not code.fallback:
         config = ConfigWithCode(**dict(config), needs_code=True)

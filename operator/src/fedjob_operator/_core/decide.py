@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final
 
-from fedjob_operator._api.resolve import has_formula, has_on_demand_pods, min_clients, traits
+from fedjob_operator._api.resolve import has_on_demand_pods, min_clients, traits
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import ConditionType, OnQuorumLoss
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -57,6 +57,7 @@ from fedjob_operator._core.state.conditions import (
 from fedjob_operator._core.state.context import LOCAL, Context, Platform, Step
 from fedjob_operator._core.state.observed import Observed, PodPhase, after
 from fedjob_operator._core.state.sites import num_gone
+from fedjob_operator._core.state.workload import status_rules_of
 from fedjob_operator._core.steps.budget import too_small, with_committed_epsilon
 from fedjob_operator._core.steps.csv_columns import compare_columns
 from fedjob_operator._core.steps.divergence import diverges
@@ -370,14 +371,14 @@ def _raised(context: Context) -> tuple[Reason, str] | None:
     """
     spec, pods = context.spec, context.pods
     needs_all = spec.min_clients is None and spec.round_policy.min_reports is None
-    is_final = has_formula(spec) or (context.platform.fails_at_once and needs_all)
+    is_final = status_rules_of(spec).has_permanent_errors or (context.platform.fails_at_once and needs_all)
     if not is_final or context.status.rounds.committed > 0:
         return None
     own = {index: pod for index, pod in sorted(pods.clients.items()) if pod.relay is None}
     for index, pod in own.items():
         if pod.exit and pod.exit.reason in RAISED:
             return pod.exit.reason, f"{_client(context, index)}: {pod.exit.message}"
-    if has_formula(spec):  # `study_failure` judges its rounds
+    if status_rules_of(spec).has_permanent_errors:  # `attempt_failure` judges its rounds
         return None
     _, view = context.last_answers()
     if context.seen.direction and not (view and view.state is RoundState.ABANDONED):

@@ -1,26 +1,30 @@
-"""Jobs in which ``training.localSteps`` has no meaning, or would not be followed."""
+"""Refuse ``training.localSteps`` where it has no meaning, or would not be followed.
+
+The setting makes each client take a fixed number of optimizer steps in a round, in place of whole epochs. The check
+runs before a job is accepted.
+"""
 
 from collections.abc import Iterator
 
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import algorithm_title, has_formula, traits
+from fedjob_operator._api.resolve import algorithm_title, has_flower_app, traits
 from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.workload import strategy_rules_of
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
-from fedjob_protocol._user_code.settings import FLOWER_PACKAGE
 
 
 def local_steps_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield the first reason against the setting. If a user's trainer does not read it, the job warns."""
-    if spec.training.local_steps is not None and (reason := _reason(spec)):
+    if spec.training.local_steps is not None and (reason := _why_not_possible(spec)):
         yield Problem("spec.training.localSteps", reason)
 
 
-def _reason(spec: FederatedJobSpec) -> str | None:
-    if has_formula(spec):
-        return "a study with a formula has no optimizer at the sites; remove it"
+def _why_not_possible(spec: FederatedJobSpec) -> str | None:
+    if refusal := strategy_rules_of(spec).refused_settings.get("localSteps"):
+        return refusal
     if not traits(spec).trains:
         return f"{algorithm_title(spec)} has no optimizer at the sites; remove it"
-    if any((group.trainer or "").startswith(FLOWER_PACKAGE) for group in spec.client_groups):
+    if has_flower_app(spec):
         return "does not reach the training loop of a Flower app; remove it"
     if differential(spec.privacy, PrivacyUnit.RECORD):
         return "does not work with differential privacy for records, which accounts for whole epochs; use epochs"

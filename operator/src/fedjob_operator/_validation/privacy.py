@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-from fedjob_operator._api.problems import Problem, show
+from fedjob_operator._api.problems import Problem, comparable_name, show
 from fedjob_operator._api.resolve import (
     built_in_model,
     client_privacy,
@@ -24,6 +24,7 @@ from fedjob_operator._api.resolve import (
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import EvaluationMode, as_object, count_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._api.workload import rules_of
 from fedjob_operator._validation.traits import PRIVACY_RULES, broken_rules
 from fedjob_protocol._messages.group_data import effective_data, united_parameters
 from fedjob_protocol._privacy.settings import MAX_PARTIES, Differential, Privacy, PrivacyUnit, differential
@@ -269,11 +270,11 @@ def _parameters(
         elif value is not None and not isinstance(value, str | bool):  # YAML reads the name y as true
             yield name, f"{show(value)} is a number, but with {_EITHER} the column needs its name, as a string"
     is_classifier = group.trainer is None and outcome is Outcome.CLASSES
-    is_stated = given.get("classes") or given.get("positive") or _states_values(spec, given)
-    if is_classifier and group.external is None and not is_stated:
-        remedy = "so list them here, or set positive"
-        remedy += "; to predict a number, list the label in numeric" * built_in_model(spec).is_forest
-        yield "classes", f"missing; with {_EITHER} no site tells its labels, {remedy}"
+    states_classes = given.get("classes") or given.get("positive")
+    if is_classifier and group.external is None and not states_classes:
+        remedy = rules_of(spec).missing_classes_remedy(given)
+        if remedy is not None:
+            yield "classes", f"missing; with {_EITHER} no site tells its labels, so {remedy}"
     if privacy.differential and given.get("classWeights") == "Balanced":
         yield "classWeights", "Balanced needs exact counts, which differential privacy rules out; state the weights"
     if differential(privacy, PrivacyUnit.RECORD):
@@ -284,19 +285,12 @@ def _parameters(
             yield "heldOut", f"0, so the clients would send exact metrics of their protected rows; {remedy}"
 
 
-def _states_values(spec: FederatedJobSpec, given: Mapping[str, Any]) -> bool:
-    """Return whether a model that takes classes or values is told that its label is a number."""
-    listed = given.get("numeric")
-    names = {_key(str(name)) for name in listed} if isinstance(listed, list | tuple) else set()
-    return built_in_model(spec).is_forest and _key(str(given.get("label"))) in names
-
-
 def _outcomes(spec: FederatedJobSpec, privacy: Privacy, given: Mapping[str, Any]) -> Iterator[Problem]:
-    listed = {_key(column.name): column for column in privacy.columns or ()}
+    listed = {comparable_name(column.name): column for column in privacy.columns or ()}
     for name in ("label", "time", "event"):
         if not isinstance(value := given.get(name), str):
             continue
-        column = listed.get(_key(value))
+        column = listed.get(comparable_name(value))
         if built_in_model(spec).outcome is not Outcome.VALUES:
             if column:
                 yield Problem(_COLUMNS, f"{show(value)} is the {name}, not an input; remove it from the list")
@@ -309,14 +303,10 @@ def _outcomes(spec: FederatedJobSpec, privacy: Privacy, given: Mapping[str, Any]
             yield Problem(_COLUMNS, f"{found}; list it with both")
 
 
-def _key(name: str) -> str:
-    return " ".join(name.casefold().split())
-
-
 def _repeated(names: Iterable[str]) -> str | None:
     seen = set[str]()
     for name in names:
-        if _key(name) in seen:
+        if comparable_name(name) in seen:
             return name
-        seen.add(_key(name))
+        seen.add(comparable_name(name))
     return None

@@ -31,6 +31,7 @@ from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.status import LayoutEntry
 from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint, EvaluationMode, LateJoiners, as_object, dump, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._api.workload import rules_of
 from fedjob_operator._validation.federation import federation_contradictions, unapprovable
 from fedjob_operator._validation.local_baseline import baseline_problems
 from fedjob_operator._validation.local_steps import local_steps_problems
@@ -46,8 +47,6 @@ from fedjob_protocol._storage.object_urls import is_object_url, url_parts, url_p
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol.config import DataOverride, Device, Partition, PartitionScheme
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
-from fedjob_workloads._finetuning.rules import built_in_optimizers, pretrained_problems
-from fedjob_workloads._trees.rules import foreign_names
 
 # Built-in names and their parameters
 
@@ -76,7 +75,7 @@ def training_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield the problems of optimizer and schedule. With a custom trainer in all groups, any optimizer is valid."""
     path, optimizer = "spec.training.optimizer", spec.training.optimizer
     if any(group.trainer is None for group in spec.client_groups):
-        yield from _named(path, optimizer.name, optimizer.parameters, built_in_optimizers(spec))
+        yield from _named(path, optimizer.name, optimizer.parameters, rules_of(spec).optimizers)
     path, schedule = "spec.training.learningRateSchedule", spec.training.learning_rate_schedule
     if schedule is None:
         return
@@ -96,7 +95,9 @@ def builtin_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     """
     built_in = [(index, group) for index, group in enumerate(spec.client_groups) if group.trainer is None]
     if built_in:
-        yield from foreign_names(spec) or _named("spec.model", spec.model.name, spec.model.parameters, MODELS)
+        yield from list(rules_of(spec).model_parameter_problems(spec)) or _named(
+            "spec.model", spec.model.name, spec.model.parameters, MODELS
+        )
     overrides = {f"spec.clientGroups[{index}].data": group.data for index, group in built_in if group.external is None}
     readers = list(overrides.values())
     if spec.client_groups[0].trainer is None:  # the evaluator uses the trainer of the first group
@@ -115,7 +116,7 @@ def builtin_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             yield from _named(path, own.name, own.parameters or {}, DATA_SETS)
         elif own is not None and own.parameters is not None and spec.data is not None and spec.data.name in DATA_SETS:
             yield from parameter_problems(f"{path}.parameters", own.parameters, DATA_SETS[spec.data.name])
-    yield from pretrained_problems(spec)
+    yield from rules_of(spec).data_set_problems(spec)
     yield from torch_problems(spec)
 
 

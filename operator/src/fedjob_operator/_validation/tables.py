@@ -1,68 +1,95 @@
-"""Settings that do not work with tables, or with the job's algorithm."""
+"""Check that a job's model, algorithm and data go together.
+
+`table_problems` runs before a job is accepted, and when the command line drafts one. It combines the rules of the job's
+workload with those that follow from the traits of model and algorithm. The data of external groups are not checked:
+each site's policy says what they are.
+"""
 
 from collections.abc import Iterator
 
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import (
+    algorithm_title,
     built_in_data,
     built_in_model,
-    client_privacy,
-    has_formula,
+    data_name_path,
+    data_sections,
     reads_table,
     traits,
 )
 from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.workload import rules_of, strategy_rules_of
 from fedjob_operator._validation.traits import TRAINING_RULES, broken_rules, declaration_problems
-from fedjob_protocol._messages.group_data import united_parameters
+from fedjob_protocol._registry.builtin import MODEL_TRAITS
+from fedjob_protocol._registry.model_traits import DEFAULT_STRATEGY, MODEL_OF_ALGORITHM
 from fedjob_protocol._tables.summary import IMAGES, TEXTS, Outcome
-from fedjob_protocol.config import DataOverride
-from fedjob_workloads._studies.rules import contradictions
-from fedjob_workloads._trees.rules import ignored_settings, pairing_problems
 
 
 def table_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield the problems of a spec without `spec_problems`. A member's policy says whether its data are a table."""
-    if problems := list(pairing_problems(spec)):
-        yield from problems
+    """Yield the conflicts between model, algorithm and data in a spec without `spec_problems`."""
+    if mismatch := _strategy_mismatch(spec):
+        yield Problem("spec.strategy.name", mismatch)
+        return  # the other rules would only repeat it
+    yield from rules_of(spec).setting_problems(spec)
+    yield from _missing_tables(spec)
+    yield from dict.fromkeys(_unreadable_data(spec))
+    if wrong_traits := list(declaration_problems(spec)):
+        yield from wrong_traits
+    else:
+        yield from broken_rules(spec, TRAINING_RULES)
+    for path, data in data_sections(spec).items():
+        for name, message in strategy_rules_of(spec).data_parameter_problems(data.parameters or {}):
+            yield Problem(f"{path}.parameters.{name}", message)
+    if built_in_model(spec).outcome is Outcome.NONE:
+        for path in _fields_that_need_a_model(spec):
+            yield Problem(path, "needs a model, but it is none; remove it")
+
+
+def _strategy_mismatch(spec: FederatedJobSpec) -> str | None:
+    """Return a message if a model that brings its algorithm has another strategy, or such an algorithm lacks it."""
+    strategy = spec.strategy.name
+    algorithm = built_in_model(spec).algorithm
+    if algorithm and strategy not in (algorithm, DEFAULT_STRATEGY):
+        conflict = f"{algorithm_title(spec)} has its own algorithm, {algorithm}, and cannot use {strategy}"
+        return f"{conflict}; remove spec.strategy"
+    if not algorithm and strategy in MODEL_OF_ALGORITHM:
+        model = MODEL_OF_ALGORITHM[strategy]
+        remedy = f"set spec.model.name to {model} and name no trainer, or use another strategy"
+        return f"{strategy} works only with the built-in model {model}; {remedy}"
+    return None
+
+
+def _missing_tables(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield the groups without a table for a model that needs one. Algorithms that do not train have their own rule."""
+    if not built_in_model(spec).needs_table or not traits(spec).trains:
         return
-    yield from ignored_settings(spec)
-    needs_table = built_in_model(spec).needs_table and traits(spec).trains  # the other algorithms have their own rule
     for index, group in enumerate(spec.client_groups):
-        if needs_table and group.trainer is None and group.external is None and not reads_table(spec, group):
+        if group.trainer is None and group.external is None and not reads_table(spec, group):
             message = f"{spec.model.name} needs the data set table; set spec.data.name to table"
             yield Problem(f"spec.clientGroups[{index}].data", message)
-    yield from dict.fromkeys(_example_problems(spec))
-    yield from list(declaration_problems(spec)) or broken_rules(spec, TRAINING_RULES)
-    if has_formula(spec):
-        groups = {f"spec.clientGroups[{index}]": group.data for index, group in enumerate(spec.client_groups)}
-        for path, data in {"spec": spec.data, **groups}.items():
-            found = contradictions(data.parameters or {}) if data else ()
-            yield from (Problem(f"{path}.data.parameters.{name}", text) for name, text in found)
-    if built_in_model(spec).outcome is Outcome.NONE:
-        given = {
-            "spec.model.initFrom": spec.model.init_from,
-            "spec.evaluation.data": spec.evaluation.data,
-            "spec.objective": spec.objective,
-            "spec.serve.replicas": spec.serve.replicas,
-        }
-        yield from (Problem(path, "needs a model, but it is none; remove it") for path, value in given.items() if value)
 
 
-def _example_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield the problems of pictures and texts with a built-in model. A member's policy has its own parameters."""
-    model, own = built_in_model(spec), spec.model.name
+def _unreadable_data(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield the groups that have images or texts, if the built-in model reads neither."""
+    if built_in_model(spec).data_set is not None:
+        return
     for index, group in enumerate(spec.client_groups):
-        name, override = built_in_data(spec, group), group.data or DataOverride()
-        if group.external or name not in (IMAGES, TEXTS) or model.data_set not in (None, name):
+        data_set = built_in_data(spec, group)
+        if group.external or data_set not in (IMAGES, TEXTS):
             continue
-        path = "spec.data" if override.name is None else f"spec.clientGroups[{index}].data"
-        given = united_parameters(spec.data, override)
-        if model.data_set is None:
-            other = "image-classifier" if name == IMAGES else "text-classifier or language-model"
-            yield Problem(f"{path}.name", f"the model {own} cannot read {name}; use the model {other}")
-        elif name == TEXTS and (given.get("label") is None) != model.generates_text:
-            found = "learns no label; remove it" if model.generates_text else "needs it; name the column of the classes"
-            yield Problem(f"{path}.parameters.label", f"the model {own} {found}")
-        elif client_privacy(spec) and not model.generates_text and not given.get("classes"):
-            remedy = "with secure aggregation or differential privacy no site tells its labels, so list them here"
-            yield Problem(f"{path}.parameters.classes", f"missing; {remedy}")
+        readers = [name for name, model in MODEL_TRAITS.items() if model.data_set == data_set]
+        readers.sort(key=lambda name: MODEL_TRAITS[name].generates_text)
+        remedy = f"use the model {' or '.join(readers)}" if readers else "use a trainer of your own"
+        message = f"the model {spec.model.name} cannot read {data_set}; {remedy}"
+        yield Problem(f"{data_name_path(index, group)}.name", message)
+
+
+def _fields_that_need_a_model(spec: FederatedJobSpec) -> Iterator[str]:
+    if spec.model.init_from:
+        yield "spec.model.initFrom"
+    if spec.evaluation.data:
+        yield "spec.evaluation.data"
+    if spec.objective:
+        yield "spec.objective"
+    if spec.serve.replicas:
+        yield "spec.serve.replicas"

@@ -1,23 +1,34 @@
-"""Settings of the training that only the loop of a `TorchTrainer` follows."""
+"""Refuse ``mixedPrecision`` and ``gradientAccumulation`` in a job that would ignore them.
+
+Only the training loop of a `TorchTrainer` follows these settings. The check runs before a job is accepted. A custom
+trainer passes it, and the job warns later if the trainer has not read them.
+"""
 
 from collections.abc import Iterator
 
 from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import has_flower_app
 from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.workload import built_in_model_name, rules_of
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
-from fedjob_protocol._registry.model_traits import model_traits
 
 
 def torch_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield the settings that would have no effect. If a user's trainer does not read one, the job warns."""
-    training, trainers = spec.training, [group.trainer for group in spec.client_groups]
-    given = {"mixedPrecision": training.mixed_precision, "gradientAccumulation": training.gradient_accumulation}
-    if None in trainers and not model_traits(spec.model.name).data_set:
-        found = f"is for pretrained models and TorchTrainer, not for the model {spec.model.name}"
-    elif any(trainer and trainer.startswith("fedjob_client.flower") for trainer in trainers):
-        found = "does not reach the training loop of a Flower app"
-    elif differential(spec.privacy, PrivacyUnit.RECORD):
-        found = "does not work with differential privacy for records, which has its own training loop"
-    else:
+    """Yield a problem for each of the two settings that is set, but would have no effect."""
+    cause = _why_ignored(spec)
+    if cause is None:
         return
-    yield from (Problem(f"spec.training.{name}", f"{found}; remove it") for name, value in given.items() if value)
+    if spec.training.mixed_precision:
+        yield Problem("spec.training.mixedPrecision", f"{cause}; remove it")
+    if spec.training.gradient_accumulation:
+        yield Problem("spec.training.gradientAccumulation", f"{cause}; remove it")
+
+
+def _why_ignored(spec: FederatedJobSpec) -> str | None:
+    if built_in_model_name(spec) is not None and not rules_of(spec).uses_torch:
+        return f"is for pretrained models and TorchTrainer, not for the model {spec.model.name}"
+    if has_flower_app(spec):
+        return "does not reach the training loop of a Flower app"
+    if differential(spec.privacy, PrivacyUnit.RECORD):
+        return "does not work with differential privacy for records, which has its own training loop"
+    return None

@@ -1,14 +1,18 @@
-"""Jobs whose manifest shows that ``training.vectorize`` is not possible. Clients check their own trainers."""
+"""Refuse ``training.vectorize`` where the manifest shows that it is not possible.
+
+With this setting, a process that holds many clients trains several of them in one computation. The check runs before a
+job is accepted. A manifest does not show what a custom trainer can do, so the clients check that themselves.
+"""
 
 from collections.abc import Iterator
 from typing import Final
 
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import has_formula, traits
+from fedjob_operator._api.resolve import has_flower_app, traits
 from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.workload import built_in_model_name, strategy_rules_of
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import MODELS
-from fedjob_protocol._user_code.settings import FLOWER_PACKAGE
 
 DENSE_MODELS: Final = ("linear", "logistic", "mlp", "poisson", "softmax")
 
@@ -21,17 +25,17 @@ def vectorize_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
 
 def obstacle(spec: FederatedJobSpec) -> str | None:
     """Return why a job cannot have the setting, if its manifest shows that."""
-    name, declared = spec.model.name, traits(spec)
-    if has_formula(spec):
-        return "a study with a formula trains nothing at the sites"
-    is_built_in = name in MODELS and any(group.trainer is None for group in spec.client_groups)
-    if is_built_in and name not in DENSE_MODELS:
+    if refusal := strategy_rules_of(spec).refused_settings.get("vectorize"):
+        return refusal
+    name = built_in_model_name(spec)
+    declared = traits(spec)
+    if name in MODELS and name not in DENSE_MODELS:
         return f"works with the built-in models {', '.join(DENSE_MODELS)}, but not with {name}"
     if not declared.trains:
         return f"{spec.strategy.name} trains nothing at the sites"
     if declared.has_queries:
         return f"does not work with {spec.strategy.name}, which has queries within a round"
-    if any((group.trainer or "").startswith(FLOWER_PACKAGE) for group in spec.client_groups):
+    if has_flower_app(spec):
         return "does not reach the training loop of a Flower app"
     if differential(spec.privacy, PrivacyUnit.RECORD):
         return "does not work with differential privacy for records, which has its own training loop"

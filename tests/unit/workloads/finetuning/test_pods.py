@@ -12,7 +12,7 @@ from fedjob_operator._core.lifecycle.acceptance import as_accepted
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.context import Platform
 from fedjob_operator._core.state.observed import PodRole
-from fedjob_workloads._finetuning.status import fine_tuning_warnings
+from fedjob_operator._core.state.workload import status_rules_of
 from tests.unit.operator.build.test_pods import a_job, container_of
 from tests.unit.operator.build.test_serving import SERVING
 
@@ -65,7 +65,9 @@ def test_an_own_trainer_with_the_same_name_of_its_model_keeps_its_pods():
 def warnings(job, model_bytes=1, truncated=0.0):
     contributors = [SimpleNamespace(metrics={"truncated": truncated})]
     return dict(
-        fine_tuning_warnings(job, SimpleNamespace(model_bytes=model_bytes, metrics=None, contributors=contributors))
+        status_rules_of(job.spec).round_warnings(
+            job, SimpleNamespace(model_bytes=model_bytes, metrics=None, contributors=contributors)
+        )
     )
 
 
@@ -89,7 +91,7 @@ def test_a_classifier_that_ends_up_guessing_is_named(number, loss, accuracy, war
     job = accepted(rounds=8)
     job = job.model_copy(update={"status": job.status.model_copy(update={"survey": SurveyStatus(classes=4)})})
     record = SimpleNamespace(round=number, model_bytes=1, metrics={"loss": loss, "accuracy": accuracy}, contributors=[])
-    assert ("NothingLearned" in dict(fine_tuning_warnings(job, record))) == warns
+    assert ("NothingLearned" in dict(status_rules_of(job.spec).round_warnings(job, record))) == warns
 
 
 def test_quantities():

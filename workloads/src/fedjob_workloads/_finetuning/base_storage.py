@@ -1,4 +1,7 @@
-"""Give the pods of a pretrained model room for its base."""
+"""Give the pods of a fine-tuning job disk space and memory for their base, the pretrained model that they download.
+
+The operator applies this to clients, evaluator and model servers, before it merges the user's pod template.
+"""
 
 import math
 from typing import Final
@@ -13,18 +16,26 @@ MEMORY: Final = "1Gi"
 
 
 def with_room_for_base(spec: Document) -> Document:
-    """Return the spec of a client's pod, before any template, with more scratch space and memory."""
-    volumes = [
-        {**volume, "emptyDir": {"sizeLimit": HOME_SIZE}}
-        if volume["name"] == "home" and "emptyDir" in volume
-        else volume
-        for volume in spec["volumes"]
-    ]
+    """Return the spec of a client's pod with more scratch space and memory."""
+    volumes = [_enlarged(volume) for volume in spec["volumes"]]
     (container,) = spec["containers"]
-    resources = container["resources"]
-    requests, limits = (as_object(resources.get(kind)) for kind in ("requests", "limits"))
-    # An administrator who has removed the request, or set a lower limit, has the last word.
-    request, limit = (bytes_of(each.get("memory")) or math.inf for each in (requests, limits))
-    if request < (bytes_of(MEMORY) or 0) <= limit:
-        resources = {**resources, "requests": {**requests, "memory": MEMORY}}
-    return {**spec, "volumes": volumes, "containers": [{**container, "resources": resources}]}
+    container = {**container, "resources": _with_more_memory(container["resources"])}
+    return {**spec, "volumes": volumes, "containers": [container]}
+
+
+def _enlarged(volume: Document) -> Document:
+    if volume["name"] == "home" and "emptyDir" in volume:
+        return {**volume, "emptyDir": {"sizeLimit": HOME_SIZE}}
+    return volume
+
+
+def _with_more_memory(resources: Document) -> Document:
+    """Raise the request to `MEMORY`, unless an administrator has removed the request or set a lower limit."""
+    requests = as_object(resources.get("requests"))
+    limits = as_object(resources.get("limits"))
+    request = bytes_of(requests.get("memory")) or math.inf
+    limit = bytes_of(limits.get("memory")) or math.inf
+    needed = bytes_of(MEMORY) or 0
+    if request < needed <= limit:
+        return {**resources, "requests": {**requests, "memory": MEMORY}}
+    return resources

@@ -1,49 +1,79 @@
-"""Warn of texts that a pretrained model cuts, of a volume that it outgrows, and of a classifier that only guesses."""
+"""Warn of truncated texts, of a volume that the checkpoints outgrow, and of a classifier that only guesses.
+
+The operator asks `STATUS` after each committed round of a fine-tuning job, and puts the warnings into the job's status.
+"""
 
 import math
 from collections.abc import Iterator
 from typing import Final
 
+from typing_extensions import override
+
 from fedjob_operator._api.quantities import bytes_of
-from fedjob_operator._api.resolve import built_in_model
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.workload import StatusRules
 from fedjob_protocol.aggregator_api import RoundRecord
 
 STORED_MODELS: Final = 4
-"""The newest, the previous and the best one, and one that is being written."""
+"""The aggregator stores the newest, the previous and the best model, and one that is being written."""
 GUESSING_LOSS: Final = 0.97
-"""Of the loss of equal chances for all classes. An overconfident model has that too, so its accuracy has to be low."""
+"""A model that guesses among k classes has at least this share of the loss log(k). So may an overconfident one."""
 GUESSING_ACCURACY: Final = 0.15
-"""Above the accuracy of equal chances."""
+"""A model that guesses among k classes also has an accuracy of at most 1/k plus this margin."""
 
 
-def fine_tuning_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
-    """Yield the reason and the message of each warning."""
-    if built_in_model(job.spec).data_set is None:
-        return
-    reports = [record.metrics, *(item.metrics for item in record.contributors)]
-    if share := max((metrics or {}).get("truncated", 0) for metrics in reports):
-        found = f"up to {100 * share:.3g}% of a client's texts are cut, since they have too many tokens"
-        yield "TextsTruncated", f"{found}; if their ends matter, raise spec.model.parameters.maxLength or divide them"
-    storage, needed = job.spec.aggregator.storage, STORED_MODELS * record.model_bytes
-    is_own_claim = job.status.images is not None and not (storage.claim_name or storage.continue_from)
-    if is_own_claim and needed > (bytes_of(storage.size) or math.inf):
-        message = (
-            f"the aggregator keeps up to {STORED_MODELS} models of {record.model_bytes / 1e6:,.0f} MB, but its volume "
-            f"has {storage.size}; expand its claim, or start again with spec.aggregator.storage.size "
-            f"{math.ceil((needed + record.model_bytes) / 2**30)}Gi or with spec.model.parameters.lora"
-        )
-        yield "VolumeTooSmall", message
-    if guessing := _guessing(job, record):
-        yield "NothingLearned", guessing
+class FineTuningStatus(StatusRules):
+    """The warnings of jobs with a pretrained model."""
+
+    @override
+    def round_warnings(self, job: FederatedJob, record: RoundRecord, /) -> Iterator[tuple[str, str]]:
+        if message := _truncated_texts(record):
+            yield "TextsTruncated", message
+        if message := _small_volume(job, record):
+            yield "VolumeTooSmall", message
+        if message := _guessing_classifier(job, record):
+            yield "NothingLearned", message
 
 
-def _guessing(job: FederatedJob, record: RoundRecord) -> str | None:
-    """Judge only the last round, since a warning stays and a classifier may begin slowly."""
-    classes, metrics = job.status.survey.classes if job.status.survey else None, record.metrics or {}
-    if not classes or not {"loss", "accuracy"} <= metrics.keys() or record.round != job.spec.rounds:
+STATUS: Final = FineTuningStatus()
+
+
+def _truncated_texts(record: RoundRecord) -> str | None:
+    reports = [record.metrics, *(contributor.metrics for contributor in record.contributors)]
+    share = max((metrics or {}).get("truncated", 0) for metrics in reports)
+    if not share:
         return None
-    if metrics["loss"] < GUESSING_LOSS * math.log(classes) or metrics["accuracy"] > 1 / classes + GUESSING_ACCURACY:
+    cause = f"up to {100 * share:.3g}% of a client's texts are cut, since they have too many tokens"
+    return f"{cause}; if their ends matter, raise spec.model.parameters.maxLength or divide them"
+
+
+def _small_volume(job: FederatedJob, record: RoundRecord) -> str | None:
+    storage = job.spec.aggregator.storage
+    is_local_run = job.status.images is None
+    if is_local_run or storage.claim_name or storage.continue_from:  # the spec does not tell the volume's size
+        return None
+    needed_bytes = STORED_MODELS * record.model_bytes
+    volume_bytes = bytes_of(storage.size) or math.inf
+    if needed_bytes <= volume_bytes:
+        return None
+    suggested_gib = math.ceil((needed_bytes + record.model_bytes) / 2**30)
+    return (
+        f"the aggregator keeps up to {STORED_MODELS} models of {record.model_bytes / 1e6:,.0f} MB, but its volume "
+        f"has {storage.size}; expand its claim, or start again with spec.aggregator.storage.size "
+        f"{suggested_gib}Gi or with spec.model.parameters.lora"
+    )
+
+
+def _guessing_classifier(job: FederatedJob, record: RoundRecord) -> str | None:
+    classes = job.status.survey.classes if job.status.survey else None
+    metrics = record.metrics or {}
+    if not classes or "loss" not in metrics or "accuracy" not in metrics:
+        return None
+    if record.round != job.spec.rounds:  # a warning stays, and a classifier may begin slowly
+        return None
+    has_low_loss = metrics["loss"] < GUESSING_LOSS * math.log(classes)
+    beats_chance = metrics["accuracy"] > 1 / classes + GUESSING_ACCURACY
+    if has_low_loss or beats_chance:
         return None
     return (
         f"the final model is hardly better than guessing among {classes} classes; if its loss has jumped between "

@@ -1,28 +1,38 @@
-"""The parameters of a table that contradict a formula."""
+"""The operator's rules for the spec of a study, which fits a regression from a formula.
+
+A study trains nothing at the sites, and ends when its estimates have converged. The operator and the command line ask
+`RULES` when they validate a manifest, and when they show a job's progress.
+"""
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
-_FOR_PREDICTIONS: Final = (
-    "label",
-    "time",
-    "event",
-    "positive",
-    "classes",
-    "classWeights",
-    "heldOut",
-    "testPath",
-    "split",
-    "missing",
-)
-_HARMLESS: Final = {"heldOut": 0, "missing": "Drop"}
+from typing_extensions import override
+
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.workload import Rules, TrainingSetting
+from fedjob_workloads._studies.design.table_parameters import contradictions
 
 
-def contradictions(given: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield the name and the problem of each, given ``data.parameters`` as in a manifest."""
-    for name in _FOR_PREDICTIONS:
-        if given.get(name) not in (None, _HARMLESS.get(name)):
-            remedy = "move it to strategy.parameters" if name == "positive" else "remove it"
-            yield name, f"a formula names the outcome and uses all complete rows; {remedy}"
-    if given.get("user") is not None:
-        yield "user", "does not work with a formula; remove it, and give each site a file of its own"
+class StudyRules(Rules):
+    """The rules for jobs with the strategy ``Study``."""
+
+    yields_model = False
+    refused_settings: ClassVar[Mapping[TrainingSetting, str]] = {
+        "localBaseline": "compares predictions on held-out data, but a study with a formula estimates effects from "
+        "all rows; remove it, and set siteEstimates for each site's own effect",
+        "localSteps": "a study with a formula has no optimizer at the sites; remove it",
+        "vectorize": "a study with a formula trains nothing at the sites",
+    }
+
+    @override
+    def data_parameter_problems(self, parameters: Mapping[str, Any], /) -> Iterator[tuple[str, str]]:
+        return contradictions(parameters)
+
+    @override
+    def planned_rounds(self, spec: FederatedJobSpec, /) -> int | None:
+        """Return ``None``: ``spec.rounds`` is a generous limit, which says nothing about the progress."""
+        return None
+
+
+RULES: Final = StudyRules()

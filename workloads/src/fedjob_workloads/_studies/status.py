@@ -1,12 +1,19 @@
-"""A study's warnings in the status, and the errors that no further attempt would repair."""
+"""Put a study's warnings into the job's status, and fail it at an error that no further attempt would repair.
 
-from collections.abc import Sequence
+The operator asks `STATUS` after each committed round and each abandoned attempt. The algorithm knows sites only by
+their index, so its messages have placeholders, which get the sites' names here.
+"""
+
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Final
+
+from typing_extensions import override
 
 from fedjob_operator._api.status import JobWarning
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_indices, site_name
+from fedjob_operator._core.state.workload import StatusRules
 from fedjob_protocol._codes.reasons import RAISED, Reason
 from fedjob_protocol._privacy.masks import MasksError
 from fedjob_protocol._schemas.study_result import StudyResult, with_site_names
@@ -16,29 +23,51 @@ from fedjob_protocol.wire import MAX_MESSAGE
 STUDY_WARNING: Final = "Study"
 
 
-def study_warnings(job: FederatedJob, record: RoundRecord, room: int) -> list[JobWarning]:
-    """Return the warnings of a study's last round, at most ``room``."""
-    lines = [line for result in record.results or () if isinstance(result, StudyResult) for line in result.warnings]
-    if len(lines) > room:
-        lines[room - 1 :] = [f"and {len(lines) - room + 1} more, which `fedjob report` shows"]
-    return [JobWarning(reason=STUDY_WARNING, round=record.round, message=_named(job, line)) for line in lines[:room]]
+class StudyStatus(StatusRules):
+    """The warnings and failures of a study. It needs all sites, and their rows would give the same error again."""
+
+    has_permanent_errors = True
+    warns_of_empty_clients = True
+    result_warning_reason = STUDY_WARNING
+
+    @override
+    def result_warnings(self, job: FederatedJob, record: RoundRecord, limit: int, /) -> Iterator[JobWarning]:
+        lines: list[str] = []
+        for result in record.results or ():
+            if isinstance(result, StudyResult):
+                lines += result.warnings
+        if len(lines) > limit:
+            omitted = len(lines) - limit + 1
+            lines[limit - 1 :] = [f"and {omitted} more, which `fedjob report` shows"]
+        for line in lines[:limit]:
+            yield JobWarning(reason=STUDY_WARNING, round=record.round, message=_with_names(job, line))
+
+    @override
+    def attempt_failure(self, job: FederatedJob, failures: Sequence[FailedClient], /) -> tuple[Reason, str] | None:
+        for failure in failures:
+            # Masks that do not cancel are no error of the study. The engine reports them as a broken seal.
+            if failure.reason == Reason.STRATEGY_FAILED and str(MasksError()) not in failure.message:
+                return Reason.STRATEGY_FAILED, _with_names(job, failure.message)
+            if failure.reason in RAISED:
+                return Reason.DATA_ERROR, _site_message(job, failure)
+            if failure.reason == Reason.REFUSED_BY_SITE:
+                return Reason.REFUSED_BY_SITE, _site_message(job, failure)
+        return None
 
 
-def study_failure(job: FederatedJob, failures: Sequence[FailedClient]) -> tuple[Reason, str] | None:
-    """Return why an attempt fails the job. A study needs all sites, and their rows would give the same error again."""
-    for failure in failures:
-        if failure.reason == Reason.STRATEGY_FAILED and str(MasksError()) not in failure.message:
-            return Reason.STRATEGY_FAILED, _named(job, failure.message)
-        if failure.reason in {*RAISED, Reason.REFUSED_BY_SITE}:
-            reason = Reason.DATA_ERROR if failure.reason in RAISED else Reason.REFUSED_BY_SITE
-            return reason, _named(job, f"{_name(job, failure.client)}: {failure.message}")
-    return None
+STATUS: Final = StudyStatus()
 
 
-def _named(job: FederatedJob, text: str) -> str:
-    return with_site_names(text, partial(_name, job))[:MAX_MESSAGE]
+def _site_message(job: FederatedJob, failure: FailedClient) -> str:
+    return _with_names(job, f"{_name_of(job, failure.client)}: {failure.message}")
 
 
-def _name(job: FederatedJob, client: int) -> str:
-    """Take any number, since a cell or a site's message may look like the mark of a site."""
-    return site_name(job, client) if client in client_indices(job.status.layout) else f"client {client}"
+def _with_names(job: FederatedJob, text: str) -> str:
+    return with_site_names(text, partial(_name_of, job))[:MAX_MESSAGE]
+
+
+def _name_of(job: FederatedJob, client: int) -> str:
+    """Return the name of a site. Any index is accepted, since a cell of a table may look like a placeholder."""
+    if client in client_indices(job.status.layout):
+        return site_name(job, client)
+    return f"client {client}"

@@ -1,25 +1,33 @@
-"""A model with an algorithm of its own, such as trees: the settings that it would ignore."""
+"""The operator's rules for the spec of a job with boosted trees.
 
-from collections.abc import Iterator
-from typing import Final
+Trees have all their settings in ``spec.model.parameters``, so the settings of gradient descent are refused rather than
+ignored. The operator and the command line ask `RULES` when they validate a manifest, and when they choose a job's
+resulting model.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
 
 from pydantic.alias_generators import to_camel
+from typing_extensions import override
 
 from fedjob_operator._api.objective import reversed_objective
-from fedjob_operator._api.problems import Problem, field_names
-from fedjob_operator._api.resolve import algorithm_title, built_in_model
+from fedjob_operator._api.problems import Problem, comparable_name, field_names
+from fedjob_operator._api.resolve import algorithm_title, data_sections
 from fedjob_operator._api.spec import FederatedJobSpec, Training
+from fedjob_operator._api.status import BestModel, CommittedModel, FederatedJobStatus
+from fedjob_operator._api.workload import Rules
 from fedjob_protocol._registry.builtin import MODELS
-from fedjob_protocol._registry.model_traits import DEFAULT_STRATEGY, MODEL_OF_ALGORITHM
+from fedjob_protocol.algorithms import Traits
 
 _PARAMETERS: Final = "spec.model.parameters"
-_INSTEAD: Final = {
+_TRAINING_REMEDIES: Final = {
     "learning_rate": f"set {_PARAMETERS}.learningRate instead",
     "learning_rate_schedule": f"its rate is constant: set {_PARAMETERS}.learningRate instead",
     "epochs": "the number of trees is spec.rounds",
     "parameters": f"its settings are in {_PARAMETERS}",
 }
-_OF_XGBOOST: Final = {
+_XGBOOST_NAMES: Final = {
     **dict.fromkeys(("n_estimators", "num_boost_round", "trees"), "spec.rounds"),
     **dict.fromkeys(("eta", "learning_rate"), "learningRate"),
     **dict.fromkeys(("lambda", "reg_lambda"), "l2"),
@@ -30,44 +38,75 @@ _OF_XGBOOST: Final = {
 _RULED_ELSEWHERE: Final = frozenset(
     {"gradient_accumulation", "local_baseline", "local_steps", "mixed_precision", "update_type", "vectorize"}
 )
-"""Other rules refuse these, and not only for trees."""
+"""The fields of ``spec.training`` that the engine's rules refuse already."""
 
 
-def pairing_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield the problems of a strategy that does not go with the model. The other rules would only repeat them."""
-    name, own = spec.strategy.name, built_in_model(spec).algorithm
-    if own and name not in (own, DEFAULT_STRATEGY):
-        found = f"{algorithm_title(spec)} has its own algorithm, {own}, and cannot use {name}"
-        yield Problem("spec.strategy.name", f"{found}; remove spec.strategy")
-    elif not own and name in MODEL_OF_ALGORITHM:
-        model = MODEL_OF_ALGORITHM[name]
-        remedy = f"set spec.model.name to {model} and name no trainer, or use another strategy"
-        yield Problem("spec.strategy.name", f"{name} works only with the built-in model {model}; {remedy}")
+class TreeRules(Rules):
+    """The rules for jobs with the model ``trees``."""
+
+    preloaded_modules = (
+        "fedjob_workloads._trees.boosting.preloaded",
+        "fedjob_client._datasets.reading.formats",
+        "pandas",  # if it is installed, pyarrow imports it when it converts a column
+    )
+
+    @override
+    def model_parameter_problems(self, spec: FederatedJobSpec, /) -> Iterator[Problem]:
+        """Yield the parameters that have XGBoost's names, each with ours."""
+        for name in spec.model.parameters:
+            if name in _XGBOOST_NAMES:
+                yield Problem(f"{_PARAMETERS}.{name}", f"unknown field; set {_XGBOOST_NAMES[name]} instead")
+
+    @override
+    def setting_problems(self, spec: FederatedJobSpec, /) -> Iterator[Problem]:
+        title = algorithm_title(spec)
+        for name in _changed_training_fields(spec.training):
+            remedy = _TRAINING_REMEDIES.get(name, "remove it")
+            yield Problem(f"spec.training.{to_camel(name)}", f"{title} has no optimizer at the sites; {remedy}")
+        model_parameters = field_names(MODELS[spec.model.name])
+        for name in spec.strategy.parameters:
+            remedy = f"move it to {_PARAMETERS}" if name in model_parameters else "remove it"
+            yield Problem(f"spec.strategy.parameters.{name}", f"{title} has all its settings in one place; {remedy}")
+        for path, data in data_sections(spec).items():
+            if data.parameters and data.parameters.get("classWeights"):
+                yield Problem(f"{path}.parameters.classWeights", f"{title} counts all rows alike; remove it")
+        if message := reversed_objective(spec):  # other jobs only warn, since they ran in earlier releases
+            yield Problem("spec.objective.mode", message)
+        if spec.evaluation.gpus:
+            yield Problem("spec.evaluation.gpus", f"{title} uses no GPU; remove it")
+
+    @override
+    def missing_classes_remedy(self, parameters: Mapping[str, Any], /) -> str | None:
+        if _has_numeric_label(parameters):
+            return None
+        return f"{super().missing_classes_remedy(parameters)}; to predict a number, list the label in numeric"
+
+    @override
+    def resulting_model(self, status: FederatedJobStatus, /) -> BestModel | CommittedModel | None:
+        """Return the best model, which is the newest without the trees that have made it worse."""
+        return status.best or status.model
+
+    @override
+    def can_resume(self, traits: Traits, /) -> bool:
+        """Return true: a new job adds its trees to those of its initial model."""
+        return True
 
 
-def foreign_names(spec: FederatedJobSpec) -> list[Problem]:
-    """Return the parameters of trees that have the names of other libraries, each with ours."""
-    names = [name for name in spec.model.parameters if name in _OF_XGBOOST and built_in_model(spec).is_forest]
-    return [Problem(f"{_PARAMETERS}.{name}", f"unknown field; set {_OF_XGBOOST[name]} instead") for name in names]
+RULES: Final = TreeRules()
 
 
-def ignored_settings(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield the settings without an effect. The API server fills in defaults, so a written one looks like none."""
-    if not built_in_model(spec).algorithm:
-        return
-    title, known = algorithm_title(spec), field_names(MODELS[spec.model.name])
+def _changed_training_fields(training: Training) -> Iterator[str]:
+    """Yield the fields that differ from their defaults. The API server fills those in, so they cannot be refused."""
     for name, field in Training.model_fields.items():
-        if (value := getattr(spec.training, name)) and value != field.default and name not in _RULED_ELSEWHERE:
-            found = f"{title} has no optimizer at the sites"
-            yield Problem(f"spec.training.{to_camel(name)}", f"{found}; {_INSTEAD.get(name, 'remove it')}")
-    for name in spec.strategy.parameters:
-        remedy = f"move it to {_PARAMETERS}" if name in known else "remove it"
-        yield Problem(f"spec.strategy.parameters.{name}", f"{title} has all its settings in one place; {remedy}")
-    groups = {f"spec.clientGroups[{index}]": group.data for index, group in enumerate(spec.client_groups)}
-    for path, data in {"spec": spec.data, **groups}.items():
-        if data and (data.parameters or {}).get("classWeights"):
-            yield Problem(f"{path}.data.parameters.classWeights", f"{title} counts all rows alike; remove it")
-    if problem := reversed_objective(spec):  # other jobs only warn, since they ran in earlier releases
-        yield Problem("spec.objective.mode", problem)
-    if spec.evaluation.gpus:
-        yield Problem("spec.evaluation.gpus", f"{title} uses no GPU; remove it")
+        value = getattr(training, name)
+        if value and value != field.default and name not in _RULED_ELSEWHERE:
+            yield name
+
+
+def _has_numeric_label(parameters: Mapping[str, Any]) -> bool:
+    """Return whether ``data.parameters`` list the label among the numeric columns."""
+    numeric_columns = parameters.get("numeric")
+    if not isinstance(numeric_columns, list | tuple):
+        return False
+    label = comparable_name(str(parameters.get("label")))
+    return any(comparable_name(str(column)) == label for column in numeric_columns)

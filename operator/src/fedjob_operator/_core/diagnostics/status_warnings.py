@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from fedjob_operator._api.objective import reversed_objective
-from fedjob_operator._api.resolve import has_formula, is_secure, takes_mean, traits
+from fedjob_operator._api.resolve import is_secure, takes_mean, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator._api.types import ObjectiveMode
@@ -16,14 +16,13 @@ from fedjob_operator._core.diagnostics.transfers import given_up, with_remedy
 from fedjob_operator._core.state.client_state import state_warnings
 from fedjob_operator._core.state.clients import client_title
 from fedjob_operator._core.state.sites import site_warnings
+from fedjob_operator._core.state.workload import status_rules_of
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.metric_names import is_loss
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import non_finite_metrics
 from fedjob_protocol.aggregator_api import Notice, RoundRecord, Verdict
 from fedjob_protocol.wire import MAX_MESSAGE, MAX_METRIC_NAME
-from fedjob_workloads._finetuning.status import fine_tuning_warnings
-from fedjob_workloads._studies.status import STUDY_WARNING, study_warnings
 
 MAX_NAMED: Final = 3
 MESSAGES: Final[Mapping[Notice, str]] = {
@@ -38,15 +37,17 @@ MESSAGES: Final[Mapping[Notice, str]] = {
 
 
 def with_warnings(job: FederatedJob, known: Sequence[JobWarning], record: RoundRecord) -> tuple[JobWarning, ...]:
-    """Add the warnings about a round. Each kind is listed once, and those of a study take the room that is left."""
-    warnings = {warning.reason: warning for warning in known if warning.reason != STUDY_WARNING}
+    """Add the warnings about a round. Each reason is listed once; warnings about results take the remaining room."""
+    workload = status_rules_of(job.spec)
+    by_reason = {warning.reason: warning for warning in known if warning.reason != workload.result_warning_reason}
     for reason, message in _warnings(job, record):
-        first = warnings.get(reason)
-        if first is None or reason in DISCREPANCIES:
-            number = first.round if first else record.round
-            warnings[reason] = JobWarning(reason=reason, round=number, message=message[:MAX_MESSAGE])
-    kinds = [*warnings.values()][:MAX_WARNINGS]
-    return *kinds, *study_warnings(job, record, MAX_WARNINGS - len(kinds))
+        earlier = by_reason.get(reason)
+        if earlier is None or reason in DISCREPANCIES:
+            first_round = earlier.round if earlier else record.round
+            by_reason[reason] = JobWarning(reason=reason, round=first_round, message=message[:MAX_MESSAGE])
+    warnings = list(by_reason.values())[:MAX_WARNINGS]
+    warnings += workload.result_warnings(job, record, MAX_WARNINGS - len(warnings))
+    return tuple(warnings)
 
 
 def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
@@ -64,7 +65,7 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
         if limit and (text := _limited(job, held_out, limit)):
             yield "MetricWeightLimited", f"in the mean of the metrics, {text}"
     empty = [item.client for item in record.contributors if not item.examples]
-    if record.round and empty and not has_formula(job.spec):  # a study names such sites itself
+    if record.round and empty and not status_rules_of(job.spec).warns_of_empty_clients:
         yield "NoExamples", f"no training examples at {named(empty)}, so the weight is 0; check the data and batchSize"
     if transfers := given_up(job, record.failed):
         yield "UpdateNotDelivered", f"round {record.round} lacks the update of {transfers}"
@@ -81,7 +82,7 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     if reversal := reversed_objective(job.spec):
         yield "ObjectiveReversed", reversal
     yield from doubts(job, record)
-    yield from fine_tuning_warnings(job, record)
+    yield from status_rules_of(job.spec).round_warnings(job, record)
     yield from site_warnings(job, record)
     yield from state_warnings(job, record)
     yield from on_demand_warnings(job, record)

@@ -8,11 +8,12 @@ from dataclasses import replace
 from typing import Final
 
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import algorithm_title, built_in_model, layout, num_clients, traits
+from fedjob_operator._api.resolve import algorithm_title, layout, num_clients, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus, Startup
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._api.workload import rules_of
 from fedjob_operator._core.federation.admission import hold
 from fedjob_operator._core.lifecycle.continuation import with_record
 from fedjob_operator._core.scheduling.startup import (
@@ -130,7 +131,7 @@ def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
     if status.layout and (status.images or not platform.images):
         return job
     images, torch = platform.images, platform.jobs.client_torch
-    needs_torch = (job.spec.code and job.spec.code.torch) or built_in_model(job.spec).data_set
+    needs_torch = (job.spec.code and job.spec.code.torch) or rules_of(job.spec).uses_torch
     if images and torch and needs_torch:
         images = images.model_copy(update={"client_torch": torch.image})
     update: dict[str, object] = {"layout": status.layout or layout(job.spec), "images": status.images or images}

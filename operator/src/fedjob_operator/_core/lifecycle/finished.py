@@ -3,7 +3,7 @@
 from datetime import datetime, timedelta
 from typing import Final
 
-from fedjob_operator._api.resolve import has_trees, traits
+from fedjob_operator._api.resolve import can_resume
 from fedjob_operator._api.status import AggregatorStatus, CommittedModel, FederatedJobStatus, Serving
 from fedjob_operator._api.types import Checkpoint, ConditionType
 from fedjob_operator._api.v1alpha1 import GROUP, FederatedJob
@@ -217,7 +217,7 @@ def with_resume_hint(context: Context, status: FederatedJobStatus) -> FederatedJ
     job, failure, point = context.job, status.condition(ConditionType.FAILED), resume_point(status)
     if failure is None or not status.holds(failure.type) or point is None or not context.platform.has_containers:
         return status
-    if not (traits(job.spec).trains or has_trees(job.spec)):  # its message says what to change
+    if not can_resume(job.spec):  # its message says what to change
         return status
     command = f"fedjob resume {job.metadata.name} -n {job.metadata.namespace}"
     hint = f"; `{command}` continues from round {point[1]} in a new job"

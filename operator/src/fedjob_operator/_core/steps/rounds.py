@@ -14,7 +14,6 @@ from fedjob_operator._api.resolve import (
     built_in_parameter,
     client_privacy,
     clients_per_round,
-    has_formula,
     has_on_demand_pods,
     is_secure,
     learning_rate,
@@ -55,6 +54,7 @@ from fedjob_operator._core.state.conditions import departed_members, failed, mis
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.inventory import UNREACHABLE_AFTER, permanent_reason
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodRole, PodView, after
+from fedjob_operator._core.state.workload import status_rules_of
 from fedjob_operator._core.steps import budget
 from fedjob_operator._core.steps.adoption import adopted, missing_objective
 from fedjob_operator._core.steps.convergence import concluded
@@ -97,7 +97,6 @@ from fedjob_protocol.aggregator_api import (
     Weighting,
 )
 from fedjob_protocol.training import TrainingConfig, TrainingSettings
-from fedjob_workloads._studies.status import study_failure
 
 MAX_NAMED: Final = 3
 """Maximum number of missing clients that a message names."""
@@ -266,7 +265,7 @@ def _abandoned(context: Context, current: CurrentRound, view: RoundView) -> Step
         return Step(status=_repeat_attempt(context, context.status, current))
     if disagreeing := reported_disagreement(context, view.failed):
         return disagreeing
-    if has_formula(context.spec) and (cause := study_failure(context.job, view.failed)):
+    if cause := status_rules_of(context.spec).attempt_failure(context.job, view.failed):
         return failed(context, context.status, *cause)
     named = [failure for failure in view.failed if failure.reason != Reason.TRANSFER_FAILED]
     lost = next((failure for failure in named if failure.reason == Reason.STRATEGY_FAILED), None)

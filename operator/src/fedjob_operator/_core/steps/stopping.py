@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from fedjob_operator._api.resolve import has_trees, traits
+from fedjob_operator._api.resolve import traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import (
     BestModel,
@@ -11,6 +11,7 @@ from fedjob_operator._api.status import (
 )
 from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._api.workload import rules_of
 from fedjob_operator._core.state.observed import Direction
 from fedjob_operator._core.steps.budget import exhaustion
 from fedjob_protocol._codes.metric_names import foremost
@@ -32,8 +33,8 @@ def improves(
 
 
 def resulting_model(job: FederatedJob) -> BestModel | CommittedModel | None:
-    """Return the model that the report describes: the newest, but without the trees that have made it worse."""
-    return (job.status.best if has_trees(job.spec) else None) or job.status.model
+    """Return the model that the report describes: the newest, unless the job's workload prefers another."""
+    return rules_of(job.spec).resulting_model(job.status)
 
 
 def better_model(job: FederatedJob) -> BestModel | None:

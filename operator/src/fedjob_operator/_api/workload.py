@@ -1,0 +1,103 @@
+"""The questions about a spec that a workload answers in its ``rules.py``.
+
+A workload is a kind of job with its own folder in `fedjob_workloads`. It subclasses `Rules`, overrides the answers that
+differ from those of plain federated training, and names an instance ``RULES``. Validation, the builder of pods and the
+command line get that instance from `rules_of`. All methods are pure.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any, ClassVar, Literal
+
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import BestModel, CommittedModel, FederatedJobStatus
+from fedjob_operator._api.types import Document
+from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
+from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM
+from fedjob_protocol._registry.workloads import part_of_job
+from fedjob_protocol.algorithms import Traits
+from fedjob_protocol.training import OPTIMIZERS
+from fedjob_protocol.wire import Message
+
+TrainingSetting = Literal["localBaseline", "localSteps", "vectorize"]
+
+
+class Rules:
+    """A workload's rules for specs, pods and models. The defaults serve the jobs without a workload."""
+
+    uses_torch: ClassVar[bool] = False
+    """True if its trainer is a `TorchTrainer`. Its pods then get the PyTorch image, and it has mixed precision."""
+    preloaded_modules: ClassVar[tuple[str, ...]] = ()
+    """The modules that a local run imports before it forks any program, since aggregators need them too."""
+    yields_model: ClassVar[bool] = True
+    """False if its checkpoints only hold the state of an analysis, which nothing can predict with or start from."""
+    optimizers: ClassVar[Mapping[str, type[Message]]] = OPTIMIZERS
+    """The parameters of each optimizer that ``spec.training.optimizer`` may name."""
+    refused_settings: ClassVar[Mapping[TrainingSetting, str]] = {}
+    """Its own messages for fields of ``spec.training`` that it never accepts, in place of the engine's messages.
+    The engine appends the remedy to that of ``vectorize``."""
+
+    def model_parameter_problems(self, _spec: FederatedJobSpec, /) -> Iterable[Problem]:
+        """Return problems of ``spec.model.parameters``. If there are any, those of their schema are not shown."""
+        return ()
+
+    def data_set_problems(self, _spec: FederatedJobSpec, /) -> Iterable[Problem]:
+        """Return a problem for each data set that the model cannot read. Jobs with custom images are not asked."""
+        return ()
+
+    def setting_problems(self, _spec: FederatedJobSpec, /) -> Iterable[Problem]:
+        """Return the other problems of a spec. They are listed before those that follow from the algorithm's traits."""
+        return ()
+
+    def data_parameter_problems(self, _parameters: Mapping[str, Any], /) -> Iterable[tuple[str, str]]:
+        """Return the name and the message of each refused entry in the ``data.parameters`` of a job or a group."""
+        return ()
+
+    def missing_classes_remedy(self, _parameters: Mapping[str, Any], /) -> str | None:
+        """Return the advice for a private job whose ``data.parameters`` list no classes; ``None`` if it needs none."""
+        return "list them here, or set positive"
+
+    def client_pod(self, pod_spec: Document, /) -> Document:
+        """Return the spec of a pod that runs the workload's trainer. The user's template is applied afterwards."""
+        return pod_spec
+
+    def modules_after_torch(self, _spec: FederatedJobSpec, /) -> list[str]:
+        """Return the libraries on top of PyTorch that a local run imports once, before it forks the clients."""
+        return []
+
+    def planned_rounds(self, spec: FederatedJobSpec, /) -> int | None:
+        """Return the number of rounds that progress is measured against; ``None`` if it is not known in advance."""
+        return spec.rounds
+
+    def resulting_model(self, status: FederatedJobStatus, /) -> BestModel | CommittedModel | None:
+        """Return the model that the report describes, and that commands take by default."""
+        return status.model
+
+    def can_resume(self, traits: Traits, /) -> bool:
+        """Return whether a new job can usefully continue from a failed job's model, given its algorithm's traits."""
+        return traits.trains
+
+
+def built_in_model_name(spec: FederatedJobSpec) -> str | None:
+    """Return the name of the job's model; ``None`` if all groups have custom trainers, which may use any name."""
+    if any(group.trainer is None for group in spec.client_groups):
+        return spec.model.name
+    return None
+
+
+def rules_of(spec: FederatedJobSpec) -> Rules:
+    """Return the rules of a job's workload. If an invalid spec mixes two workloads, its model decides."""
+    return part_of_job("rules", Rules, built_in_model_name(spec), _independent_strategy(spec))
+
+
+def strategy_rules_of(spec: FederatedJobSpec) -> Rules:
+    """Return the same rules as `rules_of`, except that the strategy decides if an invalid spec mixes two workloads."""
+    strategy = _independent_strategy(spec)
+    if strategy in WORKLOAD_OF_ALGORITHM:
+        return part_of_job("rules", Rules, None, strategy)
+    return rules_of(spec)
+
+
+def _independent_strategy(spec: FederatedJobSpec) -> str | None:
+    """Return the name of the strategy, unless it belongs to a model. Without that model, it selects no workload."""
+    return None if spec.strategy.name in MODEL_OF_ALGORITHM else spec.strategy.name
