@@ -4,19 +4,16 @@ A sink is filled on the event loop and drained, block by block, by one worker th
 bytes can be read again by the thread that folds.
 """
 
-import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
 import numpy as np
 
-from fedjob_protocol._runtime.system import IS_UNIX, retry_while_busy
+from fedjob_protocol._storage.durable import DEFAULT_MODE, rename_over, replacing, sync_descriptor
 
 TEMPORARY_SUFFIX: Final = ".tmp"
-_ANY_MODE: Final = 0o666
 MEMORY_BLOCK_BYTES: Final = 4 << 20
 """Bytes that are verified at a time while the rest is still arriving."""
 DISK_BLOCK_BYTES: Final = 1 << 20
@@ -29,42 +26,24 @@ MINIMUM_BUDGET_BYTES: Final = 64 << 20
 class Disk:
     """Write files so that after a crash each is either complete or absent."""
 
-    def write_new(self, path: Path, blocks: Iterable[bytes | memoryview], *, mode: int = _ANY_MODE) -> None:
+    def write_new(self, path: Path, blocks: Iterable[bytes | memoryview], *, mode: int = DEFAULT_MODE) -> None:
         """Write a file durably.
 
         Raises:
             OSError: The file could not be written, or is in place but perhaps not durable.
         """
         temporary = path.with_name(path.name + TEMPORARY_SUFFIX)
-        try:
-            if mode != _ANY_MODE:
-                temporary.unlink(missing_ok=True)  # a leftover of a crash would keep its mode
-            with open(temporary, "wb", buffering=0, opener=partial(os.open, mode=mode)) as file:
-                for block in blocks:
-                    write_all(file.write, block)
-                self.sync(file.fileno())
-            self.rename(temporary, path)
-            self._sync_folder(path.parent)
-        except BaseException:
-            temporary.unlink(missing_ok=True)
-            raise
+        with replacing(path, temporary=temporary, mode=mode, sync=self.sync, rename=self.rename) as file:
+            for block in blocks:
+                write_all(file.write, block)
 
     def sync(self, descriptor: int) -> None:
         """Make the content of a file durable."""
-        os.fsync(descriptor)
+        sync_descriptor(descriptor)
 
     def rename(self, temporary: Path, path: Path) -> None:
         """Replace a file by another one."""
-        retry_while_busy(lambda: temporary.replace(path))
-
-    def _sync_folder(self, folder: Path) -> None:
-        """Make the names in a folder durable."""
-        if IS_UNIX:  # Windows cannot open a folder
-            descriptor = os.open(folder, os.O_RDONLY)
-            try:
-                self.sync(descriptor)
-            finally:
-                os.close(descriptor)
+        rename_over(temporary, path)
 
     def remove(self, path: Path) -> None:
         """Remove a file if it exists."""
