@@ -6,7 +6,6 @@ from typing import Annotated, Any, Final, TypeAlias
 
 from pydantic import (
     AfterValidator,
-    BaseModel,
     ConfigDict,
     Field,
     GetCoreSchemaHandler,
@@ -17,6 +16,8 @@ from pydantic import (
 )
 from pydantic.alias_generators import to_camel
 from pydantic_core import CoreSchema, core_schema
+
+from fedjob_protocol._lazy_model import LazyModel
 
 LINES: Final = "\n\t"
 
@@ -37,7 +38,7 @@ Line: TypeAlias = Annotated[str, AfterValidator(printable)]
 Lines: TypeAlias = Annotated[str, AfterValidator(printable_lines)]
 
 
-class Message(BaseModel):
+class Message(LazyModel):
     """A request. Unknown fields are refused, so that a typing error is not ignored."""
 
     model_config = ConfigDict(
@@ -46,7 +47,6 @@ class Message(BaseModel):
         frozen=True,
         extra="forbid",
         allow_inf_nan=False,
-        use_attribute_docstrings=True,
     )
 
 

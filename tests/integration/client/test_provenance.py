@@ -9,6 +9,7 @@ from fedjob_aggregator._storage.provenance_history import ProvenanceHistory
 from fedjob_aggregator._storage.round_log import RoundLogFile
 from fedjob_operator._api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator._core.diagnostics.status_warnings import with_warnings
+from fedjob_protocol._field_descriptions import field_descriptions
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from tests.support.builders import a_job, record
 from tests.support.cohorts import COLUMNS, cohorts, study
@@ -88,4 +89,4 @@ def test_fingerprints_are_compared_over_all_rounds_within_their_scope(tmp_path, 
 
 
 def test_the_status_has_room_for_every_kind_of_warning():
-    assert len(re.findall(r"[A-Z]\w+", JobWarning.model_fields["reason"].description)) <= MAX_WARNINGS
+    assert len(re.findall(r"[A-Z]\w+", field_descriptions(JobWarning)["reason"])) <= MAX_WARNINGS

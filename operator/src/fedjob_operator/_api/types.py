@@ -15,6 +15,7 @@ from pydantic import (
     BaseModel,
     BeforeValidator,
     Field,
+    GetPydanticSchema,
     JsonValue,
     Strict,
     ValidatorFunctionWrapHandler,
@@ -263,15 +264,15 @@ def _strategy_parameters() -> Document:
     }
 
 
-StrategyParameters = Annotated[
-    Mapping[str, JsonValue],
-    WithJsonSchema(
-        {
-            "type": "object",
-            "title": "StrategyParameters",
-            "properties": _strategy_parameters(),
-            "x-kubernetes-preserve-unknown-fields": True,
-        }
-    ),
-]
+def _strategy_schema(_core_schema: object, _handler: object) -> Document:
+    """Return the JSON schema of ``strategy.parameters``. It is computed on demand, since that parses source files."""
+    return {
+        "type": "object",
+        "title": "StrategyParameters",
+        "properties": _strategy_parameters(),
+        "x-kubernetes-preserve-unknown-fields": True,
+    }
+
+
+StrategyParameters = Annotated[Mapping[str, JsonValue], GetPydanticSchema(get_pydantic_json_schema=_strategy_schema)]
 """Any JSON object; `api.rules` checks the parameters of built-in strategies."""

@@ -10,6 +10,7 @@ from typing import Annotated, Final
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from fedjob_protocol._lazy_model import LazyModel
 from fedjob_protocol.wire import Answer, ClientIndex, Message, Name, ShortText, Url, is_absent
 
 POLL_SECONDS: Final = 25.0
@@ -57,10 +58,10 @@ Printable = Annotated[str, Field(pattern=r"^[!-~]{1,253}$")]
 _PieceBytes = Annotated[int, Field(ge=64 << 10)]
 
 
-class RegisterRequest(BaseModel):
+class RegisterRequest(LazyModel):
     """Body of ``POST /clients``."""
 
-    model_config = ConfigDict(frozen=True, extra="ignore", use_attribute_docstrings=True)
+    model_config = ConfigDict(frozen=True, extra="ignore")
 
     client_url: Annotated[str, Field(max_length=2048, pattern=r"^https?://[!-?A-~]+$")] | None = None
     """Address of the client. The server only shows it."""
@@ -74,10 +75,10 @@ class RegisterRequest(BaseModel):
     """The requested index; it is granted if it is free."""
 
 
-class RegisteredAnswer(BaseModel):
+class RegisteredAnswer(LazyModel):
     """Answer of ``POST /clients``."""
 
-    model_config = ConfigDict(extra="ignore", use_attribute_docstrings=True)
+    model_config = ConfigDict(extra="ignore")
 
     client_url: str | None = None
     registered: int
@@ -171,10 +172,10 @@ class SessionState(StrEnum):
     CLIENTS_TRAINING = "CLIENTS_TRAINING"
 
 
-class TrainingRequest(BaseModel):
+class TrainingRequest(LazyModel):
     """Body of ``POST /training``: start a session. Absent fields default to the server's settings."""
 
-    model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False, use_attribute_docstrings=True)
+    model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
 
     rounds: int | None = Field(default=None, ge=1, le=10_000)
     learning_rate: float | None = Field(default=None, gt=0, le=1e6)

@@ -270,9 +270,12 @@ def main() -> None:
 
 
 def _import(modules: Sequence[str]) -> None:
+    from fedjob_protocol._lazy_model import build_models  # noqa: PLC0415 - slow
+
     for module in modules:
         with suppress(Exception):  # the program that needs it reports the error
             importlib.import_module(module)
+    build_models()
     gc.freeze()  # a collection would write to every object, and so copy the shared memory
 
 

@@ -13,6 +13,7 @@ from fedjob_operator._api.types import (
     dump,
 )
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._field_descriptions import field_descriptions
 from tests.unit.operator.api_samples import document, job
 
 NOON = datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC)
@@ -156,6 +157,7 @@ def test_optional_fields_document_their_default():
         for model in MODELS.values()
         if model.model_config.get("extra") == "forbid" and model is not FederatedJob
         for name, field in model.model_fields.items()
-        if not field.is_required() and not any(code in field.description for code in ("Default", "default", "equired"))
+        if not field.is_required()
+        and not any(code in field_descriptions(model)[name] for code in ("Default", "default", "equired"))
     ]
     assert undocumented == ["InitFrom.federated_job", "InitFrom.claim", "InitFrom.file"]  # one of them

@@ -80,24 +80,18 @@ class UploadHeaders(BaseModel):
     `UploadReceiver.receive`, once it is known that the upload belongs to an attempt.
     """
 
-    model_config = ConfigDict(
-        frozen=True, use_attribute_docstrings=True, alias_generator=lambda name: f"fedjob-{name.replace('_', '-')}"
-    )
+    model_config = ConfigDict(frozen=True, alias_generator=lambda name: f"fedjob-{name.replace('_', '-')}")
 
-    job_uid: str = ""
-    """The job's uid."""
-    term: _Digits
-    """The operator's term, from the task."""
-    attempt: _Digits
-    """The attempt, from the task."""
-    boot_id: str = ""
-    """The aggregator's boot id, from the task."""
-    digest: Xxh3Digest
-    """`xxh3-128:` and 32 hexadecimal digits."""
-    examples: str = ""
-    """Number of training examples."""
-    training: Json[TrainingReport] = Field(default_factory=TrainingReport)
-    """Details of the training for the round log: a `TrainingReport` as JSON."""
+    job_uid: str = Field(default="", description="The job's uid.")
+    term: _Digits = Field(description="The operator's term, from the task.")
+    attempt: _Digits = Field(description="The attempt, from the task.")
+    boot_id: str = Field(default="", description="The aggregator's boot id, from the task.")
+    digest: Xxh3Digest = Field(description="`xxh3-128:` and 32 hexadecimal digits.")
+    examples: str = Field(default="", description="Number of training examples.")
+    training: Json[TrainingReport] = Field(
+        default_factory=TrainingReport,
+        description="Details of the training for the round log: a `TrainingReport` as JSON.",
+    )
     length: _Digits | None = Field(default=None, alias="content-length")
     transfer_encoding: str | None = Field(default=None, alias="transfer-encoding")
     media_type: str = Field(default=SAFETENSORS_MEDIA_TYPE, alias="content-type")

@@ -1,0 +1,106 @@
+"""The base of all messages: a pydantic model that costs little until it is used.
+
+To *build* a model is to compile its validator and serializer. A program imports hundreds of models and uses few, so
+ours are built on first use, and the descriptions of their fields are read only for a JSON schema. A user's subclass is
+built and described when it is defined, so that its mistakes show there.
+
+A process that forks programs calls `build_models` first, so that its children share the result.
+"""
+
+import inspect
+import os
+import threading
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, Final, get_args
+
+from pydantic import BaseModel, ConfigDict, GetJsonSchemaHandler
+from pydantic.json_schema import JsonSchemaValue
+from pydantic_core import CoreSchema
+from typing_extensions import override
+
+from fedjob_protocol._codes.packages import is_our_module
+from fedjob_protocol._field_descriptions import field_descriptions
+
+_BUILD_LOCK: Final = threading.RLock()
+"""Before pydantic 2.14, a thread that builds a model can delete the validator that another one has just built."""
+_being_built: Final[set[type]] = set()
+"""The models that wait for their nested ones. This ends the recursion for a model that contains itself."""
+
+if hasattr(os, "register_at_fork"):  # a child must not inherit a build that no thread will finish
+    os.register_at_fork(
+        before=_BUILD_LOCK.acquire, after_in_parent=_BUILD_LOCK.release, after_in_child=_BUILD_LOCK.release
+    )
+
+
+class LazyModel(BaseModel):
+    """A model that is built on first use, and whose fields are described by their docstrings."""
+
+    model_config = ConfigDict(defer_build=True)
+
+    @classmethod
+    @override
+    def __pydantic_init_subclass__(cls, **options: Any) -> None:
+        super().__pydantic_init_subclass__(**options)
+        if not is_our_module(cls.__module__):
+            for name, description in field_descriptions(cls).items():
+                cls.model_fields[name].description = description
+            cls.model_rebuild(raise_errors=False)  # it may name a class that is defined later
+        elif not cls.__pydantic_complete__:
+            cls.__signature__ = _SignatureOnDemand()  # type: ignore[assignment]
+
+    @classmethod
+    @override
+    def __get_pydantic_json_schema__(cls, core_schema: CoreSchema, handler: GetJsonSchemaHandler, /) -> JsonSchemaValue:
+        schema = handler(core_schema)
+        properties = handler.resolve_ref_schema(schema).get("properties", {})
+        for name, description in field_descriptions(cls).items():
+            for key in {name, cls.model_fields[name].alias} & properties.keys():
+                properties[key] = {**properties[key], "description": description}
+        return schema
+
+    if not TYPE_CHECKING:  # type checkers keep pydantic's signatures
+
+        @classmethod
+        def model_rebuild(cls, *, force: bool = False, _parent_namespace_depth: int = 2, **options: Any) -> bool | None:
+            """Build the model after those in its fields, which pydantic would otherwise compile once per parent."""
+            if cls.__pydantic_complete__ and not force:
+                return None
+            depth = _parent_namespace_depth + 1 if _parent_namespace_depth else 0  # skips this frame
+            with _BUILD_LOCK:
+                _build_nested(cls)
+                return super().model_rebuild(force=force, _parent_namespace_depth=depth, **options)
+
+
+class _SignatureOnDemand:
+    """Builds a model when `inspect.signature` asks, which would otherwise show the fields of a base class."""
+
+    def __get__(self, instance: object, model: type[LazyModel]) -> inspect.Signature:
+        if instance is not None or model.model_rebuild(raise_errors=False) is False:
+            raise AttributeError("__signature__")
+        return model.__signature__  # the build has replaced this descriptor
+
+
+def build_models(base: type[LazyModel] = LazyModel) -> None:
+    """Build every model that has been imported."""
+    for model in base.__subclasses__():
+        model.model_rebuild(raise_errors=False)
+        build_models(model)
+
+
+def _build_nested(model: type[LazyModel]) -> None:
+    _being_built.add(model)
+    try:
+        for field in model.model_fields.values():
+            for nested in _models_in(field.annotation):
+                if nested not in _being_built:
+                    nested.model_rebuild(raise_errors=False, _parent_namespace_depth=0)
+    finally:
+        _being_built.discard(model)
+
+
+def _models_in(annotation: object) -> Iterator[type[LazyModel]]:
+    """Yield the models that a type such as ``tuple[Site, ...] | None`` names."""
+    if isinstance(annotation, type) and issubclass(annotation, LazyModel):
+        yield annotation
+    for argument in get_args(annotation):
+        yield from _models_in(argument)
