@@ -78,6 +78,10 @@ class ModelTraits(Message):
     """It continues texts, so its examples have no label."""
     algorithm: str | None = None
     """The built-in algorithm that it needs. The model's parameters are those of the algorithm."""
+    takes_raw_inputs: bool = False
+    """It takes missing values and categories as they are, so its tables get `Preparation.is_raw`."""
+    has_open_label: bool = False
+    """The label decides between classes and values, instead of `outcome`."""
     is_forest: bool = False
     """It takes gaps and categories as they are. The label decides between classes and values, instead of `outcome`."""
 
@@ -91,8 +95,10 @@ class ModelTraits(Message):
     @property
     def needs_table(self) -> bool:
         """True if only the data set ``table`` can read and check its outcome."""
-        has_range = (self.minimum, self.maximum) != (None, None)
-        return self.is_forest or has_range or self.outcome in (Outcome.SURVIVAL, Outcome.NONE)
+        if self.is_forest or self.takes_raw_inputs or self.has_open_label:
+            return True
+        has_range = self.minimum is not None or self.maximum is not None
+        return has_range or self.outcome in (Outcome.SURVIVAL, Outcome.NONE)
 
 
 def either(expected: str) -> WrapValidator:
