@@ -34,12 +34,12 @@ from fedjob_operator._api.volumes import (
     VOUCHED_ANNOTATION,
     VolumeRecord,
     holder_of,
-    mismatch,
     record_of,
     recorded_spec,
 )
 from fedjob_operator._build.names import MANAGED_BY_LABEL, MANAGER, claim_name, owned, service_name
 from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._validation.volumes import mismatch
 from fedjob_protocol._codes.errors import FedJobError, shortened
 from fedjob_protocol._codes.reasons import Reason
 
