@@ -40,6 +40,14 @@ HEAD: Final = '''"""Names and parameters of the built-in strategies, models and 
 Made by `make generate` from the classes and functions marked with `fedjob_protocol.declaration.built_in`: change those.
 """
 '''
+REGRESSIONS_HEAD: Final = '''"""The names of the built-in regressions, which a study may name as its ``model``.
+
+Made by `make generate` from the subclasses of the client's ``Family``: change those.
+"""
+
+from typing import Final
+
+'''
 TABLE: Final = '''BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {ROWS}
 """Parameters, and ``module:name`` of the implementation."""
 
@@ -116,6 +124,13 @@ def built_in() -> str:
     tables.append(f"WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {_workload_parts()}\n")
     parts = [HEAD, *sorted(excerpt.imports), *excerpt.texts.values(), TABLE.replace("ROWS", "".join(rows)), *tables]
     return _formatted("".join(parts))
+
+
+def regression_names() -> str:
+    """Return the source of `_schemas.regression_names`. The schemas cannot import the table, which imports them."""
+    models = _declared("MODELS")
+    names = sorted(declaration.name for declaration, place in models if issubclass(resolve_name(place), Family))
+    return _formatted(f"{REGRESSIONS_HEAD}REGRESSION_NAMES: Final = {tuple(names)}\n")
 
 
 def _traits() -> Iterator[str]:

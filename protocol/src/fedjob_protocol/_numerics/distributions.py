@@ -1,12 +1,15 @@
-"""The tails of the distributions that tests need. SciPy would be a large dependency for them."""
+"""Compute p values and critical values from the normal, Student's t, F and chi-squared distributions.
+
+Reports and statistical tests call these functions. They use only the standard library, since SciPy would be a large
+dependency for four tails. For example, ``critical_value(None)`` is 1.96, and ``p_value(2.228, 10)`` is 0.05.
+"""
 
 import math
 from functools import cache
-from typing import Final, Literal
-
-from fedjob_protocol._schemas.study_result import HypothesisTest
+from typing import Final
 
 ALPHA: Final = 0.05
+"""The level of significance of all tests and intervals."""
 _MAX_TERMS: Final = 10_000
 _TINY: Final = 1e-300
 
@@ -16,64 +19,69 @@ def p_value(statistic: float, degrees: int | None) -> float:
     square = statistic * statistic
     if degrees is None or not _TINY < square < 1 / _TINY:
         return math.erfc(abs(statistic) / math.sqrt(2))
-    return _f_tail(square, 1, degrees)
+    return f_tail(square, 1, degrees)
 
 
-def f_test(name: str, statistic: float, degrees: int, residual: int) -> HypothesisTest:
-    """Return the test of a ratio of variances."""
-    p = _f_tail(statistic, degrees, residual) if statistic > _TINY else 1.0
-    return HypothesisTest(
-        name=name,
-        method="F",
-        statistic=statistic,
-        degrees_of_freedom=degrees,
-        residual_degrees_of_freedom=residual,
-        p=p,
-    )
+def chi_squared_tail(statistic: float, degrees: int) -> float:
+    """Return the probability of a larger chi-squared, by the sums 26.4.4 and 26.4.5 of Abramowitz and Stegun."""
+    half = max(statistic / 2, _TINY)
+    is_odd = degrees % 2 == 1
+    first_power = 0.5 if is_odd else 0.0
+    powers = (first_power + step for step in range(degrees // 2))
+    tail = sum(math.exp(power * math.log(half) - half - math.lgamma(power + 1)) for power in powers)
+    normal_tail = math.erfc(math.sqrt(half)) if is_odd else 0.0
+    return min(tail + normal_tail, 1.0)
 
 
-def chi_squared_test(
-    name: str,
-    method: Literal["LikelihoodRatio", "Wald", "Score", "LogRank", "CochranQ"],
-    statistic: float,
-    degrees: int,
-) -> HypothesisTest:
-    """Return a test by the finite sums of Abramowitz and Stegun, 26.4.4 and 26.4.5."""
-    half, first = max(statistic / 2, _TINY), degrees % 2 / 2
-    powers = (first + step for step in range(degrees // 2))
-    p = sum(math.exp(power * math.log(half) - half - math.lgamma(power + 1)) for power in powers)
-    p += math.erfc(math.sqrt(half)) if first else 0.0
-    return HypothesisTest(name=name, method=method, statistic=statistic, degrees_of_freedom=degrees, p=min(p, 1.0))
-
-
-def _f_tail(statistic: float, first: int, degrees: int) -> float:
-    """Return the regularised incomplete beta function I(x; a, b), from the side on which it converges quickly."""
-    square = statistic * first
-    a, b, x, rest = degrees / 2, first / 2, degrees / (degrees + square), square / (degrees + square)
+def f_tail(statistic: float, degrees: int, residual_degrees: int) -> float:
+    """Return the probability of a larger F, which is the regularised incomplete beta function I(x; a, b)."""
+    if not statistic > _TINY:
+        return 1.0
+    square = statistic * degrees
+    a = residual_degrees / 2
+    b = degrees / 2
+    x = residual_degrees / (residual_degrees + square)
+    one_minus_x = square / (residual_degrees + square)
     log_beta = math.lgamma(a) + math.lgamma(b) - math.lgamma(a + b)
-    front = math.exp(b * math.log(rest) - a * math.log1p(square / degrees) - log_beta)
+    factor = math.exp(b * math.log(one_minus_x) - a * math.log1p(square / residual_degrees) - log_beta)
+    # The fraction converges quickly only for small x. Otherwise, I(x; a, b) = 1 - I(1 - x; b, a) helps.
     if x < (a + 1) / (a + b + 2):
-        return front / (a * _fraction(a, b, x))
-    return 1 - front / (b * _fraction(b, a, rest))
+        return factor / (a * _continued_fraction(a, b, x))
+    return 1 - factor / (b * _continued_fraction(b, a, one_minus_x))
 
 
 @cache
 def critical_value(degrees: int | None) -> float:
-    """Return half the width of a 95 % interval, in standard errors."""
-    low, high = 1.0, 13.0  # 12.7 for one degree of freedom
-    while low < (middle := (low + high) / 2) < high:
-        low, high = (middle, high) if p_value(middle, degrees) > ALPHA else (low, middle)
-    return middle
+    """Find half the width of a 95 % interval in standard errors, by bisection down to the last bit."""
+    low = 1.0
+    high = 13.0  # 12.7 for one degree of freedom
+    while True:
+        middle = (low + high) / 2
+        if not low < middle < high:
+            return middle
+        if p_value(middle, degrees) > ALPHA:
+            low = middle
+        else:
+            high = middle
 
 
-def _fraction(a: float, b: float, x: float) -> float:
+def _continued_fraction(a: float, b: float, x: float) -> float:
     """Evaluate the continued fraction of the incomplete beta function by Lentz's method."""
-    value, upper, lower = 1.0, 1.0, 0.0
+    value = 1.0
+    numerator_ratio = 1.0
+    denominator_ratio = 0.0
     for step in range(1, _MAX_TERMS):
         half, is_odd = divmod(step, 2)
-        term = x * (-(a + half) * (a + b + half) if is_odd else half * (b - half)) / ((a + step - 1) * (a + step))
-        upper, lower = 1 + term / upper or _TINY, 1 / (1 + term * lower or _TINY)
-        value *= upper * lower
-        if is_odd and abs(upper * lower - 1) < 1e-15:
+        coefficient = -(a + half) * (a + b + half) if is_odd else half * (b - half)
+        term = x * coefficient / ((a + step - 1) * (a + step))
+        numerator_ratio = _nonzero(1 + term / numerator_ratio)
+        denominator_ratio = 1 / _nonzero(1 + term * denominator_ratio)
+        factor = numerator_ratio * denominator_ratio
+        value *= factor
+        if is_odd and abs(factor - 1) < 1e-15:
             break
     return value
+
+
+def _nonzero(value: float) -> float:
+    return value or _TINY

@@ -1,8 +1,14 @@
-"""Newton's step when some coefficients have no estimate.
+"""Take a step of Newton's method for a regression, also when some coefficients have no estimate.
 
-A column is *aliased* if it follows from earlier ones; as in R, it is left out. A direction is *flat* if the likelihood
-has its maximum at infinity there, as for a category without events. The steps follow it until its rows have no weight
-left, which leaves the other coefficients at their limits (Geyer, Electronic Journal of Statistics 3, 2009).
+The strategy Newton and the studies call `basis_of` once, and then `newton_step` with the totals of each round: the
+*score* (the gradient of the log-likelihood) and the *information* (minus its second derivatives).
+
+A column is *aliased* if it follows from earlier ones; as in R, it is left out. With the columns intercept, ``male`` and
+``female``, the third is the first less the second. So the rank is 2, and the causes of ``female`` are ``[1, 1, 0]``.
+
+A direction is *flat* if the likelihood has its maximum at infinity there, as for a category without events. The steps
+follow it until its rows have no weight left, which leaves the other coefficients at their limits (Geyer, Electronic
+Journal of Statistics 3, 2009).
 """
 
 from typing import Any, Final, NamedTuple
@@ -15,54 +21,92 @@ ALIASED: Final = 1e-11
 """The share of a column's information that earlier columns must leave. Sums of products have no more digits."""
 FLAT: Final = 1e-9
 """The share of its first information below which a direction can be flat."""
+MAX_STEPS: Final = 80
+"""The steps after which a fit counts as not converged. Following a flat direction takes dozens."""
+STALLED: Final = 1e-10
+"""The gain below which a step that is hardly shorter than the last one comes from rounding."""
+LONGEST_STEP: Final = 5.0
+"""The most that a step changes a standardised coefficient, unless these are large already."""
 _NO_GAIN: Final = 1e-7
+"""The gain along a direction below which following it further changes nothing."""
 _ROUNDING: Final = 1e-13
+"""The information per row that may be only rounding."""
 _INVOLVED: Final = 1e-5
+"""The weight from which a parameter counts as part of a direction."""
 
 
 class Basis(NamedTuple):
     """Coordinates in which the information at the start is the identity."""
 
     directions: Floats
-    """A column for each parameter that is not aliased. The rows of aliased parameters are zero."""
+    """``(parameters, rank)``: a column for each parameter that is not aliased. The rows of aliased ones are zero."""
     causes: Floats
-    """A row for each aliased parameter, with 1 for those that it follows from."""
+    """``(aliased, parameters)``: a row for each aliased parameter, with 1 for those that it follows from."""
 
 
-class Step(NamedTuple):
+class NewtonStep(NamedTuple):
     """Newton's step within the directions that are not flat."""
 
     change: Floats
+    """``(parameters,)``: the amounts to add to the parameters."""
     gain: float
-    """Its squared length in standard errors."""
+    """The squared length of the step in standard errors, which is also the expected decrease of the deviance."""
     covariance: Floats
+    """``(parameters, parameters)``: the inverse of the information."""
     flat: Floats
-    """The flat directions, as columns."""
+    """``(parameters, flat directions)``: the directions that the step leaves out."""
 
 
 def basis_of(information: Floats, rows: int) -> Basis:
-    """Orthonormalise the parameters of standardised columns in their order."""
-    size, causes, rank = len(information), [], 0
+    """Orthonormalise the parameters of standardised columns in their order, by the method of Gram and Schmidt."""
+    size = len(information)
     directions = np.zeros((size, size))
-    for at, direction in enumerate(np.eye(size)):
+    causes = []
+    rank = 0
+    for position, direction in enumerate(np.eye(size)):
+        earlier = directions[:, :rank]
         for _ in range(2):  # the second pass removes the rounding of the first
-            direction -= directions[:, :rank] @ (directions[:, :rank].T @ (information @ direction))  # noqa: PLW2901
-        rest = direction @ information @ direction
-        if rest > ALIASED * information[at, at] + _ROUNDING * rows:
-            directions[:, rank], rank = direction / np.sqrt(rest), rank + 1
+            direction -= earlier @ (earlier.T @ (information @ direction))  # noqa: PLW2901
+        remaining_information = direction @ information @ direction
+        if remaining_information > ALIASED * information[position, position] + _ROUNDING * rows:
+            directions[:, rank] = direction / np.sqrt(remaining_information)
+            rank += 1
         else:
-            causes.append((np.abs(direction) > _INVOLVED) & (np.arange(size) < at))
+            is_earlier = np.arange(size) < position
+            causes.append((np.abs(direction) > _INVOLVED) & is_earlier)
     return Basis(directions[:, :rank], np.array(causes, dtype=float).reshape(len(causes), size))
 
 
-def newton_step(directions: Floats, score: Floats, information: Floats) -> Step:
-    """Return the step. Where the likelihood is not concave, it still leads uphill."""
-    values, vectors = np.linalg.eigh(directions.T @ information @ directions)
-    axes, values = directions @ vectors, np.maximum(np.abs(values), _ROUNDING)
+def newton_step(directions: Floats, score: Floats, information: Floats) -> NewtonStep:
+    """Divide the score by the information, along each principal axis of the information that is not flat.
+
+    With one parameter, the score 6 and the information 4, the change is 1.5, the gain 9, and the covariance 0.25.
+    """
+    eigenvalues, eigenvectors = np.linalg.eigh(directions.T @ information @ directions)
+    axes = directions @ eigenvectors
+    # With absolute values, the step leads uphill also where the likelihood is not concave.
+    curvatures = np.maximum(np.abs(eigenvalues), _ROUNDING)
     slopes = score @ axes
-    is_flat = (values < FLAT) & (slopes**2 / values < _NO_GAIN)
-    inverse = np.where(is_flat, 0.0, 1 / values)
-    return Step(axes @ (inverse * slopes), float(inverse @ slopes**2), (axes * inverse) @ axes.T, axes[:, is_flat])
+    is_flat = (curvatures < FLAT) & (slopes**2 / curvatures < _NO_GAIN)
+    variances = np.where(is_flat, 0.0, 1 / curvatures)
+    return NewtonStep(
+        change=axes @ (variances * slopes),
+        gain=float(variances @ slopes**2),
+        covariance=(axes * variances) @ axes.T,
+        flat=axes[:, is_flat],
+    )
+
+
+def has_stalled(gain: float, previous_gain: float) -> bool:
+    """Return whether tiny steps have stopped shrinking, so that further ones would only follow rounding errors."""
+    return previous_gain * 0.7 < gain < STALLED
+
+
+def capped(change: Floats, parameters: Floats) -> Floats:
+    """Shorten a wild step at once. Halving it until the loss falls would take a round each time."""
+    longest = max(LONGEST_STEP, 2 * np.abs(parameters).max())
+    share: float = min(1.0, longest / np.abs(change).max())
+    return change * share
 
 
 def are_unbounded(directions: Floats, flat: Floats, to_units: Floats) -> Any:

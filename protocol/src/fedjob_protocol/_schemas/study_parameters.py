@@ -11,6 +11,7 @@ from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.parser import parse, verified
 from fedjob_protocol._formula.terms import Formula, distinct, expand
 from fedjob_protocol._formula.tree import DOT, FormulaError, Node, column
+from fedjob_protocol._schemas.regression_names import REGRESSION_NAMES
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Identifier, Line, Message, Number
@@ -66,10 +67,10 @@ class StudyParameters(Message):
 
     @model_validator(mode="after")
     def _consistent(self) -> Self:
-        from fedjob_protocol._registry.model_traits import REGRESSIONS  # noqa: PLC0415 - the list of built-ins imports this module
-
-        formula, models = expand(self.formula), sorted({*REGRESSIONS, ORDINAL})
-        is_survival, is_mixed = formula.time is not None, formula.has_random_intercept
+        formula = expand(self.formula)
+        models = sorted({*REGRESSION_NAMES, ORDINAL})
+        is_survival = formula.time is not None
+        is_mixed = formula.has_random_intercept
         problems = {
             f"model is {self.model}; use one of {', '.join(models)}": self.model not in (None, *models),
             "the model cox, and only that, needs Surv(time, event) before the ~; change one of them": (
@@ -148,7 +149,8 @@ class Selection:
     @cached_property
     def categorical(self) -> frozenset[str]:
         """The columns whose levels are needed, even if they are numbers."""
-        formula, parameters = self.formula, self.parameters
+        formula = self.formula
+        parameters = self.parameters
         factors = (node for node in parameters.formula.walk() if node.is_call(*functions.FACTORS, "relevel"))
         outcome = formula.outcome if parameters.positive or parameters.model == ORDINAL else None
         keys = map(functions.source_column, distinct([*factors, *formula.strata, self.by, outcome]))

@@ -13,7 +13,7 @@ from pydantic import Field, Strict
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._numerics.estimability import are_unbounded, basis_of, newton_step
+from fedjob_protocol._numerics.estimability import LONGEST_STEP, STALLED, are_unbounded, basis_of, newton_step
 from fedjob_protocol._numerics.tensors import DType, TensorSchema, TensorSpec
 from fedjob_protocol._tables.fit import MAX_PARAMETERS, Estimate, Fit, FitState, Inestimable
 from fedjob_protocol._tables.patients import (
@@ -33,10 +33,9 @@ from fedjob_protocol.algorithms import (
     Traits,
 )
 from fedjob_protocol.declaration import built_in
+from fedjob_protocol.strategies._diagnostics import OVERDISPERSED, SEPARATED, aliasing_reasons
 from fedjob_protocol.strategies.strategy import Floats
 from fedjob_protocol.wire import MAX_MESSAGE, Message, Number
-from fedjob_workloads._studies.regression.fit import LONGEST_STEP, SEPARATED, STALLED, aliasing_reasons
-from fedjob_workloads._studies.regression.warnings import OVERDISPERSED
 
 SINGULAR: Final = 1e-11
 """Smallest eigenvalue of the information, scaled to a diagonal of ones, that counts as more than 0."""
@@ -137,7 +136,8 @@ class Newton(NewtonParameters, Analysis):
     def update(self, state: State, totals: Totals) -> State:
         assert state.preparation is not None
         before = Accepted.model_validate_json(state.notes["newton"]) if state.notes else None
-        at, arrays = as_vector(state.model), state.arrays
+        at = as_vector(state.model)
+        arrays = state.arrays
         if self.omit_inestimable and not self.ridge:
             (coefficients, accepted, fit), arrays = _estimable_step(
                 at, totals.values, before, state.preparation, arrays
@@ -155,12 +155,14 @@ class Newton(NewtonParameters, Analysis):
         loss = float(sums["loss"] + penalty @ at**2 / 2)
         if halved := _halved(at, loss, before, names):
             return halved
-        score, information = sums["score"] - penalty * at, sums["information"] + np.diag(penalty)
+        score = sums["score"] - penalty * at
+        information = sums["information"] + np.diag(penalty)
         if (flat := _flat_directions(information)).any():
             state = FitState.COLLINEAR if before is None else FitState.SEPARATED
             return Step(at, before, Fit(state=state, message=_largest(flat, names, 1e-3)))
         step = np.linalg.solve(information, score).astype(np.float64)
-        gain, length = float(score @ step), float(np.abs(step).max())
+        gain = float(score @ step)
+        length = float(np.abs(step).max())
         fit = Fit(state=FitState.MOVING, message=_largest(step, names))
         if gain < CONVERGED and length < LONG_STEP:
             covariance = np.linalg.inv(information).astype(np.float64)
@@ -193,14 +195,16 @@ def _estimable_step(
     at: Floats, sums: Mapping[str, Floats], before: Accepted | None, preparation: Preparation, kept: Mapping[str, Any]
 ) -> tuple[Step, Mapping[str, Any]]:
     """Take a step in the directions that the rows determine; return it with the arrays to keep for the next one."""
-    names, loss = _names(preparation)[: len(at)], float(sums["loss"])
+    names = _names(preparation)[: len(at)]
+    loss = float(sums["loss"])
     if not kept and at.any():  # only at 0 does every row have the same weight
         return Step(np.zeros_like(at), None, Fit(state=FitState.MOVING, message=_largest(at, names))), kept
     if halved := _halved(at, loss, before, names):
         return halved, kept
     kept = kept or _basis(sums, preparation)
     change, gain, covariance, flat = newton_step(kept["directions"], sums["score"], sums["information"])
-    fit, length = Fit(state=FitState.MOVING, message=_largest(change, names)), float(np.abs(change).max())
+    fit = Fit(state=FitState.MOVING, message=_largest(change, names))
+    length = float(np.abs(change).max())
     if gain < CONVERGED or kept.get("gain", np.inf) * 0.7 < gain < STALLED:
         unbounded = are_unbounded(kept["directions"], flat, _to_units(preparation, len(at)))
         reasons = dict.fromkeys(np.flatnonzero(unbounded).tolist(), SEPARATED)
@@ -215,7 +219,8 @@ def _estimable_step(
 
 def _penalised(fit: Fit, shares: Floats, sums: Mapping[str, Floats], preparation: Preparation) -> Fit:
     """Mark the coefficients that the penalty decides, given its share in the information about each."""
-    basis, names = _basis(sums, preparation), _names(preparation)[:-1]
+    basis = _basis(sums, preparation)
+    names = _names(preparation)[:-1]
     is_open = np.asarray(~basis["directions"].any(axis=1) | basis["causes"].any(axis=0))[: len(names)]
     if weak := [name[:60] for at, name in enumerate(names) if shares[at] > 0.5 and not is_open[at]]:
         doubt = f"the ridge penalty, more than the rows, decides the estimate of {shortened(weak, 6)}"
@@ -257,7 +262,9 @@ def _to_units(preparation: Preparation, parameters: int) -> Floats:
 
 
 def _converged(coefficients: Floats, covariance: Floats, sums: Mapping[str, Floats], preparation: Preparation) -> Fit:
-    doubt, freedom, terms = None, None, preparation.terms
+    doubt = None
+    freedom = None
+    terms = preparation.terms
     if "variance" in sums:  # weights are not counts of rows: White, Econometrica 50, 1982, theorem 3.2
         covariance = covariance @ sums["variance"] @ covariance
     if preparation.design.outcome is Outcome.VALUES and not preparation.has_fixed_dispersion:
@@ -268,7 +275,8 @@ def _converged(coefficients: Floats, covariance: Floats, sums: Mapping[str, Floa
         covariance *= 2 * sums["loss"] / freedom
     if preparation.has_fixed_dispersion and 2 * sums["loss"] > OVERDISPERSED * (sums["rows"] - len(coefficients) + 10):
         doubt = _OVERDISPERSION
-    has_intercept, to_units = len(coefficients) > len(terms), _to_units(preparation, len(coefficients))
+    has_intercept = len(coefficients) > len(terms)
+    to_units = _to_units(preparation, len(coefficients))
     errors = preparation.scale * np.sqrt(np.maximum(np.diagonal(to_units @ covariance @ to_units.T), 0))
     values = preparation.in_units(coefficients[: len(terms)].tolist(), coefficients[-1] if has_intercept else None)
     places = [*((term.feature.key, term.level) for term in terms), *[(None, None)] * has_intercept]

@@ -14,8 +14,7 @@ from fedjob_client.trainer import ClientContext
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.config import Device
 from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._studies.regression import section as regression
-from fedjob_workloads._studies.table_one import section
+from fedjob_workloads._studies.sections import regression, table_one
 from tests.unit.client.builders import a_config
 from tests.unit.workloads.studies.test_regression import assert_equal, logit
 from tests.unit.workloads.studies.trials import effects, studied, trial
@@ -154,7 +153,7 @@ def test_an_extreme_value_is_named_as_a_cause_of_separation():
 
 def test_a_wide_study_stays_within_its_limits(monkeypatch):
     monkeypatch.setattr(regression, "MAX_REFITTED", 10)
-    monkeypatch.setattr(section, "MAX_SUMMARIES", 6)
+    monkeypatch.setattr(table_one, "MAX_SUMMARIES", 6)
     result = studied(trial(), "ill ~ stage + smoker", by="arm")
     assert [test.method for test in result.regression.tests] == ["Wald"]
     assert [each.variable for each in result.baseline.characteristics] == ["ill", "stage"]

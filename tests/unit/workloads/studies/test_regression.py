@@ -4,9 +4,9 @@ import statsmodels.formula.api as smf
 from scipy import stats
 
 from fedjob_client.errors import ClientError
-from fedjob_protocol._numerics.distributions import chi_squared_test, f_test
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design import model_matrix as design
+from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test, f_test
 from tests.unit.workloads.studies.trials import effects, studied, trial
 
 

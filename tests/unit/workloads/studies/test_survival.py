@@ -7,8 +7,9 @@ from statsmodels.duration.hazard_regression import PHReg
 from statsmodels.duration.survfunc import SurvfuncRight, survdiff
 
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_workloads._studies.regression.fit import SEPARATED
-from fedjob_workloads._studies.survival import cox, event_times, section
+from fedjob_protocol.strategies._diagnostics import SEPARATED
+from fedjob_workloads._studies.sections import survival as section
+from fedjob_workloads._studies.survival import cox, event_times
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, timeline_of
 from fedjob_workloads._studies.survival.sketch import listed, sketch, sketch_shape
 from fedjob_workloads._studies.survival.times import Times

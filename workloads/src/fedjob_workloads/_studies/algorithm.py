@@ -18,11 +18,11 @@ from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol.algorithms import AlgorithmError, Analysis, Channel, Result, Site, State, Sum, Totals
 from fedjob_protocol.declaration import built_in
-from fedjob_workloads._studies.design.census import Census
 from fedjob_workloads._studies.design.model_frame import FramedRows
-from fedjob_workloads._studies.plan import CENSUS, Plan, Section
-from fedjob_workloads._studies.sections import SECTIONS
-from fedjob_workloads._studies.task import Memory, Task, prefixed
+from fedjob_workloads._studies.rounds.census import Census
+from fedjob_workloads._studies.rounds.plan import CENSUS, Plan, Section
+from fedjob_workloads._studies.rounds.task import Memory, Task, prefixed
+from fedjob_workloads._studies.sections.order import SECTIONS
 
 
 @contextmanager

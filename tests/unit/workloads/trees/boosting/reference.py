@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from fedjob_workloads._trees.boosting.forest import Array
+from fedjob_workloads._trees.boosting.arrays import Array
 from fedjob_workloads._trees.parameters import TreeParameters
 from tests.unit.workloads.trees.boosting.sites import Table
 

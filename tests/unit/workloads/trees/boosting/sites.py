@@ -12,7 +12,8 @@ from fedjob_protocol._tables.preparation import Feature, Preparation
 from fedjob_protocol._tables.summary import Design
 from fedjob_protocol.algorithms import Query, State, Totals
 from fedjob_workloads._trees.algorithm import Boosting
-from fedjob_workloads._trees.boosting.forest import Array, Forest
+from fedjob_workloads._trees.boosting.arrays import Array
+from fedjob_workloads._trees.boosting.forest import Forest
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from fedjob_workloads._trees.boosting import edges
-from fedjob_workloads._trees.boosting.forest import Array
+from fedjob_workloads._trees.boosting.arrays import Array
 from fedjob_workloads._trees.boosting.questions import most_ranges
 from fedjob_workloads._trees.parameters import TreeParameters
 

@@ -8,7 +8,6 @@ from itertools import product
 from typing import Any, Final, NamedTuple, Self
 
 import numpy as np
-from typing_extensions import override
 
 from fedjob_protocol._formula.functions import Levels, knots, source_column
 from fedjob_protocol._formula.terms import Term, label
@@ -16,10 +15,8 @@ from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._schemas.study_result import Part, site_level, term_name
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
-from fedjob_protocol.algorithms import Sum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.splines import natural_spline
-from fedjob_workloads._studies.task import DONE, Memory, Task
 
 BLOCK_ROWS: Final = 16_384
 """Rows of the matrix that exist at a time, so that memory does not grow with the number of categories."""
@@ -148,13 +145,16 @@ def coded_columns(
         has_intercept: Without one, the first factor has a column for each level.
         worded: Keys of the numbers that stand for yes and no. As a contrast, they keep their plain name.
     """
-    columns, earlier = list[Column](), [set[str]()]
+    columns = list[Column]()
+    earlier = [set[str]()]
     for term in terms:
-        keys, choices = {variable.key for variable in term}, []
+        keys = {variable.key for variable in term}
+        choices = []
         for variable in term:
             is_contrast = any(keys - {variable.key} <= other for other in earlier)
             if not has_intercept and (variable.key in levels or variable.key in worded):
-                has_intercept, is_contrast = True, False
+                has_intercept = True
+                is_contrast = False
             own = levels.get(variable.key) or (("no", "yes") if variable.key in worded and not is_contrast else ())
             choices.append(_factors(variable, own, is_contrast=is_contrast))
         if len(columns) + math.prod(map(len, choices)) >= MAX_PARAMETERS:
@@ -170,33 +170,3 @@ def _factors(variable: Node, levels: Levels, *, is_contrast: bool) -> list[Facto
     # A single level keeps its constant column, so that the result says why the term has no estimate.
     is_contrast = is_contrast and len(levels) > 1
     return [Factor(variable, levels, at, is_contrast) for at in range(is_contrast, len(levels))]
-
-
-@dataclass(frozen=True)
-class Standardisation(Task):
-    """Finds the mean and the spread of each column. Products of uncentred columns would lose digits."""
-
-    design: Design
-    rows: int
-    centres: bool
-    """False if neither an intercept nor a baseline would take up the shift."""
-
-    @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        return {"moments": Sum((2, len(self.design)), about="the sum of each column of the model, and of its squares")}
-
-    @override
-    def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        return {"moments": sum(np.stack([x.sum(axis=0), (x * x).sum(axis=0)]) for _, x in self.design.blocks(frame))}
-
-    @override
-    def update(self, memory: Memory, totals: Memory) -> Memory:
-        mean, power = totals["moments"] / self.rows
-        centre = mean * [self.centres and bool(column.factors) for column in self.design.columns]
-        variance = np.where(power - centre**2 > 1e-14 * power, power - centre**2, power)
-        return {DONE: 1, "centre": centre, "scale": np.sqrt(np.where(variance > 0, variance, 1.0))}
-
-    def standardised(self, memory: Memory) -> Design:
-        """Return the design with these figures."""
-        figures = zip(self.design.columns, memory["centre"].tolist(), memory["scale"].tolist(), strict=True)
-        return replace(self.design, columns=tuple(Column(column.factors, *rest) for column, *rest in figures))

@@ -20,13 +20,14 @@ from typing_extensions import override
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import basis_of
 from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_protocol.strategies._diagnostics import aliasing_reasons
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.mixed.scatter import mean_and_scatter, response
-from fedjob_workloads._studies.regression.fit import Estimates, Estimator, aliasing_reasons
+from fedjob_workloads._studies.regression.fit import Estimates, Estimator
 from fedjob_workloads._studies.regression.glm import GlmLikelihood
-from fedjob_workloads._studies.task import DONE, Memory
+from fedjob_workloads._studies.rounds.task import DONE, Memory
 
 _SCAN: Final = 28
 """Whole points from 0. Beyond them, the means of the sites would vanish in the rounding of the other products."""

@@ -21,7 +21,7 @@ from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.mixed.quadrature import SiteIntegral
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator, Likelihood, NewtonFit
-from fedjob_workloads._studies.task import DONE, Memory, prefixed, within
+from fedjob_workloads._studies.rounds.task import DONE, Memory, prefixed, within
 
 POINTS: Final = 25
 LARGEST_DEVIATION: Final = 10.0

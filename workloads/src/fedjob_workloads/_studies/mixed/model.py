@@ -11,11 +11,11 @@ from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.mixed.linear import RestrictedFit
 from fedjob_workloads._studies.mixed.logistic import MarginalFit, MarginalLikelihood
 from fedjob_workloads._studies.mixed.scatter import SCATTER, Scatter
-from fedjob_workloads._studies.plan import DESIGN
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator
 from fedjob_workloads._studies.regression.glm import GlmModel
 from fedjob_workloads._studies.regression.model import Model
-from fedjob_workloads._studies.task import Task
+from fedjob_workloads._studies.rounds.plan import DESIGN
+from fedjob_workloads._studies.rounds.task import Task
 
 FEW_SITES: Final = 30
 """Below this, Student's t with the sites' degrees of freedom is clearly wider than the normal distribution."""

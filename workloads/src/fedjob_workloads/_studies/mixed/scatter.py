@@ -13,8 +13,8 @@ from fedjob_protocol.algorithms import AlgorithmError, Sum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
-from fedjob_workloads._studies.plan import Plan
-from fedjob_workloads._studies.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.plan import Plan
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 
 SCATTER: Final = "scatter"
 

@@ -9,24 +9,24 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import are_unbounded, basis_of, newton_step
+from fedjob_protocol._numerics.estimability import (
+    LONGEST_STEP,
+    MAX_STEPS,
+    STALLED,
+    are_unbounded,
+    basis_of,
+    newton_step,
+)
 from fedjob_protocol._schemas.study_result import Effect
-from fedjob_protocol._tables.preparation import INTERCEPT
 from fedjob_protocol.algorithms import Sum
+from fedjob_protocol.strategies._diagnostics import SEPARATED, aliasing_reasons
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
-from fedjob_workloads._studies.task import DONE, Memory, Task, prefixed, within
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, prefixed, within
 
-MAX_STEPS: Final = 80
 CONVERGED: Final = 1e-15
 """Squared length of a step in standard errors below which the estimates are final."""
-STALLED: Final = 1e-10
-"""Below this, a step that is hardly shorter than the last one comes from rounding."""
-LONGEST_STEP: Final = 5.0
-"""In standardised coefficients, unless they are larger already. Halving a wild step would take many rounds."""
-SEPARATED: Final = "it predicts the outcome of some rows perfectly, as in a group without events (separation)"
 NOT_CONVERGED: Final = f"the fit has not converged within {MAX_STEPS} steps"
 
 
@@ -142,7 +142,8 @@ class NewtonFit(Estimator):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        at, interim = self._at(memory), within(memory, "interim")
+        at = self._at(memory)
+        interim = within(memory, "interim")
         if "covariance" not in memory:
             return self.likelihood.contribute(at, interim, frame)
         blocks = self.likelihood.scores(at, interim, frame)
@@ -157,7 +158,8 @@ class NewtonFit(Estimator):
     def update(self, memory: Memory, totals: Memory) -> Memory:
         if "covariance" in memory:
             return {**memory, **totals, DONE: 1}
-        at, interim = self._at(memory), within(memory, "interim")
+        at = self._at(memory)
+        interim = within(memory, "interim")
         kept = {name: value for name, value in memory.items() if not name.startswith("interim.")}
         derivatives = self.likelihood.combine(at, interim, totals)
         if not isinstance(derivatives, Derivatives):
@@ -171,7 +173,8 @@ class NewtonFit(Estimator):
         return kept | ({DONE: 1} if kept["steps"] >= MAX_STEPS else {})
 
     def _step(self, memory: Memory, at: Floats, derivatives: Derivatives) -> Memory:
-        loss, is_quadratic = derivatives.loss, self.likelihood.is_least_squares
+        loss = derivatives.loss
+        is_quadratic = self.likelihood.is_least_squares
         if not is_quadratic and "loss" in memory and loss > memory["loss"] + 1e-10 * (self.rows + abs(memory["loss"])):
             return {"at": (at + memory["accepted"]) / 2}
         change, gain, covariance, flat = newton_step(memory["directions"], derivatives.score, derivatives.information)
@@ -187,9 +190,14 @@ class NewtonFit(Estimator):
 
     @override
     def estimates(self, memory: Memory) -> Estimates:
-        names, to_units, deviance = self.likelihood.names, self.likelihood.to_units, 2 * float(memory["loss"])
-        directions, covariance = memory["directions"], memory.get("covariance", np.zeros_like(to_units))
-        rank, freedom, dispersion = directions.shape[1], None, None
+        names = self.likelihood.names
+        to_units = self.likelihood.to_units
+        deviance = 2 * float(memory["loss"])
+        directions = memory["directions"]
+        covariance = memory.get("covariance", np.zeros_like(to_units))
+        rank = directions.shape[1]
+        freedom = None
+        dispersion = None
         unbounded = are_unbounded(directions, memory.get("flat", directions[:, :0]), to_units)
         reasons = dict.fromkeys(np.flatnonzero(unbounded).tolist(), SEPARATED)
         if self.likelihood.is_least_squares:
@@ -214,16 +222,3 @@ class NewtonFit(Estimator):
             residual_deviation=None if dispersion is None else math.sqrt(dispersion),
             clusters=int(memory.get("clusters", 0)) or None,
         )
-
-
-def aliasing_reasons(names: Sequence[str], directions: Floats, causes: Floats) -> dict[int, str]:
-    """Return why each aliased parameter has no estimate, by its position."""
-    reasons = {}
-    for position, flags in zip(np.flatnonzero(~directions.any(axis=1)).tolist(), causes, strict=True):
-        others = shortened([name for name, flag in zip(names, flags, strict=True) if flag and name != INTERCEPT], 4)
-        reasons[position] = (
-            f"it follows from {others}, whose estimates include its effect (collinear)"
-            if others
-            else "it does not vary among the rows that are compared"
-        )
-    return reasons

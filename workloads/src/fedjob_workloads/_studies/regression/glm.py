@@ -16,7 +16,7 @@ from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import Estimator, Likelihood, NewtonFit
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
-from fedjob_workloads._studies.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 
 START: Final = "start"
 

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from fedjob_workloads._studies.design.model_matrix import Design
-from fedjob_workloads._studies.plan import DESIGN, Plan
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator
-from fedjob_workloads._studies.task import Task
+from fedjob_workloads._studies.rounds.plan import DESIGN, Plan
+from fedjob_workloads._studies.rounds.task import Task
 
 
 @dataclass

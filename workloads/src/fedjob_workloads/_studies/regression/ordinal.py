@@ -23,7 +23,7 @@ from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import Derivatives, Estimates, Estimator, Likelihood, NewtonFit
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
-from fedjob_workloads._studies.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 
 MAX_LEVELS: Final = 50
 _OFFSET: Final = "offset"

@@ -7,16 +7,13 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_parameters import COX
-from fedjob_protocol._schemas.study_result import Coefficient, Effect, Regression, term_name
-from fedjob_workloads._studies.plan import Plan
-from fedjob_workloads._studies.regression.fit import SEPARATED
+from fedjob_protocol._schemas.study_result import Coefficient, Regression, term_name
+from fedjob_protocol.strategies._diagnostics import OVERDISPERSED, SEPARATED, changes_much
+from fedjob_workloads._studies.rounds.plan import Plan
 
 FEW_CLUSTERS: Final = 30
 """Cameron and Miller, Journal of Human Resources 50, 2015, section 6, put the limit between 20 and 50."""
 PERFECT: Final = 1e-20
-OVERDISPERSED: Final = 1.5
-LARGE_CHANGE: Final = 0.2
-"""The share by which an estimate changes much, if the change is also more than its standard error."""
 
 
 def doubts(plan: Plan, regression: Regression) -> Iterator[str]:
@@ -44,7 +41,8 @@ def doubts(plan: Plan, regression: Regression) -> Iterator[str]:
 
 def _separation(plan: Plan, regression: Regression) -> Iterator[str]:
     """Name the causes that the user can remove, for each variable that has lost all its estimates."""
-    pairs, numbers = [*zip(plan.design.columns, regression.coefficients, strict=True)], []
+    pairs = [*zip(plan.design.columns, regression.coefficients, strict=True)]
+    numbers = []
     for term in dict.fromkeys(column.term for column, each in pairs if each.adjusted.reason == SEPARATED):
         own = [each for column, each in pairs if column.term == term]
         if len(term) != 1 or not all(each.adjusted.reason for each in own):
@@ -72,19 +70,8 @@ def _confounding(plan: Plan, regression: Regression) -> Iterator[str]:
 
 
 def _change(coefficient: Coefficient) -> str | None:
-    pooled, within = coefficient.adjusted, coefficient.within_sites
+    pooled = coefficient.adjusted
+    within = coefficient.within_sites
     if within is None or not changes_much(pooled, within):
         return None
     return f"{term_name(coefficient.parts)} is {within.estimate:.3g} instead of {pooled.estimate:.3g}"
-
-
-def changes_much(pooled: Effect, within: Effect) -> bool:
-    """Return whether an estimate within sites differs much from the one that leaves out the site."""
-    if within.estimate is None or pooled.estimate is None:
-        return False
-    pooled_error, own_error = pooled.standard_error or 0.0, within.standard_error or 0.0
-    # Hausman's test: a variable that mostly differs between sites changes by chance alone. So does every variable of a
-    # randomised trial if the sites explain much of the outcome, which makes the error within them the smaller one.
-    by_chance = (2 if own_error > pooled_error else 3.5) * abs(own_error**2 - pooled_error**2) ** 0.5
-    limit: float = max(LARGE_CHANGE * abs(pooled.estimate), pooled_error, by_chance)
-    return abs(within.estimate - pooled.estimate) > limit

@@ -11,8 +11,8 @@ import numpy as np
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
+from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline
-from fedjob_workloads._studies.task import Memory
 
 LARGEST_PREDICTOR: Final = 300.0
 """Keeps risks, their inverses and their sums within float64."""

@@ -13,12 +13,12 @@ from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol.algorithms import Sum
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.plan import Plan
+from fedjob_workloads._studies.rounds.plan import Plan
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.survival.disclosure import shared_times
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, timeline_of
 from fedjob_workloads._studies.survival.sketch import LIMB_BITS, listed, sketch, sketch_shape
 from fedjob_workloads._studies.survival.times import is_stratified_by_site, tolerance_at
-from fedjob_workloads._studies.task import DONE, Memory, Task
 
 EVENT_TIMES: Final = "event-times"
 CAPACITIES: Final = (1_000, 20_000, 100_000, 100_000)

@@ -9,10 +9,10 @@ from typing_extensions import override
 
 from fedjob_protocol.algorithms import Sum
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.plan import Plan
+from fedjob_workloads._studies.rounds.plan import Plan
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.survival.disclosure import has_small_group
 from fedjob_workloads._studies.survival.times import NEARLY_TIED, Times, exact_times
-from fedjob_workloads._studies.task import DONE, Memory, Task
 
 FOLLOW_UP: Final = "follow-up"
 _MEANS: Final = {"time": "the sum of the times", "offset": "the sum of the offsets"}

@@ -6,9 +6,10 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.distributions import chi_squared_test, critical_value
+from fedjob_protocol._numerics.distributions import critical_value
 from fedjob_protocol._schemas.study_result import HypothesisTest, SurvivalCurve, SurvivalPoint
-from fedjob_workloads._studies.task import Memory
+from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test
+from fedjob_workloads._studies.rounds.task import Memory
 
 _NEARLY_HALF: Final = 2.0**-26
 

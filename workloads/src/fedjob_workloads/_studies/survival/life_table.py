@@ -13,11 +13,11 @@ from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol.algorithms import DisclosureError, Sum
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.plan import Plan
+from fedjob_workloads._studies.rounds.plan import Plan
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.survival.disclosure import has_small_group, shared_times
 from fedjob_workloads._studies.survival.risk_sets import Timeline
 from fedjob_workloads._studies.survival.times import Times, exact_times
-from fedjob_workloads._studies.task import DONE, Memory, Task
 
 MAX_TICKS: Final = 9
 _AXES: Final = 5

@@ -14,11 +14,11 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import Derivatives, Likelihood
+from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.survival.efron import DERIVATIVES, LARGEST_PREDICTOR, EventTerms, RowTerms
 from fedjob_workloads._studies.survival.event_times import EventTimes
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, timeline_of
 from fedjob_workloads._studies.survival.times import exact_times, own_strata, tolerance_at
-from fedjob_workloads._studies.task import Memory
 
 OVERFLOWS: Final = "overflows"
 _OVERFLOWS: Final = {OVERFLOWS: Sum(about="whether a hazard is too large or small to compute")}

@@ -12,7 +12,7 @@ from fedjob_protocol._formula.terms import Formula, distinct
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.plan import Plan
+from fedjob_workloads._studies.rounds.plan import Plan
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS, competing_events
 
 _CENSORING: Final = re.compile(

@@ -10,8 +10,8 @@ from typing_extensions import override
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol.algorithms import Sum
 from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.table_one.samples import Samples
-from fedjob_workloads._studies.task import DONE, Memory, Task
 
 
 @dataclass(frozen=True)

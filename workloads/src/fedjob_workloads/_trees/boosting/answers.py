@@ -10,8 +10,9 @@ import numpy as np
 
 from fedjob_protocol.algorithms import Query, Site, State
 from fedjob_workloads._trees.boosting import questions
+from fedjob_workloads._trees.boosting.arrays import Array
 from fedjob_workloads._trees.boosting.edges import count_parts, sorted_keys
-from fedjob_workloads._trees.boosting.forest import Array, Forest
+from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.boosting.gradients import Gradients, count_magnitudes, gradients_of, sum_labels
 from fedjob_workloads._trees.boosting.histograms import Histogrammer
 from fedjob_workloads._trees.boosting.inputs import bins_of, column_of, labels_of

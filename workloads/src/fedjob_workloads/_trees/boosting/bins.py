@@ -7,7 +7,8 @@ from weakref import WeakKeyDictionary
 
 import numpy as np
 
-from fedjob_workloads._trees.boosting.forest import Array, Forest, as_bits, offsets
+from fedjob_workloads._trees.boosting.arrays import Array, as_bits, offsets
+from fedjob_workloads._trees.boosting.forest import Forest
 
 LOWEST: Final = float(np.finfo(np.float32).min)
 _KNOWN: Final["WeakKeyDictionary[Forest, Bins]"] = WeakKeyDictionary()

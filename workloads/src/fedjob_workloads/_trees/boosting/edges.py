@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from fedjob_protocol.algorithms import Query
+from fedjob_workloads._trees.boosting.arrays import Array
 from fedjob_workloads._trees.boosting.bins import LOWEST
-from fedjob_workloads._trees.boosting.forest import Array
 from fedjob_workloads._trees.boosting.questions import MAX_VALUES, PARTS, SHIFTS, Ranges, most_ranges
 from fedjob_workloads._trees.parameters import TreeParameters
 

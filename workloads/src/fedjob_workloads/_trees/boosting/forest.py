@@ -8,20 +8,17 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, fields, replace
 from functools import cached_property
 from itertools import pairwise
-from typing import Any, Final, NamedTuple, Self, TypeAlias
+from typing import Any, Final, NamedTuple, Self
 
 import numpy as np
-from numpy.typing import NDArray
 
 from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._trees.boosting.arrays import WORD, Array, as_bits, offsets, words_for
+from fedjob_workloads._trees.boosting.walk import LinkedTrees, add_leaves
 from fedjob_workloads._trees.parameters import TreeParameters
-
-Array: TypeAlias = NDArray[Any]
 
 MAX_NODES: Final = 2047
 """Of one tree."""
-WORD: Final = 32
-"""A set of categories is stored as whole numbers of so many bits."""
 NODE_FIELDS: Final = ("columns", "thresholds", "gaps_go_left", "values", "gains", "rows", "covers")
 _WIDE: Final = frozenset({"base_margin", "values", "gains", "rows", "sets"})
 _WHOLE: Final = {
@@ -99,7 +96,8 @@ class Forest:
     @classmethod
     def empty(cls, preparation: Preparation, parameters: TreeParameters | None = None) -> Self:  # noqa: ARG003
         """Return the model before round 1, which is the same for all parameters."""
-        classes, levels = len(preparation.classes), [len(each.levels or ()) for each in preparation.inputs]
+        classes = len(preparation.classes)
+        levels = [len(each.levels or ()) for each in preparation.inputs]
         tensors: dict[str, Any] = {each.name: [] for each in fields(cls)}
         tensors |= {"classes": [classes], "levels": levels, "edge_counts": [0] * len(levels), "magnitude": [0]}
         return cls.of(tensors | {"base_margin": [0.0] * (classes if classes > 2 else 1)})
@@ -174,8 +172,6 @@ class Forest:
             out: Receives the result. If rounds are skipped, it has their margins.
             threads: The most that may be used.
         """
-        from fedjob_workloads._trees.boosting.walk import add_leaves  # noqa: PLC0415 - it imports this module
-
         x = np.ascontiguousarray(x, dtype=np.float32)
         if x.ndim != 2 or x.shape[1] != len(self.levels):
             raise ValueError(f"the trees take rows of {len(self.levels)} inputs, not an array of shape {x.shape}")
@@ -186,7 +182,7 @@ class Forest:
             raise ValueError(f"the margins need float64 of shape {(len(x), self.outputs)}")
         if not first_round:
             out[:] = self.base_margin
-        add_leaves(self, first_round * self.outputs, x, out, threads)
+        add_leaves(_linked(self, first_round * self.outputs), x, out, threads)
         return out
 
     def predictions(self, margins: Array) -> Array:
@@ -200,7 +196,8 @@ class Forest:
     def tree(self, number: int) -> Tree:
         """Return one tree."""
         nodes = slice(*self.starts[number : number + 2])
-        left, borders = self.lefts[nodes], self.set_starts[nodes.start : nodes.stop + 1].tolist()
+        left = self.lefts[nodes]
+        borders = self.set_starts[nodes.start : nodes.stop + 1].tolist()
         return Tree(
             output=number % self.outputs,
             left=left,
@@ -224,7 +221,8 @@ class Forest:
 
     def importance(self) -> Importance:
         """Return the total gain and the number of splits of each input."""
-        is_split, inputs = self.columns >= 0, len(self.levels)
+        is_split = self.columns >= 0
+        inputs = len(self.levels)
         columns = self.columns[is_split]
         gain = np.bincount(columns, self.gains[is_split], inputs).astype(np.float64)
         return Importance(gain, np.bincount(columns, minlength=inputs))
@@ -248,36 +246,48 @@ class Forest:
         return None
 
 
-def offsets(sizes: Array) -> Array:
-    """Return where each of several parts begins, and where the last one ends."""
-    result = np.zeros(len(sizes) + 1, np.int64)
-    np.cumsum(sizes, out=result[1:])
-    return result
-
-
-def words_for(levels: Any) -> Any:
-    """Return the length of a set of categories."""
-    return (levels + WORD - 1) // WORD
-
-
-def as_bits(words: Any) -> Array:
-    """Return 0 or 1 for each level of a set."""
-    return np.unpackbits(np.asarray(words).astype("<u4").view(np.uint8), bitorder="little")
-
-
-def as_words(bits: Array) -> tuple[int, ...]:
-    """Return the set of the levels whose entry is not 0."""
-    padded = np.zeros(words_for(len(bits)) * WORD, np.uint8)
-    padded[: len(bits)] = bits
-    return tuple(np.packbits(padded, bitorder="little").view("<u4").tolist())
-
-
 def are_edges(edges: Array, counts: Array, levels: Array) -> bool:
     """Tell whether only numbers have edges, and those of each input rise."""
     if len(counts) != len(levels) or counts.sum() != len(edges) or counts[levels > 0].any():
         return False
     inputs = np.repeat(np.arange(len(counts)), counts)
     return bool(((edges[1:] > edges[:-1]) | (inputs[1:] > inputs[:-1])).all())
+
+
+def _linked(forest: Forest, first_tree: int) -> LinkedTrees:
+    """Arrange the trees from one on for predictions, with their nodes counted from that tree's root."""
+    nodes = slice(forest.starts[first_tree], forest.starts[-1])
+    roots = forest.starts[first_tree:-1] - nodes.start
+    sizes = forest.sizes[first_tree:]
+    columns = forest.columns[nodes]
+    is_split = columns >= 0
+    levels = np.append(forest.levels, 0)[columns]  # the column -1 of a leaf takes the 0
+    left_children = np.repeat(roots, sizes) + forest.lefts[nodes]
+    lefts = np.where(is_split, left_children, np.arange(len(columns)))
+    missing_go_right = is_split & (forest.gaps_go_left[nodes] == 0)
+    links = np.column_stack([lefts, columns * is_split, missing_go_right, levels, forest.set_starts[nodes]])
+    return LinkedTrees(
+        links=links.astype(np.uint32),
+        thresholds=np.where(is_split & (levels == 0), forest.thresholds[nodes], np.float32(np.nan)),
+        values=forest.values[nodes],
+        sets=forest.sets,
+        roots=roots,
+        depths=_depths(roots, sizes, lefts, is_split),
+    )
+
+
+def _depths(roots: Array, sizes: Array, lefts: Array, is_split: Array) -> Array:
+    """Count the steps from each tree's last node, which is one of its deepest, up to its root."""
+    splits = np.flatnonzero(is_split)
+    parents = np.arange(len(lefts))  # a root stays its own parent
+    parents[lefts[splits]] = splits
+    parents[lefts[splits] + 1] = splits
+    depths = np.zeros(len(roots), np.int64)
+    nodes = roots + sizes - 1
+    while (is_below_root := nodes != roots).any():
+        depths += is_below_root
+        nodes = parents[nodes]
+    return depths
 
 
 def _stored_type(name: str) -> type[np.floating[Any]]:

@@ -5,7 +5,7 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_workloads._trees.boosting.forest import Array
+from fedjob_workloads._trees.boosting.arrays import Array
 from fedjob_workloads._trees.boosting.running import compiled, each, shares, worthwhile
 from fedjob_workloads._trees.boosting.units import MAGNITUDES, Units
 

@@ -9,8 +9,9 @@ import numpy as np
 from fedjob_protocol._steps.queries import MAX_QUERIES
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import AlgorithmError, Query
+from fedjob_workloads._trees.boosting.arrays import Array
 from fedjob_workloads._trees.boosting.bins import Split, bins_of_forest
-from fedjob_workloads._trees.boosting.forest import NODE_FIELDS, Array, Forest
+from fedjob_workloads._trees.boosting.forest import NODE_FIELDS, Forest
 from fedjob_workloads._trees.boosting.questions import MAX_ASKED, MAX_VALUES, Histograms, Place
 from fedjob_workloads._trees.boosting.splits import Found, Splitter, Sums
 from fedjob_workloads._trees.boosting.start import find_magnitude, row_bits_for, started

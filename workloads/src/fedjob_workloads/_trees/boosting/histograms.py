@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from fedjob_workloads._trees.boosting.arrays import Array, offsets
 from fedjob_workloads._trees.boosting.bins import Bins
-from fedjob_workloads._trees.boosting.forest import Array, offsets
 from fedjob_workloads._trees.boosting.running import compiled, each, shares, worthwhile
 
 

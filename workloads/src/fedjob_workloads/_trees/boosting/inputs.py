@@ -7,8 +7,8 @@ import numpy as np
 from fedjob_protocol._tables.preparation import Feature, Preparation
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.algorithms._site import Rows
+from fedjob_workloads._trees.boosting.arrays import Array
 from fedjob_workloads._trees.boosting.bins import LOWEST, Bins
-from fedjob_workloads._trees.boosting.forest import Array
 from fedjob_workloads._trees.boosting.running import compiled, each, worthwhile
 
 _HEAP: Final = np.concatenate([[0], *(np.arange((1 << level) - 1, 255, 2 << level) for level in range(7, -1, -1))])

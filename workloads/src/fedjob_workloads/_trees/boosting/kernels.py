@@ -15,7 +15,7 @@ import numpy as np
 from llvmlite import ir  # type: ignore[import-untyped]  # comes with Numba
 from numba import extending, types
 
-from fedjob_workloads._trees.boosting.forest import Array
+from fedjob_workloads._trees.boosting.arrays import Array
 
 u64: Final = np.uint64
 AHEAD: Final = 16

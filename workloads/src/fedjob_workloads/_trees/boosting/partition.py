@@ -5,8 +5,9 @@ from itertools import groupby
 
 import numpy as np
 
+from fedjob_workloads._trees.boosting.arrays import Array
 from fedjob_workloads._trees.boosting.bins import Bins, Split
-from fedjob_workloads._trees.boosting.forest import Array, Forest
+from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.boosting.questions import Place
 from fedjob_workloads._trees.boosting.running import compiled, each, worthwhile
 

@@ -11,8 +11,9 @@ from typing import Any, ClassVar, Final, Self, TypeAlias
 import numpy as np
 
 from fedjob_protocol.algorithms import AlgorithmError, Query
+from fedjob_workloads._trees.boosting.arrays import WORD, Array, words_for
 from fedjob_workloads._trees.boosting.bins import Bins, Split, bins_of_forest
-from fedjob_workloads._trees.boosting.forest import WORD, Array, Forest, are_edges, words_for
+from fedjob_workloads._trees.boosting.forest import Forest, are_edges
 from fedjob_workloads._trees.boosting.units import MAGNITUDES, MAX_ROW_BITS, Units
 from fedjob_workloads._trees.parameters import TreeParameters
 

@@ -4,8 +4,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from fedjob_workloads._trees.boosting.arrays import Array, as_words
 from fedjob_workloads._trees.boosting.bins import Bins, Split
-from fedjob_workloads._trees.boosting.forest import Array, as_words
 from fedjob_workloads._trees.boosting.running import compiled
 from fedjob_workloads._trees.boosting.units import Units
 from fedjob_workloads._trees.parameters import TreeParameters

@@ -8,8 +8,9 @@ import numpy as np
 
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import AlgorithmError, Query, State
+from fedjob_workloads._trees.boosting.arrays import Array
 from fedjob_workloads._trees.boosting.edges import find_edges
-from fedjob_workloads._trees.boosting.forest import Array, Forest
+from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.boosting.gradients import mean_label
 from fedjob_workloads._trees.boosting.questions import Classes, Labels, Magnitudes
 from fedjob_workloads._trees.boosting.units import MAGNITUDES, MAX_ROW_BITS, weights_magnitude

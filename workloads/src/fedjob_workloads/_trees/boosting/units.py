@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_workloads._trees.boosting.forest import Array
+from fedjob_workloads._trees.boosting.arrays import Array
 
 MAX_ROW_BITS: Final = 26
 """This leaves a row's curvature 11 bits. With a million rows it has 23."""

@@ -1,40 +1,51 @@
-"""The way of rows through finished trees. Few rows take it with NumPy, and so need not wait for Numba."""
+"""Walk rows down finished trees, and add the values of the leaves that they reach to their *margins*, the raw scores.
+
+`Forest.margins` calls this for evaluations and predictions. At a split, a row takes the *step* 0 to the left child or
+1 to the right one, which is stored next to it. Many rows are walked by a compiled kernel. Few are walked with NumPy,
+with the same result, and so need not wait for Numba to start.
+"""
 
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from fedjob_workloads._trees.boosting.forest import WORD, Array, Forest
+from fedjob_workloads._trees.boosting.arrays import WORD, Array
 from fedjob_workloads._trees.boosting.running import compiled, each, shares, worthwhile
 
 MANY_ROWS: Final = 2000
 MANY_LEAVES: Final = 300_000
-"""Rows times trees."""
+"""The product of rows and trees from which the compiled kernel is used, as it is from `MANY_ROWS` rows."""
 
 
-class Links(NamedTuple):
+class LinkedTrees(NamedTuple):
     """Trees in which every step is the same: a leaf is a split that sends all rows to itself."""
 
     links: Array
-    """For each node: its left child, its column, 1 if gaps go right, its column's levels, and its first word."""
+    """``(nodes, 5)``: left child, column, the step of missing values, the column's levels, and first word in `sets`."""
     thresholds: Array
-    """NaN unless a number is split."""
+    """``(nodes,)``: the value from which a number goes right. It is NaN for leaves and for splits of categories."""
     values: Array
+    """``(nodes,)``: the amount that a leaf adds to the margin."""
     sets: Array
+    """The levels that go right at the splits of categories, as words of 32 bits."""
     roots: Array
+    """``(trees,)``: the first node of each tree."""
     depths: Array
+    """``(trees,)``: the steps after which every row has reached a leaf."""
 
 
-def add_leaves(forest: Forest, first_tree: int, x: Array, out: Array, threads: int) -> None:
-    """Add each row's leaves to its margins, from the first tree of some round on."""
-    trees = _linked(forest, first_tree)
-    if not (leaves := len(x) * len(trees.roots)):
+def add_leaves(trees: LinkedTrees, x: Array, out: Array, threads: int) -> None:
+    """Add the leaves of the rows ``x``, ``(rows, inputs)``, to the margins ``out``, ``(rows, outputs)``."""
+    leaves = len(x) * len(trees.roots)
+    if not leaves:
         return
     if len(x) < MANY_ROWS and leaves < MANY_LEAVES:
+        outputs = out.shape[1]
         for tree, values in enumerate(trees.values[_leaves(trees, x)]):
-            out[:, tree % forest.outputs] += values
+            out[:, tree % outputs] += values
         return
-    kernels, threads = compiled(), worthwhile(threads, leaves)
+    kernels = compiled()
+    threads = worthwhile(threads, leaves)
 
     def walk(rows: slice) -> None:
         kernels.walk(x[rows], *trees, out[rows], np.empty(kernels.BLOCK, np.uint32))
@@ -42,33 +53,16 @@ def add_leaves(forest: Forest, first_tree: int, x: Array, out: Array, threads: i
     each(walk, shares(len(x), threads), threads)
 
 
-def _linked(forest: Forest, first_tree: int) -> Links:
-    nodes = slice(forest.starts[first_tree], forest.starts[-1])
-    roots, columns = forest.starts[first_tree:-1] - nodes.start, forest.columns[nodes]
-    is_split, levels = columns >= 0, np.append(forest.levels, 0)[columns]
-    lefts = np.where(
-        is_split, np.repeat(roots, forest.sizes[first_tree:]) + forest.lefts[nodes], np.arange(len(columns))
-    )
-    gaps_go_right = is_split & (forest.gaps_go_left[nodes] == 0)
-    links = np.column_stack([lefts, columns * is_split, gaps_go_right, levels, forest.set_starts[nodes]])
-    thresholds = np.where(is_split & (levels == 0), forest.thresholds[nodes], np.float32(np.nan))
-    parents, depths = np.arange(len(columns)), np.zeros(len(roots), np.int64)
-    parents[lefts[is_split]] = parents[lefts[is_split] + 1] = np.flatnonzero(is_split)
-    deepest = roots + forest.sizes[first_tree:] - 1
-    while (is_below := deepest != roots).any():
-        deepest, depths = parents[deepest], depths + is_below
-    return Links(links.astype(np.uint32), thresholds, forest.values[nodes], forest.sets, roots, depths)
-
-
-def _leaves(trees: Links, x: Array) -> Array:
-    """Return the leaf of each tree and row."""
-    nodes, rows = np.repeat(trees.roots[:, None], len(x), axis=1), np.arange(len(x))
+def _leaves(trees: LinkedTrees, x: Array) -> Array:
+    """Return the leaf that each row reaches in each tree, as ``(trees, rows)``."""
+    nodes = np.repeat(trees.roots[:, None], len(x), axis=1)
+    rows = np.arange(len(x))
     for _ in range(trees.depths.max()):
-        lefts, columns, gaps_go_right, levels, words = trees.links.T[:, nodes]
+        lefts, columns, missing_go_right, levels, first_words = trees.links.T[:, nodes]
         values = x[rows, columns]
-        steps = np.where(np.isnan(values), gaps_go_right, values >= trees.thresholds[nodes])
+        steps = np.where(np.isnan(values), missing_go_right, values >= trees.thresholds[nodes])
         is_level = (values >= 0) & (values < levels)
         word, bit = np.divmod(values[is_level].astype(np.int64), WORD)
-        steps[is_level] = trees.sets[words[is_level] + word] >> bit & 1
+        steps[is_level] = trees.sets[first_words[is_level] + word] >> bit & 1
         nodes = lefts + steps
     return nodes

@@ -2,10 +2,10 @@
 
 from fedjob_protocol._schemas.study_parameters import COX, ORDINAL
 from fedjob_workloads._studies.mixed.model import LinearMixedModel, LogisticMixedModel
-from fedjob_workloads._studies.plan import Plan
 from fedjob_workloads._studies.regression.glm import GlmModel
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.ordinal import OrdinalModel
+from fedjob_workloads._studies.rounds.plan import Plan
 from fedjob_workloads._studies.survival.cox import CoxModel
 
 

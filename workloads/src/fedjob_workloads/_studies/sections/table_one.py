@@ -14,12 +14,12 @@ from fedjob_protocol._formula.tree import FormulaError, Node, column
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._schemas.study_result import Baseline, Characteristic, Group, Summary
 from fedjob_protocol._tables.summary import NO, YES
-from fedjob_workloads._studies.plan import Section
+from fedjob_workloads._studies.rounds.plan import Section
+from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.table_one.differences import standardised_difference
 from fedjob_workloads._studies.table_one.moments import Moments
 from fedjob_workloads._studies.table_one.quantiles import Distribution, Quartiles
 from fedjob_workloads._studies.table_one.samples import Samples
-from fedjob_workloads._studies.task import Task
 
 MOMENTS: Final = "moments"
 QUARTILES: Final = "quartiles"
@@ -28,7 +28,7 @@ MAX_SUMMARIES: Final = 800
 """Variables times columns of the table. With more, the results of a wide model would not fit into a record."""
 
 
-class BaselineSection(Section):
+class TableOneSection(Section):
     """Describes the columns that the formula reads, and the factors and durations that it computes."""
 
     @override

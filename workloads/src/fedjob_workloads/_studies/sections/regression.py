@@ -9,16 +9,16 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.terms import Term, label
 from fedjob_protocol._formula.tree import SITE
-from fedjob_protocol._numerics.distributions import chi_squared_test, f_test
 from fedjob_protocol._schemas.study_result import Coefficient, Effect, HypothesisTest, Regression
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_matrix import Column, Design
-from fedjob_workloads._studies.models import model_of
-from fedjob_workloads._studies.plan import DESIGN, Section
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates, Estimator
+from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test, f_test
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.warnings import doubts
-from fedjob_workloads._studies.task import Task
+from fedjob_workloads._studies.rounds.plan import DESIGN, Section
+from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.sections.models import model_of
 
 MAIN: Final = "model"
 NULL: Final = "null"

@@ -13,8 +13,9 @@ from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._schemas.study_result import HypothesisTest, Survival, SurvivalCurve
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_workloads._studies.plan import Section
-from fedjob_workloads._studies.regression.section import MAIN
+from fedjob_workloads._studies.rounds.plan import Section
+from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS
 from fedjob_workloads._studies.survival.cox import MAX_OVERFLOWS, CoxModel
 from fedjob_workloads._studies.survival.disclosure import ALLOW, USE_GRID
@@ -25,7 +26,6 @@ from fedjob_workloads._studies.survival.life_table import LifeTable
 from fedjob_workloads._studies.survival.likelihood import OVERFLOWS
 from fedjob_workloads._studies.survival.proportionality import Proportionality
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
-from fedjob_workloads._studies.task import Task
 
 LIFE_TABLE: Final = "life-table"
 PROPORTIONALITY: Final = "proportionality"

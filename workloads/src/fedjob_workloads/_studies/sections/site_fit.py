@@ -8,13 +8,14 @@ import numpy as np
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._schemas.study_parameters import COX, ORDINAL
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.design.model_matrix import Column, Design, Standardisation, coded_columns
-from fedjob_workloads._studies.models import model_of
-from fedjob_workloads._studies.plan import Plan
+from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.regression.fit import Estimates, NewtonFit
 from fedjob_workloads._studies.regression.glm import GlmLikelihood, own_intercept
 from fedjob_workloads._studies.regression.ordinal import OrdinalLikelihood
-from fedjob_workloads._studies.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.plan import Plan
+from fedjob_workloads._studies.rounds.standardisation import Standardisation
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.sections.models import model_of
 
 
 def site_design(plan: Plan) -> Design:

@@ -1,0 +1,33 @@
+"""Turn a test statistic into the record with its p value, as the results of a study store it.
+
+The aggregator calls these for the tests of a formula's terms, of survival curves, and of differences between sites.
+``name`` says what was tested, and ``degrees`` are degrees of freedom.
+"""
+
+from typing import Literal
+
+from fedjob_protocol._numerics.distributions import chi_squared_tail, f_tail
+from fedjob_protocol._schemas.study_result import HypothesisTest
+
+
+def f_test(name: str, statistic: float, degrees: int, residual: int) -> HypothesisTest:
+    """Return the test of a ratio of variances, whose denominator has ``residual`` degrees of freedom."""
+    return HypothesisTest(
+        name=name,
+        method="F",
+        statistic=statistic,
+        degrees_of_freedom=degrees,
+        residual_degrees_of_freedom=residual,
+        p=f_tail(statistic, degrees, residual),
+    )
+
+
+def chi_squared_test(
+    name: str,
+    method: Literal["LikelihoodRatio", "Wald", "Score", "LogRank", "CochranQ"],
+    statistic: float,
+    degrees: int,
+) -> HypothesisTest:
+    """Return the test of a statistic that has a chi-squared distribution under the null hypothesis."""
+    p = chi_squared_tail(statistic, degrees)
+    return HypothesisTest(name=name, method=method, statistic=statistic, degrees_of_freedom=degrees, p=p)

@@ -1,0 +1,90 @@
+"""The flow of rows from the files into the model, and doubts about those that are left out."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from typing_extensions import override
+
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._formula.functions import source_column
+from fedjob_protocol._formula.terms import label
+from fedjob_protocol._formula.tree import FormulaError
+from fedjob_protocol._schemas.study_result import Flow, site_level
+from fedjob_protocol._survey.events import event_doubts
+from fedjob_workloads._studies.design.model_matrix import Factor
+from fedjob_workloads._studies.rounds.plan import Section
+from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.survival.warnings import survival_doubts
+
+MOST_ROWS: Final = 0.5
+"""The share of incomplete rows that draws a warning. The flow always shows their number."""
+
+
+class FlowSection(Section):
+    """Reports the census."""
+
+    @override
+    def tasks(self) -> Mapping[str, Task]:
+        if not self._flow.eligible:
+            raise FormulaError(next(self._unknown_words(), "no row of any site is in the subset; correct it"))
+        if not self.plan.rows:
+            raise FormulaError(f"no row is complete; most gaps are in {self._worst}, so leave that out or correct it")
+        return {}
+
+    @override
+    def results(self) -> Mapping[str, Any]:
+        outcome = self.plan.outcome
+        return {
+            "flow": self._flow,
+            "model": outcome.model,
+            "outcome": Factor(outcome.variable).part,
+            "events": outcome.events,
+            "other_levels": [level for level in outcome.levels if level not in outcome.events],
+        }
+
+    @override
+    def warnings(self) -> Iterator[str]:
+        plan, flow = self.plan, self._flow
+        yield from self._unknown_words()
+        yield from self._event_doubts()
+        yield from survival_doubts(plan)
+        if empty := [site_level(int(client)) for client in plan.counts["clients"] if client not in plan.sites]:
+            yield f"{shortened(empty, 5)}: no complete row is in the subset; check the codes, units and gaps there"
+        if plan.counts["partial"]:
+            yield "a site offers only a part of its file (heldOut or maxTrainSamples); the flow of rows lacks the rest"
+        if flow.analysed < MOST_ROWS * flow.eligible:
+            yield f"most rows are left out for their gaps, above all in {self._worst}; the rest may not be typical"
+        used = {node.key for node in (*plan.formula.variables, plan.formula.cluster) if node}
+        for node, missing, undefined in zip(plan.selection.required, *plan.counts["gaps"], strict=True):
+            if undefined and plan.formula.start and node == plan.formula.time:
+                yield f"rows in which {node.text} is not after {plan.formula.start.text} are left out, as in R"
+            elif undefined:
+                yield f"{node.text} is undefined for some values, so their rows are left out, as in R; check its range"
+            elif missing and node.key not in used:
+                remedy = "to keep them, list the column in data.parameters.ignore instead"
+                yield f"{node.text} is subtracted, but rows with a gap in it are left out, as in R; {remedy}"
+
+    @property
+    def _flow(self) -> Flow:
+        offered, eligible, analysed = map(int, self.plan.counts["rows"])
+        gaps = zip(self.plan.selection.required, self.plan.counts["gaps"][0], strict=True)
+        missing = {label((node,)): int(rows) for node, rows in gaps if rows}
+        return Flow(offered=offered, eligible=eligible, analysed=analysed, missing=missing)
+
+    @property
+    def _worst(self) -> str:
+        return max(self._flow.missing.items(), key=lambda item: item[1])[0]
+
+    def _event_doubts(self) -> Iterator[str]:
+        plan, outcome = self.plan, self.plan.outcome
+        if not outcome.events:
+            return
+        name, others = label((outcome.variable,)), [level for level in outcome.levels if level not in outcome.events]
+        is_convention = plan.formula.time is not None and outcome.events == ("2",)  # of R's Surv()
+        is_stated = bool(plan.parameters.positive) or source_column(outcome.variable) is None or is_convention
+        yield from event_doubts(name, outcome.events, others, is_stated=is_stated, parameters="strategy.parameters")
+
+    def _unknown_words(self) -> Iterator[str]:
+        for (node, word), is_common in zip(self.plan.census.words, self.plan.counts["words"], strict=True):
+            if not is_common:
+                yield f"{node.text} is compared with {word!r}, which is no common value at any site; check its spelling"

@@ -1,0 +1,103 @@
+"""The effect of ``by`` at each site, and how much these effects differ.
+
+The results have only estimates that may be published, and all pooled figures come from those alone.
+"""
+
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from typing import Any, Final
+
+from typing_extensions import override
+
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._numerics.distributions import ALPHA
+from fedjob_protocol._schemas.study_result import Heterogeneity, site_level, term_name
+from fedjob_workloads._studies.design.model_matrix import Column, Design
+from fedjob_workloads._studies.regression.heterogeneity import is_plain, meta_analysis
+from fedjob_workloads._studies.rounds.plan import Section
+from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.sections.models import model_of
+from fedjob_workloads._studies.sections.site_estimates import SiteEstimates, site_effect
+from fedjob_workloads._studies.sections.site_fit import site_design
+
+SITE_ESTIMATES: Final = "site-estimates"
+MAX_ESTIMATES: Final = 500
+"""The results of a study share one record."""
+SUBSTANTIAL: Final = 0.5
+"""The I² from which a significant test draws a warning."""
+
+
+class HeterogeneitySection(Section):
+    """Asks each site for its estimate if the study has ``siteEstimates``."""
+
+    @override
+    def tasks(self) -> Mapping[str, Task]:
+        if not self._is_active or not model_of(self.plan).is_ready:
+            return {}
+        return {SITE_ESTIMATES: SiteEstimates(self.plan, self._design, self._columns)}
+
+    @override
+    def results(self) -> Mapping[str, Any]:
+        return {"heterogeneity": self._results}
+
+    @override
+    def warnings(self) -> Iterator[str]:
+        for each in self._results:
+            if each.test and each.i_squared and each.test.p < ALPHA and each.i_squared >= SUBSTANTIAL:
+                problem = f"the effect of {term_name(each.parts)} differs between the sites (I² {each.i_squared:.0%})"
+                yield f"{problem}, so one estimate may not describe them all; check its codes and units at each site"
+
+    @override
+    def notes(self) -> Iterator[str]:
+        if self.plan.parameters.site_estimates and self._obstacle:
+            yield f"there are no estimates by site: {self._obstacle}"
+        if lacking := sorted({site.client for each in self._results for site in each.sites if site.effect.reason}):
+            names = shortened([*map(site_level, lacking)], 5)
+            yield f"the comparison of the sites lacks estimates from {names}; the model itself uses the rows of all"
+
+    @property
+    def _is_active(self) -> bool:
+        return self.plan.parameters.site_estimates and not self._obstacle
+
+    @cached_property
+    def _design(self) -> Design:
+        return site_design(self.plan)
+
+    @cached_property
+    def _columns(self) -> tuple[Column, ...]:
+        """Those that read ``by``."""
+        keys = self.plan.selection.by.columns if self.plan.selection.by else frozenset()
+        return tuple(column for column in self._design.columns if any(each.columns & keys for each in column.term))
+
+    @cached_property
+    def _obstacle(self) -> str | None:
+        plan = self.plan
+        by = self.plan.parameters.by
+        terms = {column.term for column in self._columns}
+        problems = {
+            "only one site has rows": len(plan.sites) < 2,
+            f"{by} is no term of the formula; add it": not terms,
+            f"{by} is in an interaction, so it has no single effect; remove that, or use a subset": (
+                any(len(term) > 1 for term in terms)
+            ),
+            f"{by} is transformed, or in several terms; use it once, as it is or in factor()": (
+                len(terms) > 1 or not all(is_plain(term[0]) for term in terms)
+            ),
+            f"without an intercept, the coefficients of {by} are no comparisons; keep it in the formula": (
+                not plan.standardisation.centres
+            ),
+            f"the sites and the groups of {by} would give more than {MAX_ESTIMATES}; use fewer": (
+                len(plan.sites) * len(self._columns) > MAX_ESTIMATES
+            ),
+        }
+        return next((text for text, applies in problems.items() if applies), None)
+
+    @cached_property
+    def _results(self) -> tuple[Heterogeneity, ...]:
+        if not self._is_active:
+            return ()
+        by_column = self.plan.memory(SITE_ESTIMATES)["estimates"].swapaxes(0, 1).tolist()
+        return tuple(
+            meta_analysis(column.parts, [*map(site_effect, self.plan.sites, slots)])
+            for column, slots in zip(self._columns, by_column, strict=True)
+        )
