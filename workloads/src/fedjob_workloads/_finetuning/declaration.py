@@ -1,4 +1,8 @@
-"""Names and parameters of the models that fine-tune a pretrained base. `fedjob_workloads._finetuning` trains them."""
+"""Declare the names, parameters and traits of the three models that fine-tune a *base*, a pretrained model.
+
+``make generate`` copies them into the protocol's table of built-ins, from which every program validates a manifest.
+Each model names its trainer only as text, so importing this module needs no PyTorch.
+"""
 
 from typing import Annotated, ClassVar
 
@@ -60,7 +64,7 @@ class Pretrained:
 
     traits: ClassVar[ModelTraits]
     trainer: ClassVar[str]
-    """``module:Class``."""
+    """The class that trains the model, as ``module:Class``."""
 
 
 @built_in("image-classifier", ImageModelParameters)

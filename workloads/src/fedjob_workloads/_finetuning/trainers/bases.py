@@ -1,4 +1,9 @@
-"""Find a base in a folder or on the hub, and identify it by the content of its files. PyTorch is not imported."""
+"""Find a *base*, a pretrained model, in a folder or on the Hugging Face Hub, and identify it by its files.
+
+To *pin* a base is to download it, check that it needs no code or pickles, and compute one digest of its files. Drafting
+a job calls `pin` and writes the digest into the manifest. Each client calls `verified` at its start, so that all of
+them train the same base. This module must not import PyTorch.
+"""
 
 import hashlib
 import json
@@ -14,8 +19,7 @@ from typing import Any, Final
 
 from fedjob_client.errors import SettingsError, StoreUnreachableError, one_line
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
-from fedjob_workloads._finetuning.trainers import libraries
-from fedjob_workloads._finetuning.trainers import remote_code_check as inert
+from fedjob_workloads._finetuning.trainers import libraries, remote_code_check
 
 CONFIG: Final = "config.json"
 IMAGE_PROCESSOR: Final = ("preprocessor_config.json", "processor_config.json")
@@ -39,9 +43,9 @@ FILES: Final = (
 )
 """The only files that are downloaded, digested and loaded. A change of this list changes digests in manifests."""
 MAX_JSON_BYTES: Final = 100_000_000
-"""As the limit of safetensors for its header."""
+"""The largest JSON that is read. The library safetensors has the same limit for its header."""
 NO_WEIGHTS: Final = ("__metadata__", ".attn.bias", ".masked_bias", ".position_ids")
-"""Older files of GPT-2 and BERT hold their constant masks and positions."""
+"""The ends of names that do not count as weights. Older files of GPT-2 and BERT hold constant masks and positions."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +58,7 @@ class PinnedBase:
     """The commit; ``None`` for a folder."""
     digest: str
     size_bytes: int
-    """Of its files."""
+    """The total size of the pinned files."""
     num_weights: int
     files: tuple[Path, ...]
     config: Mapping[str, Any]
@@ -68,8 +72,12 @@ class PinnedBase:
     def data_sets(self) -> set[str]:
         """The data sets whose examples it has a processor for."""
         names = {file.name for file in self.files}
-        found = {"images": self.is_timm or names & {*IMAGE_PROCESSOR}, "texts": names & {*VOCABULARIES}}
-        return {name for name, has_processor in found.items() if has_processor}
+        data_sets = set()
+        if self.is_timm or names.intersection(IMAGE_PROCESSOR):
+            data_sets.add("images")
+        if names.intersection(VOCABULARIES):
+            data_sets.add("texts")
+        return data_sets
 
     @contextmanager
     def isolated(self) -> Iterator[Path]:
@@ -101,9 +109,10 @@ def pin(base: str, revision: str | None = None) -> PinnedBase:
     """
     if not is_folder(base):
         libraries.require(libraries.HUB, f"base {base}: a download")
-        settings = _download(base, revision, SETTINGS)
-        _read_config(base, settings)  # before gigabytes are downloaded
-        return _pinned(base, settings.name, _download(base, settings.name, FILES))
+        snapshot = _download(base, revision, SETTINGS)
+        _read_config(base, snapshot)  # before gigabytes are downloaded
+        commit = snapshot.name
+        return _pinned(base, commit, _download(base, commit, FILES))
     folder = Path(base).expanduser().absolute()
     if not folder.is_dir():
         raise SettingsError(f"base {base}: there is no such folder; correct it, or give a name such as OWNER/MODEL")
@@ -150,10 +159,11 @@ def _download(base: str, revision: str | None, patterns: Sequence[str]) -> Path:
 
 
 def _pinned(base: str, revision: str | None, folder: Path) -> PinnedBase:
+    """Check and describe the files of a base that is on this machine."""
     try:
         config = _read_config(base, folder)
-        found = (file for file in folder.iterdir() if _matches(file, FILES) and file.is_file())
-        files = tuple(sorted(found, key=lambda file: file.name))
+        known_files = (file for file in folder.iterdir() if _matches(file, FILES) and file.is_file())
+        files = tuple(sorted(known_files, key=lambda file: file.name))
         return PinnedBase(
             base=base,
             revision=revision,
@@ -173,15 +183,15 @@ def _matches(file: Path, patterns: Sequence[str]) -> bool:
 
 def _read_config(base: str, folder: Path) -> Mapping[str, Any]:
     """Check all files of settings, and return the model's."""
-    found = {name: _read_json(base, folder / name) for name in SETTINGS if (folder / name).is_file()}
-    if CONFIG not in found:
+    settings_by_file = {name: _read_json(base, folder / name) for name in SETTINGS if (folder / name).is_file()}
+    if CONFIG not in settings_by_file:
         raise SettingsError(
             f"base {base}: has no {CONFIG}; name a whole model of transformers or timm, as save_pretrained writes it"
         )
-    for name, settings in found.items():
-        if problem := next(inert.problems(settings), None):
+    for name, settings in settings_by_file.items():
+        if problem := next(remote_code_check.problems(settings), None):
             raise SettingsError(f"base {base}: its {name} {problem}; choose another base, or write your own trainer")
-    return found[CONFIG]
+    return settings_by_file[CONFIG]
 
 
 def _read_json(base: str, file: Path) -> Mapping[str, Any]:
@@ -205,20 +215,22 @@ def _weight_files(base: str, files: Sequence[Path]) -> list[Path]:
             f"base {base}: has no {WEIGHTS[0]}, and pickles such as pytorch_model.bin are never loaded, since they can "
             "run code; if you trust it, load it yourself and write a folder with save_pretrained"
         )
-    places = _read_json(base, index).get("weight_map")
-    shards = set(map(str, places.values())) if isinstance(places, dict) else set()
+    shard_of_tensor = _read_json(base, index).get("weight_map")
+    shards = set(map(str, shard_of_tensor.values())) if isinstance(shard_of_tensor, dict) else set()
     if not shards or not shards <= weights.keys():
         raise SettingsError(f"base {base}: its {INDEX} lists files that are missing or no safetensors; copy it again")
     return [weights[name] for name in sorted(shards)]
 
 
 def _count_weights(base: str, file: Path) -> int:
+    """Count the weights of a safetensors file from its header, and check that the file has its full length."""
     with file.open("rb") as stream:
-        length = int.from_bytes(stream.read(8), "little")
+        header_bytes = int.from_bytes(stream.read(8), "little")
         try:
-            header = json.loads(stream.read(length if length <= MAX_JSON_BYTES else 0))
+            header = json.loads(stream.read(header_bytes if header_bytes <= MAX_JSON_BYTES else 0))
             tensors = [entry for name, entry in header.items() if name != "__metadata__"]
-            if 8 + length + max(entry["data_offsets"][1] for entry in tensors) == file.stat().st_size:
+            data_bytes = max(entry["data_offsets"][1] for entry in tensors)
+            if 8 + header_bytes + data_bytes == file.stat().st_size:
                 shapes = (entry["shape"] for name, entry in header.items() if not name.endswith(NO_WEIGHTS))
                 return sum(math.prod(map(int, shape)) for shape in shapes)
         except (ValueError, TypeError, LookupError, AttributeError, RecursionError, OverflowError):
@@ -240,12 +252,14 @@ def _digest(files: Sequence[Path]) -> str:
 
 def check_fit(model: str, data_set: str | None, pinned: PinnedBase) -> None:
     """Raise `SettingsError` unless a base takes the examples of a model's data set."""
-    if data_set not in pinned.data_sets:
-        lacks, example = (
-            ("image processor", "timm/resnet18.a1_in1k")
-            if data_set == "images"
-            else ("tokenizer", "distilbert/distilbert-base-uncased or HuggingFaceTB/SmolLM2-135M-Instruct")
-        )
-        raise SettingsError(
-            f"base {pinned.base}: has no {lacks}, which {model} needs; choose a base for {data_set}, such as {example}"
-        )
+    if data_set in pinned.data_sets:
+        return
+    if data_set == "images":
+        processor = "image processor"
+        example = "timm/resnet18.a1_in1k"
+    else:
+        processor = "tokenizer"
+        example = "distilbert/distilbert-base-uncased or HuggingFaceTB/SmolLM2-135M-Instruct"
+    raise SettingsError(
+        f"base {pinned.base}: has no {processor}, which {model} needs; choose a base for {data_set}, such as {example}"
+    )

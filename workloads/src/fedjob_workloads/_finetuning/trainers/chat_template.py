@@ -1,4 +1,10 @@
-"""Apply a base's chat template, and find out how it opens and ends the assistant's turns."""
+"""Apply the chat template of a pretrained language model (the *base*), and find out how it frames an answer.
+
+A template is a Jinja program that turns messages into one text, such as ``<user>Hi<end><assistant>Hello<end>``.
+Fine-tuning learns only the assistant's answers, but a template does not declare where they are. So `turn_format`
+renders sample chats, and reads the frame off them. Here the *header* is ``<end><assistant>``, the *ending* is
+``<end>``, and the *stop* is the token of ``<end>``. The trainer needs these whenever it turns a chat into tokens.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
@@ -26,11 +32,11 @@ class TurnFormat:
     """The texts that a template writes around an answer."""
 
     header: str
-    """Between a question and the learned part of an answer that is not the last."""
+    """The text between a question and the learned part of an answer that is not the last."""
     ending: str
-    """After an answer that is not the last."""
+    """The text after an answer that is not the last."""
     last_ending: str
-    """After the last answer."""
+    """The text after the last answer."""
     stop: int
     """The token that ends the last answer. Not every template writes it."""
 
@@ -69,6 +75,7 @@ def turn_format(tokenizer: Any, stops: frozenset[int]) -> TurnFormat:
 
 
 def _template(tokenizer: Any) -> str:
+    """Return the source of the base's default template, with a fixed date."""
     if not tokenizer.chat_template:
         raise DataError(
             "the examples are chats, but the base has no chat template; choose a base that was tuned for "
@@ -83,6 +90,7 @@ def _template(tokenizer: Any) -> str:
 
 @lru_cache(maxsize=1)
 def _sampled_format(tokenizer: Any, stops: frozenset[int], _cache_key: str) -> TurnFormat:
+    """Compare the texts of three sample chats: a question, one answered question, and two of them."""
     question = SAMPLE_QUESTION["content"]
     answer = _SAMPLE_ANSWER["content"]
     prompt = rendered(tokenizer, [SAMPLE_QUESTION], is_open=True)
@@ -96,7 +104,7 @@ def _sampled_format(tokenizer: Any, stops: frozenset[int], _cache_key: str) -> T
 
     last_ending = one_turn.partition(answer)[2]
     separator = _between(two_turns, answer, _NEXT_QUESTION["content"])
-    markup = {at for at, token in tokenizer.added_tokens_decoder.items() if token.content.strip()}
+    markup = {token_id for token_id, token in tokenizer.added_tokens_decoder.items() if token.content.strip()}
     markup = (markup - {tokenizer.unk_token_id}) | stops
     stop = _stop(tokenizer, last_ending, separator, stops, markup)
 
@@ -111,6 +119,7 @@ def _sampled_format(tokenizer: Any, stops: frozenset[int], _cache_key: str) -> T
 
 
 def _stop(tokenizer: Any, last_ending: str, separator: str, stops: Collection[int], markup: Collection[int]) -> int:
+    """Choose the token that ends an answer. ``separator`` is the text between an answer and the next question."""
     ending_ids = encoded(tokenizer, last_ending)[0]
     separator_ids = encoded(tokenizer, separator)[0]
     candidates = [

@@ -1,7 +1,11 @@
-"""Find the assistant's turns in the text that a template makes of a chat.
+"""Find the assistant's answers in the text that a language model's template makes of a chat.
 
-A message is located by a numbered marker in a copy of the chat. Rendering the chat up to each turn instead would take
-quadratic time.
+Fine-tuning learns only these answers, so the trainer locates them when it turns a chat into tokens. The *history* is
+the chat without its last answer, and the *prompt* is its text, up to where that answer begins. The *header* and the
+*ending* are the texts that the template writes before and after an answer. A *thought* is reasoning in ``<think>``.
+
+A message is located by a numbered *marker* in a copy of the chat: the question ``Hi`` becomes ``Hifedjobmarker1x``, and
+answer 1 begins one header after it. Rendering the chat up to each turn instead would take quadratic time.
 """
 
 import re
@@ -121,7 +125,7 @@ def earlier_answers(
 
     A range includes the answer's ending only if that has one of the ``stops``. Another would teach the model to go on.
     """
-    turns = [at for at, message in enumerate(history) if message["role"] == ASSISTANT]
+    turns = [number for number, message in enumerate(history) if message["role"] == ASSISTANT]
     if not turns:
         return
     marked = _with_markers(history, turns)
@@ -141,6 +145,7 @@ def earlier_answers(
 
 
 def _has_calls(answer: str, message: Message) -> bool:
+    """Return whether the text of an answer names every tool that its message calls."""
     return all(call["function"]["name"] in answer for call in message.get("tool_calls", ()))
 
 
@@ -158,8 +163,8 @@ def _with_markers(history: Chat, turns: Sequence[int]) -> Chat:
     for turn in turns:
         message = copies[max(turn - 1, 0)]
         content = message["content"]
-        at = len(content.rstrip()) if turn else len(content) - len(content.lstrip())
-        message["content"] = content[:at] + _marker(turn) + content[at:]
+        position = len(content.rstrip()) if turn else len(content) - len(content.lstrip())
+        message["content"] = content[:position] + _marker(turn) + content[position:]
     return copies
 
 
@@ -192,7 +197,8 @@ def _marker(number: int) -> str:
 
 
 def _common_length(first: str, second: str) -> int:
-    differences = (at for at, (one, other) in enumerate(zip(first, second, strict=False)) if one != other)
+    """Return the number of characters with which both texts begin alike."""
+    differences = (position for position, (one, other) in enumerate(zip(first, second, strict=False)) if one != other)
     return next(differences, min(len(first), len(second)))
 
 

@@ -1,4 +1,8 @@
-"""A new head for the job's classes, its metrics and its predictions."""
+"""Fine-tune a pretrained model (the *base*) to tell the job's classes apart.
+
+The trainers for images and for texts inherit from `Classifier`. It replaces the *head*, the last layers of the base,
+with a new one that has an output for each class. It also computes metrics and predicted probabilities.
+"""
 
 from abc import ABC
 from collections.abc import Iterable, Iterator, Mapping
@@ -19,7 +23,7 @@ from fedjob_protocol.config import Role
 from fedjob_workloads._finetuning.trainers.pretrained import PretrainedTrainer, name_classes, unfilled
 
 HEAD_DEVIATION: Final = 0.02
-"""Of the initial weights of a head, as in most models of transformers."""
+"""The standard deviation of a new head's weights, as in most models of transformers."""
 
 
 class Classifier(PretrainedTrainer, ABC):
@@ -38,20 +42,22 @@ class Classifier(PretrainedTrainer, ABC):
     @override
     def _load_config(self, folder: Path) -> Any:
         config = super()._load_config(folder)
-        name_classes(config, [str(at) for at in range(self.data.num_classes or 0)])
+        name_classes(config, [str(label) for label in range(self.data.num_classes or 0)])
         config.problem_type = None  # a base for several labels would make a pipeline use sigmoids
         return config
 
     @override
     def _renew_head(self, model: Any, absent: set[str]) -> list[str]:
         heads = self._heads(model)
-        for layer in (layer for head in heads.values() for layer in head.modules()):
+        layers = (layer for head in heads.values() for layer in head.modules())
+        for layer in layers:
             # Also if the base has as many classes as the job: they are other ones.
             if isinstance(layer, torch.nn.Linear | torch.nn.Conv2d) and len(layer.weight) == self.data.num_classes:
                 torch.nn.init.normal_(layer.weight, std=HEAD_DEVIATION)
                 if layer.bias is not None:
                     torch.nn.init.zeros_(layer.bias)
-        return [*heads, *sorted({key.rpartition(".")[0] for key in absent if ".pooler." in key})]
+        new_poolers = {key.rpartition(".")[0] for key in absent if ".pooler." in key}
+        return [*heads, *sorted(new_poolers)]
 
     def _heads(self, model: Any) -> dict[str, Any]:
         """Return the layers on top of the base, by name."""
@@ -63,38 +69,52 @@ class Classifier(PretrainedTrainer, ABC):
         inputs = {name: value for name, value in batch.items() if name != "labels"}
         return self.model(**inputs).logits, batch.get("labels")
 
+    def _fedjob_held_out_labels(self) -> Array:
+        """Give the local baseline the classes of the held-out examples, which the batches of `evaluate` lack."""
+        return self.data.test.y
+
     @override
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Return loss, accuracy and the other metrics of the built-in classifiers."""
-        test, disclosure = self.data.test, self.context.disclosure
-        if len(test) == 0:
+        test = self.data.test
+        rows = len(test)
+        if rows == 0:
             raise DataError("evaluation: there are no held-out examples")
-        logs = self._log_probabilities(params, test.x)
-        loss, correct = -float(logs[np.arange(len(test)), test.y].sum()), int((logs.argmax(1) == test.y).sum())
-        metrics = {"loss": loss / len(test), "accuracy": correct / len(test)}
-        self.num_test_examples, self.evaluation_sums = len(test), None
-        if not np.isfinite(logs).all():
+        log_probabilities = self._log_probabilities(params, test.x)
+        loss = -float(log_probabilities[np.arange(rows), test.y].sum())
+        correct = int((log_probabilities.argmax(1) == test.y).sum())
+        metrics = {"loss": loss / rows, "accuracy": correct / rows}
+        self.num_test_examples = rows
+        self.evaluation_sums = None
+        if not np.isfinite(log_probabilities).all():
             return metrics
-        self.evaluation_sums = {"rows": len(test), "loss": loss, "correct": correct}
+        self.evaluation_sums = {"rows": rows, "loss": loss, "correct": correct}
         if self.data.num_classes != 2:
             return metrics
-        min_cell = disclosure.min_cell if disclosure and self.context.role is Role.TRAINER else 1
-        self.evaluation_sums = {**self.evaluation_sums, **class_sums(np.exp(logs), test.y, min_cell, test.patients)}
-        return metrics | class_metrics(np.exp(logs), test.y, min_cell, test.patients)
+
+        min_cell = 1
+        if self.context.disclosure and self.context.role is Role.TRAINER:
+            min_cell = self.context.disclosure.min_cell
+        probabilities = np.exp(log_probabilities)
+        self.evaluation_sums = {**self.evaluation_sums, **class_sums(probabilities, test.y, min_cell, test.patients)}
+        return metrics | class_metrics(probabilities, test.y, min_cell, test.patients)
 
     @override
     def predict(self, params: Params, inputs: Iterable[Any]) -> Array:
-        """Return the probabilities of the classes, with one row for each picture or text."""
-        found: Array = np.exp(self._log_probabilities(params, inputs))
-        return found
+        """Return the probabilities of the classes, with one row for each image or text."""
+        probabilities: Array = np.exp(self._log_probabilities(params, inputs))
+        return probabilities
 
     def _log_probabilities(self, params: Params, items: Iterable[Any]) -> Array:
+        """Return the logarithms of the predicted probabilities, as ``(items, classes)``."""
         with named("evaluating on the GPU"), torch.no_grad(), reproducible(), unfilled():
             self.load(params)
             self.model.eval()
-            parts = [self._logits(batch).cpu().double() for batch in _batches(items, self.evaluation_rows)]
-        found: Array = torch.cat(parts).log_softmax(-1).numpy() if parts else np.empty((0, self.data.num_classes or 0))
-        return found
+            logits = [self._logits(batch).cpu().double() for batch in _batches(items, self.evaluation_rows)]
+        if not logits:
+            return np.empty((0, self.data.num_classes or 0))
+        log_probabilities: Array = torch.cat(logits).log_softmax(-1).numpy()
+        return log_probabilities
 
     def _logits(self, items: list[Any]) -> Any:
         return self.forward(on_device(self.device, self._batch(items)))[0]

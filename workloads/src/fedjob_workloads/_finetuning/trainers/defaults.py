@@ -1,13 +1,21 @@
-"""The settings of a drafted job that fine-tunes a base."""
+"""Choose the rounds, batch size, learning rate and strategy that ``fedjob init`` writes for a fine-tuning job.
+
+They depend on the architecture of the *base*, the pretrained model, whose files are *pinned* (downloaded and digested)
+at that point. They are only a draft: a running job reads its settings from the manifest.
+"""
 
 from typing import Any, Final
 
 from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol.declaration import ModelTraits
 from fedjob_workloads._finetuning.declaration import LoraParameters
 from fedjob_workloads._finetuning.trainers.bases import PinnedBase, check_fit
 
 CONVOLUTIONAL: Final = ("resnet", "resnext", "regnet", "efficientnet", "mobilenet", "densenet")
 """Networks with batch normalisation, which need larger steps than transformers."""
+_BERT_RATE: Final = 0.00005
+_BERT_WIDTH: Final = 768
+_LOWEST_RATE: Final = 0.00001
 
 
 def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # noqa: FBT001 - an option of the command
@@ -18,26 +26,40 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
     """
     traits = model_traits(model)
     check_fit(model, traits.data_set, pinned)
-    parameters: dict[str, Any] = {"base": pinned.base, "revision": pinned.revision, "digest": pinned.digest}
-    parameters["lora"] = LoraParameters().model_dump(exclude_none=True) if lora else None
-    parameters["frozenEmbeddings"] = traits.data_set == "texts" and not traits.generates_text and not lora
-    # The mean of the sites' updates gets less far than an epoch over all examples. Momentum makes up for a part of it.
-    momentum = {"strategy": {"name": "FedAvgM", "parameters": {"momentum": 0.5}}}
-    return {
+    spec: dict[str, Any] = {
         "rounds": 5 if traits.data_set == "texts" else 8,
-        "model": {"name": model, "parameters": {name: value for name, value in parameters.items() if value}},
+        "model": {"name": model, "parameters": _model_parameters(traits, pinned, lora=lora)},
         "training": {
             "epochs": 1,
-            "batchSize": 4 if traits.generates_text else 16 if traits.data_set == "texts" else 32,
-            "learningRate": _learning_rate(pinned, lora=lora, has_pictures=traits.data_set == "images"),
+            "batchSize": _batch_size(traits),
+            "learningRate": _learning_rate(pinned, lora=lora, has_images=traits.data_set == "images"),
             "learningRateSchedule": {"name": "Cosine"},
             "optimizer": {"name": "Adam"},
         },
-        **(momentum if _is_convolutional(pinned) and not lora else {}),
-        "objective": {"metric": "loss", "mode": "Min"}
-        if traits.generates_text
-        else {"metric": "accuracy", "mode": "Max"},
     }
+    if _is_convolutional(pinned) and not lora:
+        # The mean of the sites' updates gets less far than an epoch over all examples. Momentum partly makes up for it.
+        spec["strategy"] = {"name": "FedAvgM", "parameters": {"momentum": 0.5}}
+    if traits.generates_text:
+        spec["objective"] = {"metric": "loss", "mode": "Min"}
+    else:
+        spec["objective"] = {"metric": "accuracy", "mode": "Max"}
+    return spec
+
+
+def _model_parameters(traits: ModelTraits, pinned: PinnedBase, *, lora: bool) -> dict[str, Any]:
+    parameters: dict[str, Any] = {"base": pinned.base, "revision": pinned.revision, "digest": pinned.digest}
+    if lora:
+        parameters["lora"] = LoraParameters().model_dump(exclude_none=True)
+    elif traits.data_set == "texts" and not traits.generates_text:
+        parameters["frozenEmbeddings"] = True
+    return {name: value for name, value in parameters.items() if value}
+
+
+def _batch_size(traits: ModelTraits) -> int:
+    if traits.generates_text:
+        return 4
+    return 16 if traits.data_set == "texts" else 32
 
 
 def _architecture(pinned: PinnedBase) -> str:
@@ -48,13 +70,21 @@ def _is_convolutional(pinned: PinnedBase) -> bool:
     return any(name in _architecture(pinned) for name in CONVOLUTIONAL)
 
 
-def _learning_rate(pinned: PinnedBase, *, lora: bool, has_pictures: bool) -> float:
+def _learning_rate(pinned: PinnedBase, *, lora: bool, has_images: bool) -> float:
     if _is_convolutional(pinned):
         return 0.002 if lora else 0.003
     if lora:
         return 0.0005
-    # BERT's usual rate at its width of 768. Wide models do not survive it, and narrow encoders of text need more.
+    # Wide models do not survive BERT's usual rate, and narrow encoders of text need more.
+    rate = _BERT_RATE
     width = pinned.config.get("hidden_size")
-    rate = 0.00005 * (768 / width) ** 2 if isinstance(width, int) and width > 0 else 0.00005
-    most = 0.00002 if "dino" in _architecture(pinned) else 0.00005 if has_pictures else 0.0002
-    return float(f"{min(max(rate, 0.00001), most):.1g}")
+    if isinstance(width, int) and width > 0:
+        rate *= (_BERT_WIDTH / width) ** 2
+    if "dino" in _architecture(pinned):
+        highest_rate = 0.00002
+    elif has_images:
+        highest_rate = 0.00005
+    else:
+        highest_rate = 0.0002
+    rate = min(max(rate, _LOWEST_RATE), highest_rate)
+    return float(f"{rate:.1g}")

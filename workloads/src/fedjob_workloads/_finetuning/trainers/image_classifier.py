@@ -1,4 +1,9 @@
-"""The trainer of ``image-classifier``. Bases of timm are loaded through transformers' ``TimmWrapper``."""
+"""The trainer of the model ``image-classifier``, which fine-tunes a pretrained vision model (the *base*).
+
+Its parent classes load the weights, train and evaluate. This one adds the *processor*, which scales, crops and
+normalises images as the base expects, or to the job's ``imageSize``. Bases of timm are loaded through transformers'
+``TimmWrapper``, and keep the settings of their processor within their configuration.
+"""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -14,7 +19,7 @@ from fedjob_client.trainer import ClientContext
 from fedjob_workloads._finetuning.declaration import ImageModelParameters
 from fedjob_workloads._finetuning.trainers.bases import PinnedBase
 from fedjob_workloads._finetuning.trainers.classifier import Classifier
-from fedjob_workloads._finetuning.trainers.pretrained import INERT
+from fedjob_workloads._finetuning.trainers.pretrained import NO_REMOTE_CODE
 
 
 class ImageClassifierTrainer(Classifier):
@@ -43,18 +48,18 @@ class ImageClassifierTrainer(Classifier):
     def _load_processor(self, folder: Path, config: Any) -> Any:
         if self.base.is_timm:  # it is saved as a part of the configuration
             return transformers.TimmWrapperImageProcessor(config.pretrained_cfg, config.architecture)
-        processor = transformers.AutoImageProcessor.from_pretrained(folder, **INERT)
+        processor = transformers.AutoImageProcessor.from_pretrained(folder, **NO_REMOTE_CODE)
         if self._size is None:
             return processor
         sizes = _resized(processor.to_dict(), self._size)
-        return transformers.AutoImageProcessor.from_pretrained(folder, **sizes, **INERT)
+        return transformers.AutoImageProcessor.from_pretrained(folder, **sizes, **NO_REMOTE_CODE)
 
     @override
     def _heads(self, model: Any) -> dict[str, Any]:
         if not self.base.is_timm:
             return super()._heads(model)
-        found = model.timm_model.get_classifier()
-        heads = found if isinstance(found, tuple) else (found,)  # a distilled model has two
+        classifier = model.timm_model.get_classifier()
+        heads = classifier if isinstance(classifier, tuple) else (classifier,)  # a distilled model has two
         return {name: layer for name, layer in model.named_modules() if layer in heads}
 
     @override
@@ -81,10 +86,16 @@ class ImageClassifierTrainer(Classifier):
 
 
 def _resized(processor: dict[str, Any], pixels: int) -> dict[str, Any]:
-    """Return the sizes with which a processor gives another height and width, and crops the same share."""
-    square, size = {"height": pixels, "width": pixels}, processor.get("size") or {}
-    crop = processor.get("crop_size") if processor.get("do_center_crop") else None
-    if crop:
+    """Return the sizes with which a processor gives another height and width, and crops the same share.
+
+    If it scales to 256 and crops to 224, then for 112 pixels it scales to 128 and crops to 112.
+    """
+    square = {"height": pixels, "width": pixels}
+    size = processor.get("size") or {}
+    crop = processor.get("crop_size")
+    if crop and processor.get("do_center_crop"):
         scaled = {name: round(value * pixels / crop["height"]) for name, value in size.items() if value}
         return {"size": scaled, "crop_size": square}
-    return {"size": {"shortest_edge": pixels} if size.get("shortest_edge") else square}
+    if size.get("shortest_edge"):
+        return {"size": {"shortest_edge": pixels}}
+    return {"size": square}

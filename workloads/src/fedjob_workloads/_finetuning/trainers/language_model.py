@@ -1,4 +1,10 @@
-"""The trainer of ``language-model``."""
+"""The trainer of the model ``language-model``, which teaches a pretrained decoder (the *base*) to continue texts.
+
+An example is a text, a prompt with its answer, or a chat. The *learned* tokens, which count in the loss, are all those
+of a text, and otherwise only those of the answers. For the prompt ``[5, 6]`` and the answer ``[7, 2]``, a batch has the
+``input_ids`` ``[5, 6, 7, 2]`` and the ``labels`` ``[-100, -100, 7, 2]``. The output at each position is compared with
+the label at the next. A prediction ends at a *stop*, such as the token for the end of a text.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
@@ -48,8 +54,11 @@ class LanguageModelTrainer(TextTrainer):
             self._measure(self.data.train.x[0])  # refuses chats for a base without a template
 
     def _base_stops(self) -> frozenset[int]:
+        """Return the tokens at which the base's own settings end a generation."""
         stops = self.model.generation_config.eos_token_id
-        return frozenset([stops] if isinstance(stops, int) else stops or ())
+        if isinstance(stops, int):
+            return frozenset([stops])
+        return frozenset(stops or ())
 
     @override
     def _prepare_export(self, model: Any) -> None:
@@ -62,36 +71,50 @@ class LanguageModelTrainer(TextTrainer):
 
     @override
     def _batch(self, items: Sequence[Any]) -> dict[str, Any]:
-        found = [tokens_of(self.processor, item, self._base_stops()) for item in items]
+        examples = [tokens_of(self.processor, item, self._base_stops()) for item in items]
+        ids = self._padded([example.ids for example in examples], self.processor.pad_token_id)
+        attention_mask = self._padded([[1] * len(example.ids) for example in examples], 0)
+        is_learned = self._padded([example.is_learned for example in examples], 0)
+        return {"input_ids": ids, "attention_mask": attention_mask, "labels": ids.where(is_learned, IGNORED)}
 
-        def padded(rows: Iterable[Sequence[int]], value: int) -> Any:
-            cut = [torch.tensor(row[: self.max_length]) for row in rows]
-            return pad_sequence(cut, batch_first=True, padding_value=value)
-
-        ids = padded((each.ids for each in found), self.processor.pad_token_id)
-        return {
-            "input_ids": ids,
-            "attention_mask": padded(([1] * len(each.ids) for each in found), 0),
-            "labels": ids.where(padded((each.is_learned for each in found), 0), IGNORED),
-        }
+    def _padded(self, rows: Iterable[Sequence[int]], padding: int) -> Any:
+        """Truncate some rows to `max_length`, and pad them to one tensor of the shape ``(rows, longest)``."""
+        truncated = [torch.tensor(row[: self.max_length]) for row in rows]
+        return pad_sequence(truncated, batch_first=True, padding_value=padding)
 
     @override
     def forward(self, batch: Any) -> tuple[Any, Any]:
-        logits = self.model(
-            input_ids=batch["input_ids"], attention_mask=batch["attention_mask"], use_cache=False
-        ).logits
+        """Return the logits of the learned tokens as ``(tokens, vocabulary)``, and these tokens."""
+        output = self.model(input_ids=batch["input_ids"], attention_mask=batch["attention_mask"], use_cache=False)
         targets = batch["labels"][:, 1:]
-        return logits[:, :-1][targets != IGNORED], targets[targets != IGNORED]
+        is_learned = targets != IGNORED
+        return output.logits[:, :-1][is_learned], targets[is_learned]
 
     @override
     def count(self, batch: Any) -> int:
         return int((batch["labels"][:, 1:] != IGNORED).sum())
 
+    def _fedjob_example_outcomes(self, batch: Any, logits: Any, targets: Any) -> tuple[Array, Array, Array]:
+        """Give the local baseline the loss, accuracy and learned tokens of each text, from the result of `forward`."""
+        tokens = (batch["labels"][:, 1:] != IGNORED).sum(1).cpu().numpy()
+        text_of_token = np.repeat(np.arange(len(tokens)), tokens)
+
+        def mean_by_text(by_token: Any) -> Any:
+            return np.bincount(text_of_token, by_token.cpu().numpy(), len(tokens)) / np.maximum(tokens, 1)
+
+        losses = logits.float().logsumexp(-1) - logits.gather(1, targets[:, None])[:, 0]
+        return mean_by_text(losses), mean_by_text(logits.argmax(-1) == targets), tokens
+
+    def _fedjob_evaluated_rows(self) -> Sequence[int]:
+        """Give the local baseline the positions of the held-out examples that `evaluate` uses."""
+        return self._rows("test")
+
     @override
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Return the means over the tokens. Among clients they are weighted by examples, as the updates are."""
         metrics = super().evaluate(params, config)
-        self.num_test_examples = rows = len(self._rows("test"))
+        rows = len(self._rows("test"))
+        self.num_test_examples = rows
         self.evaluation_sums = {"rows": rows, "loss": metrics["loss"] * rows}
         return metrics
 
@@ -101,15 +124,15 @@ class LanguageModelTrainer(TextTrainer):
         with named("predicting on the GPU"), torch.no_grad():
             self.load(params)
             self.model.eval()
-            return np.array([self._continued(prompt_ids(self.processor, item)) for item in inputs], dtype=object)
+            return np.array([self._continuation(prompt_ids(self.processor, item)) for item in inputs], dtype=object)
 
-    def _continued(self, prompt: list[int]) -> str:
+    def _continuation(self, prompt: list[int]) -> str:
         tokenizer = self.processor
         if not 0 < len(prompt) < self.max_positions:
             raise DataError(f"predict: a prompt has {len(prompt)} tokens; give 1 to {self.max_positions - 1}")
         ids = torch.tensor([prompt], device=self.device)
         stops = stop_ids(tokenizer, self._base_stops())
-        found = self.model.generate(
+        generated = self.model.generate(
             input_ids=ids,
             attention_mask=torch.ones_like(ids),
             max_new_tokens=min(MAX_NEW_TOKENS, self.max_positions - len(prompt)),
@@ -119,6 +142,6 @@ class LanguageModelTrainer(TextTrainer):
             eos_token_id=stops or None,
             pad_token_id=tokenizer.pad_token_id,
         )
-        answer = [token for token in found[0, len(prompt) :].tolist() if token not in stops]
+        answer = [token for token in generated[0, len(prompt) :].tolist() if token not in stops]
         text: str = tokenizer.decode(answer, skip_special_tokens=True)
         return text

@@ -1,4 +1,9 @@
-"""Freeze a module, and give it adapters."""
+"""Freeze a pretrained model, and add low-rank adapters (LoRA) to its layers with the library PEFT.
+
+A trainer calls `with_adapters` if the job has ``model.parameters.lora``. An *adapter* adds the product of two thin
+matrices to a layer's weights, and only these are trained and sent. For 768 by 768 weights and the rank 8, they are
+12,288 numbers in place of 589,824. A *target* is the end of a layer's name, such as ``q_proj``.
+"""
 
 from collections.abc import Sequence
 from typing import Any, Final
@@ -24,12 +29,7 @@ def with_adapters(model: Any, settings: LoraParameters, new_layers: Sequence[str
     """
     import peft  # noqa: PLC0415 - takes a second, and most jobs do not need it
 
-    whole = tuple(f"{name}." for name in new_layers)
-    layers = {
-        name: layer
-        for name, layer in model.named_modules()
-        if _can_merge(layer) and layer is not model.get_output_embeddings() and not f"{name}.".startswith(whole)
-    }
+    layers = _adaptable_layers(model, new_layers)
     if settings.targets is None and model.config.model_type in _MAMBA_TYPES:
         layers = {name: layer for name, layer in layers.items() if not name.endswith(_FUSED_IN_MAMBA)}
     targets = _chosen(list(layers), settings.targets)
@@ -47,6 +47,17 @@ def with_adapters(model: Any, settings: LoraParameters, new_layers: Sequence[str
         raise SettingsError(f"model.parameters.lora.targets: {problem}; list other ones") from error
 
 
+def _adaptable_layers(model: Any, new_layers: Sequence[str]) -> dict[str, Any]:
+    """Return the pretrained layers that can have an adapter, by name."""
+    new_prefixes = tuple(f"{name}." for name in new_layers)
+    layers = {}
+    for name, layer in model.named_modules():
+        is_new = f"{name}.".startswith(new_prefixes)
+        if _can_merge(layer) and layer is not model.get_output_embeddings() and not is_new:
+            layers[name] = layer
+    return layers
+
+
 def _can_merge(layer: Any) -> bool:
     """Return whether adding an adapter to a layer's weights gives the same function. Subclasses compute otherwise."""
     if type(layer) is torch.nn.Conv2d:
@@ -55,10 +66,17 @@ def _can_merge(layer: Any) -> bool:
 
 
 def _chosen(names: list[str], targets: Sequence[str] | None) -> list[str]:
+    """Return the names of the layers that match a target; without targets, all of them."""
     if not names:
         raise SettingsError("model.parameters.lora: the base has no layer that can have an adapter; remove lora")
-    for target in targets or ():
-        if not any(f".{name}".endswith(f".{target}") for name in names):
+    if targets is None:
+        return names
+    for target in targets:
+        if not any(_matches(name, target) for name in names):
             known = shortened(sorted({name.rpartition(".")[2] for name in names}), 12)
             raise SettingsError(f"model.parameters.lora.targets: the base has no layer {target}; use some of {known}")
-    return [name for name in names if targets is None or any(f".{name}".endswith(f".{end}") for end in targets)]
+    return [name for name in names if any(_matches(name, target) for target in targets)]
+
+
+def _matches(name: str, target: str) -> bool:
+    return f".{name}".endswith(f".{target}")

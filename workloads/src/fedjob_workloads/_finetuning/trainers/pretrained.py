@@ -1,4 +1,10 @@
-"""The part that the trainers of all pretrained models share."""
+"""The parent class of all fine-tuning trainers: it loads a pretrained model, trains it, and saves the result.
+
+The *base* is the pretrained model, whose files have been checked before. Its *processor*, a tokenizer or an image
+processor, turns examples into tensors. A subclass says which class of transformers loads the base, and how examples
+become a batch. The client runs these trainers like a user's `TorchTrainer`. ``context.once`` computes a value once for
+all clients in a process.
+"""
 
 import copy
 import os
@@ -21,7 +27,7 @@ from fedjob_workloads._finetuning.trainers.bases import PinnedBase
 from fedjob_workloads._finetuning.trainers.lora import with_adapters
 
 SplitName = Literal["train", "test"]
-INERT: Final = {"trust_remote_code": False, "local_files_only": True}
+NO_REMOTE_CODE: Final = {"trust_remote_code": False, "local_files_only": True}
 """Arguments of every ``from_pretrained``."""
 
 
@@ -37,10 +43,17 @@ class PretrainedTrainer(TorchTrainer, ABC):
     """The class of transformers that finds the module for a base."""
     evaluation_rows: ClassVar[int] = 32
     """Examples in a batch that is not trained on. The usual number is too large for these models."""
+    _fedjob_keeps_nothing = True
+    """Tells the client that no attribute has to be stored between rounds."""
+    _fedjob_has_common_model = True
+    """Tells a host that `make_model` depends only on the number of classes, so it loads one for all its clients."""
 
     def __init__(self, context: ClientContext, base: PinnedBase, settings: PretrainedParameters) -> None:
         self.data = context.load_data()
-        self.context, self.base, self.base_digest, self._lora = context, base, base.digest, settings.lora
+        self.context = context
+        self.base = base
+        self.base_digest = base.digest
+        self._lora = settings.lora
         self._check_data()
         os.environ.setdefault("TOKENIZERS_PARALLELISM", "false")  # its threads would ignore the client's share
         os.environ["USE_HUB_KERNELS"] = "NO"  # some architectures would download compiled code
@@ -72,10 +85,13 @@ class PretrainedTrainer(TorchTrainer, ABC):
         """Return the tensors for some examples. Training, evaluation and prediction all use it."""
 
     def _load_config(self, folder: Path) -> Any:
-        return transformers.AutoConfig.from_pretrained(folder, **INERT)
+        return transformers.AutoConfig.from_pretrained(folder, **NO_REMOTE_CODE)
 
     def _renew_head(self, model: Any, absent: set[str]) -> list[str]:  # noqa: ARG002 - for classifiers
-        """Initialise the layers that are specific to the job's classes, and return the names of all new layers."""
+        """Initialise the layers that are specific to the job's classes, and return the names of all new layers.
+
+        ``absent`` has the names of the parameters for which the base has no weights of the right shape.
+        """
         return []
 
     def _prepare_export(self, model: Any) -> None:
@@ -102,25 +118,30 @@ class PretrainedTrainer(TorchTrainer, ABC):
     @override
     def make_model(self) -> Any:
         with self._reading() as folder:
-            model, found = getattr(transformers, self.auto_class).from_pretrained(
+            model, loading_info = getattr(transformers, self.auto_class).from_pretrained(
                 folder,
                 config=copy.deepcopy(self._config),
                 dtype=torch.float32,  # small steps would vanish in the 16 bits that many bases are stored in
                 use_safetensors=True,
                 ignore_mismatched_sizes=True,
                 output_loading_info=True,
-                **INERT,
+                **NO_REMOTE_CODE,
             )
-        model.name_or_path = model.config.name_or_path = self.base.base
-        absent = {*found["missing_keys"], *(key for key, *_ in found["mismatched_keys"])}
+        model.name_or_path = self.base.base
+        model.config.name_or_path = self.base.base
+        absent = {*loading_info["missing_keys"], *(key for key, *_ in loading_info["mismatched_keys"])}
         absent &= dict(model.named_parameters(remove_duplicate=False)).keys()
-        new = self._renew_head(model, absent)
-        if random := sorted(key for key in absent if not key.startswith(tuple(f"{name}." for name in new))):
+        new_layers = self._renew_head(model, absent)
+        new_prefixes = tuple(f"{name}." for name in new_layers)
+        untrained = sorted(key for key in absent if not key.startswith(new_prefixes))
+        if untrained:
             raise SettingsError(
-                f"base {self.base.base}: has no weights for {shortened(random, 3)}, which would be random; choose a "
+                f"base {self.base.base}: has no weights for {shortened(untrained, 3)}, which would be random; choose a "
                 f"base that was trained for {self.context.model.name}"
             )
-        return (with_adapters(model, self._lora, new) if self._lora else model).eval()
+        if self._lora:
+            model = with_adapters(model, self._lora, new_layers)
+        return model.eval()
 
     @override
     def make_loader(self, split: SplitName, batch_size: int, generator: Any = None) -> Iterable[Any]:
@@ -129,7 +150,8 @@ class PretrainedTrainer(TorchTrainer, ABC):
         def collate(rows: list[int]) -> dict[str, Any]:
             return {"labels": torch.from_numpy(examples.y[rows])} | self._batch([examples.x[row] for row in rows])
 
-        size, is_training = batch_size if split == "train" else self.evaluation_rows, split == "train"
+        is_training = split == "train"
+        size = batch_size if is_training else self.evaluation_rows
         loader: Iterable[Any] = torch.utils.data.DataLoader(
             self._rows(split), size, shuffle=is_training, generator=generator, collate_fn=collate
         )
@@ -170,14 +192,15 @@ class PretrainedTrainer(TorchTrainer, ABC):
         self._prepare_export(model)
         with self._reading() as source:  # some tokenizers copy a file of the base
             processor = self._load_processor(source, model.config)
-            with _unexplained():
+            with _writing():
                 model.save_pretrained(folder)
                 processor.save_pretrained(folder)
 
 
 def name_classes(config: Any, names: Sequence[str]) -> None:
     """Replace the classes of a configuration."""
-    config.id2label, config.label2id = dict(enumerate(names)), {name: at for at, name in enumerate(names)}
+    config.id2label = dict(enumerate(names))
+    config.label2id = {name: label for label, name in enumerate(names)}
 
 
 @contextmanager
@@ -187,7 +210,8 @@ def unfilled() -> Iterator[None]:
     That only guards against code that reads a tensor before it is written.
     """
     settings: Any = torch.utils.deterministic
-    before, settings.fill_uninitialized_memory = settings.fill_uninitialized_memory, False
+    before = settings.fill_uninitialized_memory
+    settings.fill_uninitialized_memory = False
     try:
         yield
     finally:
@@ -195,7 +219,7 @@ def unfilled() -> Iterator[None]:
 
 
 @contextmanager
-def _unexplained() -> Iterator[None]:
+def _writing() -> Iterator[None]:
     """Keep a failure to write from being blamed on the base."""
     try:
         yield

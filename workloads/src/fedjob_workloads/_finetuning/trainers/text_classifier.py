@@ -1,4 +1,9 @@
-"""The trainer of ``text-classifier``."""
+"""The trainer of the model ``text-classifier``, which fine-tunes a pretrained text model (the *base*) to classify.
+
+One parent class loads the tokenizer, as ``self.processor``, and limits the length of texts. The other adds a layer for
+the job's classes, and the metrics. This one pads and truncates batches, and applies ``frozenEmbeddings``, with which
+the embeddings of the tokens are neither trained nor sent.
+"""
 
 from collections.abc import Sequence
 from pathlib import Path

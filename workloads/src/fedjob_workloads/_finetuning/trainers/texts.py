@@ -1,4 +1,9 @@
-"""The tokenizer of a base, and the texts that its limit cuts."""
+"""The part that both trainers for texts share: the tokenizer, and the limit on the tokens of an example.
+
+The limit is the job's ``maxLength``, or that of the pretrained model (the *base*), and longer examples are truncated.
+An example is *usable* if something is left to learn, which fails if its prompt alone fills the limit. Before a client
+first trains or evaluates, it measures its examples, leaves out the others, and reports the share that it truncates.
+"""
 
 import logging
 from abc import ABC, abstractmethod
@@ -15,7 +20,7 @@ from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, Tr
 from fedjob_workloads._finetuning.declaration import TextModelParameters
 from fedjob_workloads._finetuning.trainers.bases import PinnedBase
 from fedjob_workloads._finetuning.trainers.libraries import require_sentencepiece
-from fedjob_workloads._finetuning.trainers.pretrained import INERT, PretrainedTrainer, SplitName
+from fedjob_workloads._finetuning.trainers.pretrained import NO_REMOTE_CODE, PretrainedTrainer, SplitName
 
 DEFAULT_MAX_LENGTH: Final = 1024
 TRUNCATED: Final = "truncated"
@@ -43,12 +48,12 @@ class TextTrainer(PretrainedTrainer, ABC):
 
     @abstractmethod
     def _measure(self, item: Any) -> tuple[int, bool]:
-        """Return the tokens of an example before it is cut, and whether it can be used after that."""
+        """Return the number of an example's tokens before it is truncated, and whether it is usable after that."""
 
     @override
     def _load_processor(self, folder: Path, config: Any) -> Any:
         try:
-            tokenizer = transformers.AutoTokenizer.from_pretrained(folder, **INERT)
+            tokenizer = transformers.AutoTokenizer.from_pretrained(folder, **NO_REMOTE_CODE)
         except (ValueError, ImportError):
             if any(folder.glob("*.model")) and not (folder / "tokenizer.json").exists():
                 require_sentencepiece(self.base.base)
@@ -74,39 +79,47 @@ class TextTrainer(PretrainedTrainer, ABC):
     def _measured(self, split: SplitName) -> _Lengths:
         if split not in self._lengths:
             key = ("lengths of texts", self.context.index, split)
-            self._lengths[split] = self.context.once(key, lambda: self._count(split))
+            self._lengths[split] = self.context.once(key, lambda: self._measure_all(split))
         return self._lengths[split]
 
-    def _count(self, split: SplitName) -> _Lengths:
-        found = [self._measure(item) for item in getattr(self.data, split).x]
-        usable = [row for row, (_, is_usable) in enumerate(found) if is_usable]
-        cut = sum(length > self.max_length for length, _ in found)
-        kind, limit = "training" if split == "train" else "held-out", f"{self.max_length} tokens"
-        limits = self.context.disclosure
-        if limits and not limits.allow_small_groups and any(size > self.max_length and not ok for size, ok in found):
+    def _measure_all(self, split: SplitName) -> _Lengths:
+        """Find the usable examples, and refuse or warn if the limit loses some."""
+        measurements = [self._measure(item) for item in getattr(self.data, split).x]
+        total = len(measurements)
+        usable = [row for row, (_, is_usable) in enumerate(measurements) if is_usable]
+        truncated = sum(length > self.max_length for length, _ in measurements)
+        limit_excludes_some = any(length > self.max_length and not is_usable for length, is_usable in measurements)
+
+        kind = "training" if split == "train" else "held-out"
+        limit = f"{self.max_length} tokens"
+        disclosure = self.context.disclosure
+        if limit_excludes_some and disclosure and not disclosure.allow_small_groups:
             raise RefusedError(
                 f"statistics.allowSmallGroups: some examples have no answer in their first {limit}, so the limit "
                 "would choose among the site's examples; raise model.parameters.maxLength, or shorten their prompts"
             )
-        if found and not usable:
+        if total and not usable:
             raise DataError(
                 f"none of the {kind} examples has an answer or a text within its first {limit}; raise "
                 "model.parameters.maxLength, or check that each chat has a turn of the assistant"
             )
-        if cut:
+        if truncated:
             _log.warning(
-                "cutting %d of %d %s texts after %s (model.parameters.maxLength)", cut, len(found), kind, limit
+                "cutting %d of %d %s texts after %s (model.parameters.maxLength)", truncated, total, kind, limit
             )
-        if lost := len(found) - len(usable):
+        if lost := total - len(usable):
             _log.warning("leaving out %d %s examples with nothing to learn in their first %s", lost, kind, limit)
-        return _Lengths(usable=usable, truncated_share=cut / max(len(found), 1))
+        return _Lengths(usable=usable, truncated_share=truncated / max(total, 1))
 
     @override
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train, and weight the update by examples, also if a batch counts its tokens."""
-        update, lengths = super().train(params, config), self._measured("train")
+        update = super().train(params, config)
+        lengths = self._measured("train")
+        if not update.num_examples:
+            return update
         metrics = {**update.metrics, TRUNCATED: lengths.truncated_share}
-        return replace(update, num_examples=len(lengths.usable), metrics=metrics) if update.num_examples else update
+        return replace(update, num_examples=len(lengths.usable), metrics=metrics)
 
     @override
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
@@ -118,4 +131,6 @@ def _max_positions(config: Any, tokenizer: Any) -> int:
     positions = getattr(config.get_text_config(), "max_position_embeddings", None) or 0
     if positions <= 0:
         return int(tokenizer.model_max_length)
-    return int(positions) - 2 * any(name in config.model_type for name in _OFFSET_POSITIONS)
+    if any(name in config.model_type for name in _OFFSET_POSITIONS):
+        return int(positions) - 2
+    return int(positions)

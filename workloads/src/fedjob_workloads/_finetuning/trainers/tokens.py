@@ -1,4 +1,10 @@
-"""Turn texts, prompts and chats into tokens, and mark those that a language model learns."""
+"""Turn texts, prompts and chats into tokens, and mark those that a language model learns.
+
+The trainer calls `tokens_of` for each example of a batch, and `prompt_ids` for each prediction. Both must write a
+prompt alike, or the model would be asked in a form that it has not learned. A plain text is learned whole; of prompts
+and chats, only the answers are. Each answer ends with a *stop*, a token at which a prediction ends. The *base* is the
+pretrained model, whose tokenizer may have a template for chats.
+"""
 
 from contextlib import suppress
 from typing import Any, NamedTuple
@@ -14,6 +20,7 @@ class Tokens(NamedTuple):
 
     ids: list[int]
     is_learned: list[bool]
+    """For each token, whether it counts in the loss."""
 
 
 def tokens_of(tokenizer: Any, item: str | PromptAnswer | Chat, base_stops: frozenset[int] = frozenset()) -> Tokens:
@@ -23,7 +30,9 @@ def tokens_of(tokenizer: Any, item: str | PromptAnswer | Chat, base_stops: froze
     the base's own settings end a generation.
     """
     if isinstance(item, PromptAnswer) and tokenizer.chat_template:
-        return _chat_tokens(tokenizer, [*_asked(item), {"role": ASSISTANT, "content": item.answer}], base_stops)
+        return _chat_tokens(
+            tokenizer, [*_question_as_chat(item), {"role": ASSISTANT, "content": item.answer}], base_stops
+        )
     end = [] if tokenizer.eos_token_id is None else [tokenizer.eos_token_id]
     if isinstance(item, PromptAnswer):
         prompt = prompt_ids(tokenizer, item)
@@ -37,11 +46,14 @@ def tokens_of(tokenizer: Any, item: str | PromptAnswer | Chat, base_stops: froze
 
 def prompt_ids(tokenizer: Any, item: str | PromptAnswer | Chat) -> list[int]:
     """Return the tokens that a model continues: a whole text, a prompt, or a chat without its last answer."""
-    if isinstance(item, str) or (isinstance(item, PromptAnswer) and not tokenizer.chat_template):
-        ids: list[int] = tokenizer(item if isinstance(item, str) else item.prompt, verbose=False)["input_ids"]
-        return ids[:-1] if ids[-1:] == [tokenizer.eos_token_id] else ids  # some tokenizers end every text
-    chat = _asked(item) if isinstance(item, PromptAnswer) else item
-    text = rendered(tokenizer, chat[:-1] if chat and chat[-1]["role"] == ASSISTANT else chat, is_open=True)
+    if isinstance(item, str):
+        return _unfinished_text_ids(tokenizer, item)
+    if isinstance(item, PromptAnswer) and not tokenizer.chat_template:
+        return _unfinished_text_ids(tokenizer, item.prompt)
+    chat = _question_as_chat(item) if isinstance(item, PromptAnswer) else item
+    if chat and chat[-1]["role"] == ASSISTANT:
+        chat = chat[:-1]
+    text = rendered(tokenizer, chat, is_open=True)
     return list(tokenizer(text, add_special_tokens=False, verbose=False)["input_ids"])
 
 
@@ -53,18 +65,28 @@ def stop_ids(tokenizer: Any, base_stops: frozenset[int]) -> list[int]:
     return sorted(stops)
 
 
+def _unfinished_text_ids(tokenizer: Any, text: str) -> list[int]:
+    ids: list[int] = tokenizer(text, verbose=False)["input_ids"]
+    if ids[-1:] == [tokenizer.eos_token_id]:  # some tokenizers end every text
+        return ids[:-1]
+    return ids
+
+
 def _with_end_of_text(tokenizer: Any, stops: frozenset[int]) -> frozenset[int]:
     return stops if tokenizer.eos_token_id is None else stops | {tokenizer.eos_token_id}
 
 
-def _asked(item: PromptAnswer) -> Chat:
+def _question_as_chat(item: PromptAnswer) -> Chat:
     return [{"role": USER, "content": item.prompt}]
 
 
 def _chat_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> Tokens:
-    last = max((at for at, message in enumerate(chat) if message["role"] == ASSISTANT), default=0)
-    tokens = _answered_tokens(tokenizer, chat[: last + 1], base_stops) if last else Tokens([], [])
-    if last and last == len(chat) - 1:
+    """Return the tokens of any chat. An answer that opens the chat and is its only one is not learned."""
+    last_answer_turn = max((turn for turn, message in enumerate(chat) if message["role"] == ASSISTANT), default=0)
+    tokens = (
+        _answered_tokens(tokenizer, chat[: last_answer_turn + 1], base_stops) if last_answer_turn else Tokens([], [])
+    )
+    if last_answer_turn and last_answer_turn == len(chat) - 1:
         return tokens
     # The messages after the last answer teach nothing, but the digests of released jobs depend on their length.
     ids = encoded(tokenizer, rendered(tokenizer, chat))[0]
@@ -99,6 +121,7 @@ def _answered_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> 
 
 
 def _overlaps(in_answer: bytearray, start: int, end: int) -> bool:
+    """Return whether a token's characters reach into an answer, given a flag for each character of the prompt."""
     if start == end:  # some tokenizers give a blank an empty range
         return start > 0 and all(in_answer[start - 1 : start + 1])
     return any(in_answer[start:end])
