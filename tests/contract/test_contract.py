@@ -1,6 +1,5 @@
 """One digest, the same results and the same warnings, wherever the clients run, with masks, and after kills."""
 
-import functools
 import re
 
 import pytest
@@ -8,6 +7,7 @@ import pytest
 from fedjob_client._baseline.kept import find
 from tests.contract.cells import CELLS, run
 from tests.contract.subjects import SUBJECTS
+from tests.support.shared_results import once_per_run
 
 QUICK = {
     "Newton": {"member-masked-undisturbed"},
@@ -27,7 +27,13 @@ CASES = [
 
 @pytest.fixture(scope="module")
 def reference(tmp_path_factory):
-    return functools.cache(lambda name: promised(run(SUBJECTS[name], CELLS[0], tmp_path_factory.mktemp("reference"))))
+    def reference_of(name):
+        def run_undisturbed(folder):
+            return promised(run(SUBJECTS[name], CELLS[0], folder))
+
+        return once_per_run(tmp_path_factory, f"contract: {name}", run_undisturbed)
+
+    return reference_of
 
 
 def promised(outcome):
