@@ -73,7 +73,7 @@ class ReducedProduct:
 
     def report_of(self, manifest_file):
         self.fedjob("run", manifest_file, "--dir", "run")
-        self.fedjob("report", "run", "-o", "report.html")
+        self.fedjob("report", "run", "--file", "report.html")
         return (self.folder / "report.html").read_text(encoding="utf-8")
 
 
@@ -87,11 +87,11 @@ def test_the_product_lacks_only_the_removed_workload(removed, tmp_path):
     product.python("-c", IMPORT_EVERYTHING, *product.sources)
 
     assert "spec.model.name" in product.fedjob("validate", product.manifest_of(removed), fails=True)
-    product.fedjob("init", *DRAFTS[removed], "-o", "refused.yaml", fails=True)
+    product.fedjob("init", *DRAFTS[removed], "refused.yaml", fails=True)
 
     if removed == "trees":
         product.fedjob("validate", product.manifest_of("finetuning"))
-        product.fedjob("init", *TABLES, "--formula", "ill ~ age", "-o", "study.yaml")
+        product.fedjob("init", *TABLES, "--formula", "ill ~ age", "study.yaml")
         assert "odds ratio" in product.report_of("study.yaml")
     else:
         assert "Gradient-boosted trees" in product.report_of(product.manifest_of("trees"))

@@ -17,6 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from fedjob_client.settings import prepare_environment
+from fedjob_protocol._lazy_model import build_models
 from fedjob_protocol._runtime.forkserver import PR_SET_PDEATHSIG, PROGRAM_MODULES
 from tests.support.forks.starts import Launcher, forking
 
@@ -54,6 +55,7 @@ def main():
     prepare_environment(os.environ)
     for module in PRELOADED:
         importlib.import_module(module)
+    build_models()
     gc.freeze()
     del sys.path[0]  # the repository, which programs do not see
     serve(socket.socket(fileno=os.dup(0)), for_test=True)
