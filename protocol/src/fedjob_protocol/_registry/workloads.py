@@ -10,7 +10,9 @@ from typing import Literal, TypeVar
 
 from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM, WORKLOAD_OF_MODEL, WORKLOAD_PARTS
 
-PartName = Literal["rules", "status", "statistics", "draft", "policy", "trainer", "report", "predict", "export"]
+PartName = Literal[
+    "rules", "status", "statistics", "draft", "policy", "trainer", "report", "predict", "export", "site_export"
+]
 Part = TypeVar("Part")
 
 
