@@ -590,7 +590,9 @@ MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
     ),
     "softmax": ModelTraits(title="Multinomial logistic regression", has_example_gradients=True),
     "text-classifier": ModelTraits(title="Fine-tuned text classifier", data_set="texts"),
-    "trees": ModelTraits(title="Gradient-boosted trees", algorithm="Boosting", is_forest=True),
+    "trees": ModelTraits(
+        title="Gradient-boosted trees", algorithm="Boosting", takes_raw_inputs=True, has_open_label=True, is_forest=True
+    ),
 }
 WORKLOAD_OF_ALGORITHM: Final[Mapping[str, str]] = {"Study": "studies", "Boosting": "trees"}
 WORKLOAD_OF_MODEL: Final[Mapping[str, str]] = {

@@ -8,5 +8,7 @@ from fedjob_workloads._trees.parameters import BOOSTING, TREES, TreeParameters
 class Trees:
     """The model ``trees``."""
 
-    traits = ModelTraits(title="Gradient-boosted trees", algorithm=BOOSTING, is_forest=True)
+    traits = ModelTraits(
+        title="Gradient-boosted trees", algorithm=BOOSTING, is_forest=True, takes_raw_inputs=True, has_open_label=True
+    )
     takes_images = False
