@@ -36,21 +36,16 @@ from fedjob_client._vectorize.cuda.groups import descent_on_gpu
 from fedjob_client._vectorize.dense.group import DenseGroup
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.errors import DataError, SettingsError, TrainerError
-from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, TrainerFactory, Update
+from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._registry.builtin import MODELS, implementation
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._tables.patients import (
-    count_patients,
-    patient_total,
-)
+from fedjob_protocol._tables.patients import count_patients, patient_total
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.aggregator_api import MAX_LABELS
-from fedjob_protocol.config import ClientConfig, Device, Role
+from fedjob_protocol.config import Device, Role
 from fedjob_protocol.training import SgdParameters
-from fedjob_workloads._finetuning.trainer import pretrained_factory
-from fedjob_workloads._trees.trainer import ForestTrainer
 
 EVALUATION_ROWS: Final = 4096
 """Examples that are evaluated at a time."""
@@ -77,14 +72,6 @@ def make_model(name: str, parameters: Mapping[str, Any] = MappingProxyType({})) 
     settings = read_parameters(kind, parameters, where="model.parameters", error=SettingsError)
     model: Model = make(settings) if kind.model_fields else make()
     return model
-
-
-def built_in_factory(config: ClientConfig) -> TrainerFactory:
-    """Return the factory of the trainer of a built-in model; raise `ClientError` if a pretrained one cannot be used."""
-    traits = model_traits(config.model.name)
-    if traits.is_forest:
-        return ForestTrainer
-    return pretrained_factory(config) if traits.data_set else BuiltinTrainer.from_context
 
 
 class BuiltinTrainer:

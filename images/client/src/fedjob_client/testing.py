@@ -13,12 +13,12 @@ from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
 from fedjob_client._tables.rows import smallest_group
 from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client._training.simulation import Simulation, has_ended, run_rounds
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
 from fedjob_client.trainer import ClientContext
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._tables.summary import TABLE, Outcome
 from fedjob_protocol.aggregator_api import Weighting
@@ -109,30 +109,35 @@ def simulate(  # noqa: PLR0913 - the fields of a manifest
 def _table_trainers(
     algorithm: Algorithm,
     tables: Mapping[str, Any],
-    name: str,
+    model_name: str,
     parameters: Mapping[str, Any],
     limits: Disclosure,
     folder: Path,
 ) -> dict[str, TableTrainer]:
+    """Create a trainer for each named table. Tables that are no files are written to ``folder``."""
     needs_model = algorithm.traits.trains or algorithm.traits.fits_regression
-    if needs_model == (model_traits(name).outcome is Outcome.NONE):
+    has_model = model_traits(model_name).outcome is not Outcome.NONE
+    if needs_model != has_model:
         remedy = "needs one; name it" if needs_model else "neither trains nor fits a regression; use none"
-        raise SettingsError(f"model: {name}, but the algorithm {remedy}")
-    trainers, model = {}, ModelConfig(name=name)
+        raise SettingsError(f"model: {model_name}, but the algorithm {remedy}")
+    model = ModelConfig(name=model_name)
+    trainers = {}
     for index, (site, table) in enumerate(tables.items()):
         path = table if isinstance(table, str | os.PathLike) else _written(table, folder / f"site-{index}.csv")
         data = DataConfig(name=TABLE, path=os.fspath(path), parameters=dict(parameters))
+        identity: dict[str, Any] = {"index": index, "name": site, "group": site, "seed": 0, "model": model}
+        config = ClientConfig(job_uid="test", job_name="test", device=Device.CPU, data=data, **identity)
         if limits is not OWN_CLIENT:
-            data = OfferedData(**dict(data), offer=_offer(algorithm, parameters, limits))
-        shared: dict[str, Any] = {"index": index, "name": site, "group": site, "seed": 0, "model": model, "data": data}
-        config = ClientConfig(job_uid="test", job_name="test", device=Device.CPU, **shared)
-        context = ClientContext(device=Device.CPU, disclosure=limits, **shared)
+            is_strict = trainer_part_of(config, algorithm).needs_strict_policy
+            data = OfferedData(**dict(data), offer=_offer(parameters, limits, is_strict=is_strict))
+            config = config.model_copy(update={"data": data})
+        context = ClientContext(device=Device.CPU, disclosure=limits, data=data, **identity)
         trainers[site] = TableTrainer(config, context, BuiltinTrainer.from_context, limits, algorithm)
     return trainers
 
 
-def _offer(algorithm: Algorithm, parameters: Mapping[str, Any], limits: Disclosure) -> Offer:
-    """Return the terms of a member whose policy leaves all parameters to the job. For a study, it is strict."""
+def _offer(parameters: Mapping[str, Any], limits: Disclosure, *, is_strict: bool) -> Offer:
+    """Return the terms of a member whose policy leaves all parameters to the job."""
     strict = StrictTerms(allows_site_estimates=limits.allow_site_estimates is not False)
     return Offer(
         own=frozenset(),
@@ -141,7 +146,7 @@ def _offer(algorithm: Algorithm, parameters: Mapping[str, Any], limits: Disclosu
         label_place=None,
         min_cell=smallest_group(limits),
         has_custom_trainer=False,
-        strict=strict if isinstance(algorithm, StudyParameters) else None,
+        strict=strict if is_strict else None,
     )
 
 

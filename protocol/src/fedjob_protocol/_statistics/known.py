@@ -1,12 +1,44 @@
-"""The statistics that clients answer. A new one needs an entry here, and a member of `Purpose`."""
+"""List the statistics: the exchanges between rounds whose small answers go to the operator.
 
+Clients look up the statistic of a request in `STATISTICS`, by its purpose. The operator asks `survey_checks` what
+follows a job's survey. A new statistic needs a member of `Purpose`, and an entry here or in a workload's part.
+"""
+
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from fedjob_protocol._registry.workloads import all_parts, part_of_job
 from fedjob_protocol._statistics.comparison import Comparison
 from fedjob_protocol._statistics.evaluation import Evaluation
-from fedjob_protocol._statistics.interface import Statistic
+from fedjob_protocol._statistics.interface import Statistic, SurveyCheck
 from fedjob_protocol._statistics.survey import Survey
-from fedjob_workloads._studies.inputs.statistics import InputComparison, InputSurvey
+from fedjob_protocol._statistics.workload import StatisticsPart
 
-_ALL: Final[tuple[Statistic[Any, Any], ...]] = (Survey(), Comparison(), InputSurvey(), InputComparison(), Evaluation())
-STATISTICS: Final[dict[str, Statistic[Any, Any]]] = {each.purpose: each for each in _ALL}
+
+def _all_statistics() -> Iterator[Statistic[Any, Any]]:
+    yield Survey()
+    yield Comparison()
+    for part in all_parts("statistics", StatisticsPart):
+        yield from part.statistics()
+    yield Evaluation()
+
+
+STATISTICS: Final[dict[str, Statistic[Any, Any]]] = {statistic.purpose: statistic for statistic in _all_statistics()}
+
+
+def survey_checks(
+    model: str | None, algorithm: str, parameters: Mapping[str, Any], site_names: Mapping[int, str]
+) -> list[SurveyCheck[Any]]:
+    """Return the checks that may follow a job's survey, in order. One that does not apply has no question.
+
+    Args:
+        model: Name of the built-in model; ``None`` for a custom trainer.
+        algorithm: The job's ``strategy.name``.
+        parameters: The job's ``strategy.parameters``.
+        site_names: The name of each client in warnings.
+    """
+    statistics = dict(STATISTICS)
+    part = part_of_job("statistics", StatisticsPart, model, algorithm)
+    for check in part.checks_of_job(parameters, site_names):
+        statistics[check.purpose] = check
+    return [statistic for statistic in statistics.values() if isinstance(statistic, SurveyCheck)]

@@ -17,7 +17,6 @@ from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.inputs.flags import flags_against_totals
 from fedjob_workloads._studies.inputs.statistics import InputSurvey
 from fedjob_workloads._studies.inputs.totals import PooledInput, PooledOutline
-from fedjob_workloads._studies.site.outline import site_outline
 from fedjob_workloads._studies.site.placeholder_dates import is_placeholder_date
 from tests.unit.client.policy import strict_member
 from tests.unit.client.tables.test_codes import MASKS
@@ -53,7 +52,7 @@ def compared(folder, tables, study, *, is_masked, limits=OWN_CLIENT):
     names = dict(enumerate("abcdefgh"[: len(tables)]))
     trainers = _table_trainers(study, dict(zip(names.values(), tables, strict=True)), "none", {}, limits, folder)
     sites = [
-        SimpleNamespace(outline=partial(site_outline, each.site, limits=each.limits), has_noise=False, tell_owner=print)
+        SimpleNamespace(outline=partial(each.site.outline, limits=each.limits), has_noise=False, tell_owner=print)
         for each in trainers.values()
     ]
     survey, preparation = survey_here(trainers)
@@ -214,7 +213,7 @@ class TestDisclosure:
         member = strict_member.Member(folder, table, entry=entry)
         trainer = member.join(strict_member.study("y ~ 1", subset=subset)).trainer
         inputs = study_inputs(Study(formula="y ~ 1", subset=asked or subset).selection())
-        return site_outline(trainer.site, [*inputs], trainer.limits)
+        return trainer.site.outline([*inputs], trainer.limits)
 
     def test_the_values_of_a_few_excluded_patients_change_nothing(self, tmp_path):
         outlines = []

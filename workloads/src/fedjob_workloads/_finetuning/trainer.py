@@ -1,27 +1,82 @@
-"""Choose the trainer of a pretrained model, and fetch its base once for a process."""
+"""Tell a client how to run a pretrained model: check the job, fetch the base, and choose the trainer.
+
+The *base* is the pretrained model that a job fine-tunes. A process downloads and verifies it once, while it loads the
+job, so that no round has to wait for that. `fedjob-client check` describes the job without downloading anything.
+"""
 
 from functools import partial
 from pkgutil import resolve_name
-from typing import cast
+from typing import Final, cast
+
+from typing_extensions import override
 
 from fedjob_client._datasets.parameters import read_parameters
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._tables.workload import TrainerPart
 from fedjob_client.errors import SettingsError
 from fedjob_client.trainer import TrainerFactory
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import MODELS, implementation
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol.config import ClientConfig, Role
+from fedjob_protocol.config import ClientConfig, ModelConfig, Role
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
+from fedjob_workloads._finetuning.description import tuning_in_words
 from fedjob_workloads._finetuning.trainers import bases, libraries
 
+_FLOAT32_BYTES: Final = 4
 
-def pretrained_factory(config: ClientConfig) -> TrainerFactory:
-    """Return the factory of a job's trainer. Download and imports take their time now, and not in a round.
 
-    Raises:
-        ClientError: The job cannot work, a library is missing, or the base cannot be used.
-    """
-    name, data_set = config.model.name, model_traits(config.model.name).data_set
+class FineTuningTrainerPart(TrainerPart):
+    """The part ``trainer`` of fine-tuning."""
+
+    has_costly_factory = True
+
+    @override
+    def factory(self, config: ClientConfig) -> TrainerFactory:
+        _check_job(config)
+        name = config.model.name
+        settings = read_parameters(
+            _parameter_class(name), config.model.parameters, where="model.parameters", error=SettingsError
+        )
+        self.check_libraries(config)
+        base = bases.verified(settings)
+        bases.check_fit(name, model_traits(name).data_set, base)
+        base_bytes = _FLOAT32_BYTES * base.num_weights
+        sends_whole_base = config.role is Role.TRAINER and settings.lora is None
+        if sends_whole_base and base_bytes > config.max_model_bytes:
+            raise SettingsError(
+                f"model {name}: the base has {base_bytes} bytes in float32, more than {config.max_model_bytes}; "
+                "use lora, or raise spec.model.maxBytes and a site's limits.maxModelBytes"
+            )
+        trainer_class = resolve_name(implementation(name).trainer)
+        return partial(trainer_class, base=base, settings=settings)
+
+    @override
+    def check_libraries(self, config: ClientConfig) -> None:
+        libraries.require(libraries.TRAINING, f"model {config.model.name}")
+
+    @override
+    def describe_unloaded_model(self, config: ClientConfig, policy: SitePolicy) -> list[str]:
+        parameters = config.model.parameters
+        local_base = next((base for base in policy.bases if base.folder == parameters["base"]), None)
+        if local_base is None:
+            verification = "The base was not downloaded, so it is not verified."
+        else:
+            bases.verified(_parameter_class(config.model.name).model_validate(parameters))
+            verification = f"The folder {local_base.folder} has that digest."
+            parameters = {**parameters, "base": local_base.name}
+        return [
+            *tuning_in_words(ModelConfig(name=config.model.name, parameters=parameters)),
+            verification,
+            "sent of the base model: a hash of its digest",
+            "sent by one site before round 1, without a mask: the initial model, which follows from the base alone",
+        ]
+
+
+def _check_job(config: ClientConfig) -> None:
+    """Raise `SettingsError` if the job's data, algorithm or privacy does not fit a pretrained model."""
+    name = config.model.name
+    data_set = model_traits(name).data_set
     if config.role is not Role.SERVER and config.data.name != data_set:
         raise SettingsError(f"model {name}: needs the data set {data_set}, not {config.data.name}; use another model")
     if not config.traits.trains:
@@ -30,14 +85,10 @@ def pretrained_factory(config: ClientConfig) -> TrainerFactory:
         raise SettingsError(
             f"model {name}: has no differential privacy for records; use unit Client, or secure aggregation"
         )
-    kind = cast("type[PretrainedParameters]", MODELS[name])
-    settings = read_parameters(kind, config.model.parameters, where="model.parameters", error=SettingsError)
-    libraries.require(libraries.TRAINING, f"model {name}")
-    base = bases.verified(settings)
-    bases.check_fit(name, data_set, base)
-    if config.role is Role.TRAINER and settings.lora is None and 4 * base.num_weights > config.max_model_bytes:
-        raise SettingsError(
-            f"model {name}: the base has {4 * base.num_weights} bytes in float32, more than {config.max_model_bytes}; "
-            "use lora, or raise spec.model.maxBytes and a site's limits.maxModelBytes"
-        )
-    return partial(resolve_name(implementation(name).trainer), base=base, settings=settings)
+
+
+def _parameter_class(model: str) -> type[PretrainedParameters]:
+    return cast("type[PretrainedParameters]", MODELS[model])
+
+
+TRAINER: Final = FineTuningTrainerPart()

@@ -1,4 +1,8 @@
-"""Propose the parameters ``group``, ``split`` and ``ignore`` for a table, for `fedjob init`."""
+"""Propose the parameters ``group``, ``split`` and ``ignore`` for a table.
+
+`fedjob init` writes them into its draft of a manifest. The reader has already guessed which column names the patient,
+which marks test rows, and which are personal. A guess is proposed only if the job gives that column no other use.
+"""
 
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.options import Wanted
@@ -8,23 +12,22 @@ from fedjob_client._tables.site_table import SiteTable
 from fedjob_client.data.dataset import path_of
 from fedjob_client.errors import DataError
 from fedjob_protocol._tables.patients import count_patients, patient_total
-from fedjob_workloads._studies.site.table import StudyTable
 
 
 def proposed_roles(site: SiteTable) -> dict[str, str]:
-    """Return the keys of the columns that seem to have these roles, unless the job gives them another."""
+    """Return the keys of the columns that seem to be ``group`` and ``split``, by these names."""
     settings = site.settings
     table = site.train.table
     if site.design.data_set:
         return _roles_of_examples(site)
     taken = {site.design.label, site.design.time, *map(name_key, (*settings.categorical, *settings.numeric))}
-    is_split_settled = isinstance(site, StudyTable) or settings.model_fields_set & {"held_out", "test_path"}
-    if isinstance(site, StudyTable):
-        taken |= site.frame.selection.parameters.selection().read
+    taken |= site.data_use.named_columns()
+    needs_group = settings.group is None and settings.user is None
+    needs_split = site.data_use.can_hold_out and settings.model_fields_set.isdisjoint({"held_out", "test_path"})
     roles = {}
-    if table.likely_group and table.likely_group not in taken and settings.group is None and settings.user is None:
+    if needs_group and table.likely_group and table.likely_group not in taken:
         roles["group"] = table.likely_group
-    if table.split_column and table.split_column not in taken and not is_split_settled:
+    if needs_split and table.split_column and table.split_column not in taken:
         roles["split"] = table.split_column
     if len(roles) == 2 and _parts_patients(site, roles["group"], roles["split"]):
         del roles["group"]  # a split by time may mean that; the survey goes on warning of it
@@ -33,7 +36,7 @@ def proposed_roles(site: SiteTable) -> dict[str, str]:
 
 def proposed_ignore(site: SiteTable) -> dict[str, str]:
     """Return the content of each personal column by its key, unless the job names the column."""
-    named = site.frame.selection.parameters.selection().read if isinstance(site, StudyTable) else frozenset()
+    named = site.data_use.named_columns()
     return {key: content for key, content in personal_columns(site).items() if key not in named}
 
 

@@ -1,11 +1,14 @@
-"""The steps of a job on tables in one process, for `fedjob survey`, `init`, `try` and `fedjob-client check`.
+"""Survey the tables of a job in one process, for `fedjob survey`, `init`, `try` and `fedjob-client check`.
+
+In a job, the survey collects a summary of each site's columns before round 1, and pools them into the *preparation*,
+the encoding of rows that all sites share. Here the same functions run without operator or network.
 
 As a program, it reads a `Request` from standard input and prints a `Result`, or exits with one line on standard error.
 """
 
 import sys
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from contextlib import redirect_stdout
 from typing import Final
 
@@ -16,33 +19,24 @@ from fedjob_client._datasets.shared import SharedData
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._program.service import load_job
 from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client._training.simulation import run_rounds
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import ClientError, DataError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Trainer
-from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._numerics.sums import added
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_result import StudyResult, with_site_names
-from fedjob_protocol._statistics.interface import with_findings
+from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol._survey.pooling import next_question, pool
 from fedjob_protocol._survey.totals import pool_totals
 from fedjob_protocol._tables.fit import Fit
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Question, SiteSummary, SurveyedSite, TableSurvey
-from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, State
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.strategies._newton import Newton
-from fedjob_protocol.wire import MAX_MESSAGE, Message
-from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._studies.design.census import Census
-from fedjob_workloads._studies.design.flow import FlowSection
-from fedjob_workloads._studies.inputs.findings import plain_findings
-from fedjob_workloads._studies.inputs.statistics import InputSurvey
-from fedjob_workloads._studies.plan import CENSUS, Plan
-from fedjob_workloads._studies.site.outline import site_outline
-from fedjob_workloads._studies.site.table import StudyTable
-from fedjob_workloads._studies.task import within
+from fedjob_protocol.wire import Message
 
 MAX_STEPS: Final = 40
 
@@ -69,53 +63,52 @@ class Result(Message):
 
 
 class _Sites:
-    """Loads the clients of a job. Those of a pretrained model verify and load its base once, as on a host."""
+    """Loads the clients of a job. If its model has files to fetch and verify, they share them, as on a host."""
 
     def __init__(self) -> None:
-        self._pretrained: JobLoader | None = None
+        self._shared_loader: JobLoader | None = None
 
     def load(self, config: ClientConfig) -> Trainer:
-        if config.trainer or not model_traits(config.model.name).data_set:
+        if not trainer_part_of(config).has_costly_factory:
             return load_job(config, Settings()).trainer
-        first = self._pretrained
-        self._pretrained = first.for_data_of(config) if first else JobLoader(config, Settings(), SharedData())
-        return self._pretrained.load(config).trainer
+        if self._shared_loader is None:
+            self._shared_loader = JobLoader(config, Settings(), SharedData())
+        else:
+            self._shared_loader = self._shared_loader.for_data_of(config)
+        return self._shared_loader.load(config).trainer
 
 
 def survey_here(trainers: Mapping[str, TableTrainer]) -> tuple[TableSurvey, Preparation | None]:
     """Survey the tables of some sites, by name, and prepare their trainers unless there are errors."""
-    question, asked = Question(), None
-    while question != asked:
-        named = enumerate(trainers.items())
-        sites = [SurveyedSite(client=at, name=name, summary=each.summary(question)) for at, (name, each) in named]
-        question, asked = next_question(sites), question
+    sites = _final_answers(trainers)
     first = next(iter(trainers.values()))
     survey, preparation = pool(sites, first.model_name)
     if first.is_totalled and preparation is not None:
-        blanks, parts = zip(*(each.figures() for each in trainers.values()), strict=True)
-        totals, preparation = pool_totals(blanks[0], defaultdict(int, added(parts)), first.model_name)
+        blanks, sums = zip(*(trainer.figures() for trainer in trainers.values()), strict=True)
+        totals, preparation = pool_totals(blanks[0], defaultdict(int, added(sums)), first.model_name)
         survey = survey.model_copy(update={"errors": totals.errors})
-    if preparation is not None:
-        for trainer in trainers.values():
-            trainer.prepare(preparation)
-            assert trainer.dataset is not None
-            trainer.dataset.test  # noqa: B018 - reports errors in the held-out rows
-        survey = _with_compared_inputs(survey, preparation, trainers)
-    return survey, preparation
+    if preparation is None:
+        return survey, None
+    for trainer in trainers.values():
+        trainer.prepare(preparation)
+        assert trainer.dataset is not None
+        trainer.dataset.test  # noqa: B018 - reports errors in the held-out rows
+    sources = {name: trainer.table_source for name, trainer in trainers.items()}
+    return first.workload_part.compare_sites(sources, survey, preparation), preparation
 
 
-def _with_compared_inputs(
-    survey: TableSurvey, preparation: Preparation, trainers: Mapping[str, TableTrainer]
-) -> TableSurvey:
-    """Add the findings about the subset, dates and computed terms of a study."""
-    first = next(iter(trainers.values())).site
-    if not isinstance(first, StudyTable):
-        return survey
-    question = InputSurvey(study=first.frame.selection.parameters).question_after(survey, preparation)
-    if question is None:
-        return survey
-    outlines = {name: site_outline(each.site, question.inputs, each.limits) for name, each in trainers.items()}
-    return with_findings(survey, InputSurvey.purpose, plain_findings(question.inputs, outlines))
+def _final_answers(trainers: Mapping[str, TableTrainer]) -> list[SurveyedSite]:
+    """Ask the sites until their answers leave the question unchanged."""
+    question = Question()
+    while True:
+        sites = [
+            SurveyedSite(client=client, name=name, summary=trainer.summary(question))
+            for client, (name, trainer) in enumerate(trainers.items())
+        ]
+        following = next_question(sites)
+        if following == question:
+            return sites
+        question = following
 
 
 def fit_here(trainers: Mapping[str, TableTrainer], preparation: Preparation, strategy: Newton) -> Fit:
@@ -126,75 +119,70 @@ def fit_here(trainers: Mapping[str, TableTrainer], preparation: Preparation, str
 
 
 def rehearse(trainer: Trainer) -> SiteSummary | None:
-    """Return what a site would tell; ``None`` if it has no table.
+    """Return the summary that a site would send; ``None`` if it has no table.
 
     Raises:
         ClientError: The job would fail, whatever the other sites have.
     """
-    if not isinstance(trainer, TableTrainer):
+    table = table_of(trainer)
+    if table is None:
         return None
-    summary, site = trainer.summary(Question()), trainer.site
+    summary = table.summary(Question())
+    site = table.site
     labels = {*site.train.outcome.levels, *site.test.outcome.levels}
-    if model_traits(trainer.model_name).is_binary and len(labels) > 2:
-        found = f"the label {site.train.label.name!r} has {len(labels)} values: {', '.join(sorted(labels)[:8])}"
+    if model_traits(table.model_name).is_binary and len(labels) > 2:
+        problem = f"the label {site.train.label.name!r} has {len(labels)} values: {', '.join(sorted(labels)[:8])}"
         raise DataError(
-            f"model {trainer.model_name}: {found}; list those that count as yes in data.parameters.positive"
+            f"model {table.model_name}: {problem}; list those that count as yes in data.parameters.positive"
         )
-    survey, _ = survey_here({"this site": trainer})
-    # Other sites may have the classes that this one lacks.
-    if errors := [error for error in survey.errors if error.startswith("column ")]:
-        raise DataError(errors[0])
+    survey, _ = survey_here({"this site": table})
+    for error in survey.errors:
+        if error.startswith("column "):  # other sites may have the classes that this one lacks
+            raise DataError(error)
     return summary
 
 
 def run(request: Request) -> Result:
     """Survey the clients of a job."""
-    trainers, groups = {}, [config.group for config in request.clients]
-    load = _Sites().load
+    groups = [config.group for config in request.clients]
+    sites = _Sites()
+    trainers = {}
     proposals = {}
     personal: dict[str, str] = {}
     for config in request.clients:
         name = config.group if groups.count(config.group) == 1 else config.name
         try:
-            trainer = load(config.model_copy(update={"newton": config.newton or request.fits}))
+            trainer = sites.load(config.model_copy(update={"newton": config.newton or request.fits}))
         except ClientError as error:
             if config.algorithm is None or str(config.data.path) in str(error):
                 raise
             raise DataError(f"{name}: {error}") from error
-        if not isinstance(trainer, TableTrainer):
+        table = table_of(trainer)
+        if table is None:
             raise DataError(f"{config.group} has the data set {config.data.name}; a survey needs table")
-        trainers[name] = trainer
+        trainers[name] = table
         if config.group not in proposals:
-            proposals[config.group] = proposed_roles(trainer.site)
-            personal |= proposed_ignore(trainer.site)
+            proposals[config.group] = proposed_roles(table.site)
+            personal |= proposed_ignore(table.site)
     return _surveyed(request, trainers).model_copy(update={"proposals": proposals, "personal": personal})
 
 
 def _surveyed(request: Request, trainers: Mapping[str, TableTrainer]) -> Result:
+    """Run the survey, and then the workload's further check or the requested fit."""
     survey, preparation = survey_here(trainers)
-    if preparation and preparation.design.has_formula:
-        study = Study.model_validate(request.clients[0].site_algorithm.parameters)
-        return _with_census(study, trainers, survey, preparation)
-    fit = fit_here(trainers, preparation, Newton()) if request.fits and preparation else None
+    if preparation is None:
+        return Result(survey=survey, preparation=None, fit=None)
+
+    def run_first_round(algorithm: Algorithm) -> State:
+        return run_rounds(algorithm, [*trainers.values()], preparation, rounds=1).state
+
+    config = request.clients[0]
+    part = next(iter(trainers.values())).workload_part
+    rehearsal = part.rehearse(config, list(trainers), survey, preparation, run_first_round)
+    if rehearsal is not None:
+        return Result(survey=rehearsal.survey, preparation=rehearsal.preparation, census=rehearsal.census)
+    fit = fit_here(trainers, preparation, Newton()) if request.fits else None
     return Result(survey=survey, preparation=preparation, fit=fit)
-
-
-def _with_census(
-    study: Study, trainers: Mapping[str, TableTrainer], survey: TableSurvey, preparation: Preparation
-) -> Result:
-    """Take the first round of a study, which checks the formula against all rows and fits nothing."""
-
-    def named(lines: Iterable[str]) -> tuple[str, ...]:
-        return tuple(with_site_names(line, [*trainers].__getitem__)[:MAX_MESSAGE] for line in lines)
-
-    try:
-        state = run_rounds(study, [*trainers.values()], preparation, rounds=1).state
-    except (AlgorithmError, ClientError) as error:
-        return Result(survey=survey.model_copy(update={"errors": named([str(error)])}), preparation=None)
-    census = Census(study.selection(feature.key for feature in preparation.features), preparation)
-    flow = FlowSection(Plan(census, {CENSUS: within(state.arrays, CENSUS)}))
-    survey = survey.model_copy(update={"warnings": (*survey.warnings, *named(flow.warnings()))})
-    return Result(survey=survey, preparation=preparation, census=StudyResult(version=__version__, **flow.results()))
 
 
 def main() -> None:

@@ -13,6 +13,7 @@ from fedjob_client._datasets.shared import SharedData
 from fedjob_client._tables.example_table import ExampleTable
 from fedjob_client._tables.site_table import SiteTable, coded
 from fedjob_client._tables.statistics import usable
+from fedjob_client._tables.workload import trainer_part_of_model
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ClientError
 from fedjob_protocol._messages.client_api import ClientShare, Survey, SurveyRequest
@@ -44,21 +45,24 @@ def survey(request: SurveyRequest) -> Survey:
 
 
 def _table_labels(request: SurveyRequest) -> dict[int, tuple[Array, int | None]]:
-    """Return the training labels of the clients with tables, as classes of all of them together."""
+    """Return the training labels of each client with a table, and the number of classes of all of them together."""
     shared = SharedData()  # files are read once for all parts
-    sites = {
-        item.index: SiteTable(item.data, request.model, None, shared)
-        if item.data.name == TABLE
-        else ExampleTable(item.data, shared)
-        for item in request.clients
-        if item.data.name in SURVEYED
-    }
-    levels, found = in_order({level for site in sites.values() for level in site.train.outcome.levels}), {}
+    sites: dict[int, SiteTable] = {}
+    for client in request.clients:
+        if client.data.name == TABLE:
+            table_type = trainer_part_of_model(request.model).table_type
+            sites[client.index] = table_type(client.data, request.model, None, shared)
+        elif client.data.name in SURVEYED:
+            sites[client.index] = ExampleTable(client.data, shared)
+    levels = in_order({level for site in sites.values() for level in site.train.outcome.levels})
+    labels = {}
     for index, site in sites.items():
         train, _ = site.used(column.key for column in usable(site))
-        classes = site.design.classes if site.design.classes and not site.design.positive else levels
-        found[index] = coded(train.outcome, classes, train.numbers), len(classes) or None
-    return found
+        classes = levels
+        if site.design.classes and not site.design.positive:
+            classes = site.design.classes
+        labels[index] = (coded(train.outcome, classes, train.numbers), len(classes) or None)
+    return labels
 
 
 def main() -> None:

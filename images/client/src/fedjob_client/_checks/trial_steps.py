@@ -21,14 +21,11 @@ from fedjob_client._compat.module_state import digests_of, own_modules
 from fedjob_client._datasets.partition import FewHeldOutError
 from fedjob_client._differential.records import NoisyTrainer
 from fedjob_client._differential.support import check_settings, loop_for
-from fedjob_client._lifecycle.attributes import unwrapped
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.model_signature import check_adapter
 from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client._program.backend import idle_gpus
 from fedjob_client._program.loading import JobLoader
-from fedjob_client._tables.example_trainer import ExampleTrainer
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.training import (
     checked_params,
     delta_of,
@@ -43,13 +40,13 @@ from fedjob_client.randomness import privacy_source
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import EvalConfig, Params, Stateful, TrainConfig
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.packages import is_our_module
 from fedjob_protocol._messages.trial import TrialOptions
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
-from fedjob_workloads._studies.site.table import StudyTable
 
 FATES: Final = {
     "shared": "in the job's model",
@@ -120,7 +117,7 @@ def _call_trainer(
     """Return the initial model, and the digest of an update."""
     index = job.config.index
     base = job.call(index, partial(_init, results), step=(0, 0))
-    modules = [each for each in own_modules(job.config) if each.__name__.partition(".")[0] != "fedjob_client"]
+    modules = [module for module in own_modules(job.config) if not is_our_module(module.__name__)]
     before = digests_of(modules)
     delta = job.call(index, partial(_train, results, base, training), step=(1, 0))
     changed = [name for name, digest in digests_of(modules).items() if digest != before.get(name)]
@@ -153,10 +150,10 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig, changed_
         job.discard_trainer()
         return call()
 
-    is_stateful = isinstance(_own_trainer(job), Stateful)
+    is_stateful = isinstance(job.inner, Stateful)
     if not (is_stateful or changed_globals) or job.keeper.problem or privacy_source():
         return None
-    preparation = job.trainer.preparation if isinstance(job.trainer, TableTrainer) else None
+    preparation = job.preparation
     call = partial(job.call, job.config.index, second_update, step=(2, 0), preparation=preparation)
     first = digest = ""
     with suppress(*() if is_stateful else (Exception,)):  # the check for leaks explains a second training that fails
@@ -176,16 +173,13 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig, changed_
     )
 
 
-def _own_trainer(job: Loaded) -> object:
-    return unwrapped(job.trainer.prepared if isinstance(job.trainer, TableTrainer) else job.trainer)
-
-
 def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, job: Loaded) -> dict[str, Any]:
-    if isinstance(job.trainer, TableTrainer) and isinstance(site := job.trainer.site, StudyTable):
-        # The census of one site would refuse what the others make up for, such as a lack of events.
-        rows = f"{len(site.frame)} of {site.frame.offered} rows"
-        print(f"formula: this client would analyse {rows}; `fedjob survey` checks it against all sites")
-        return {"name": job.config.site_algorithm.name, "results": [], "rows": len(site.frame)}
+    table = job.table
+    if table is not None:
+        trial = table.workload_part.trial_round(job.config, table.site)
+        if trial is not None:
+            print(trial.line)
+            return trial.results
     outcome = first_round(job.config, job.trainer, preparation, training)
     titles = ", ".join(outcome["results"]) or "none"
     print(f"algorithm: {outcome['name']} took round 1 with this client alone; results: {titles}")
@@ -193,11 +187,11 @@ def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, jo
 
 
 def _survey(job: Loaded) -> Preparation | None:
-    if not isinstance(job.trainer, TableTrainer):
+    if job.table is None:
         return None
-    if isinstance(job.trainer, ExampleTrainer):
-        job.trainer.begin_trial()
-    survey, preparation = survey_here({job.config.group: job.trainer})
+    if job.examples is not None:
+        job.examples.begin_trial()
+    survey, preparation = survey_here({job.config.group: job.table})
     for line in (*survey.notes, *survey.warnings):
         print(f"note: {line}")
     if preparation is None:
@@ -235,7 +229,8 @@ def _train(results: dict[str, Any], base: Params, training: TrainingConfig, job:
 
 def _check_state(results: dict[str, Any], job: Loaded) -> None:
     """Show what the client stores. A job might call ``load_state_dict`` only after a crash, so call it here."""
-    state, trainer = job.keeper.summary(), _own_trainer(job)
+    state = job.keeper.summary()
+    trainer: object = job.inner
     if state.problem:
         print(f"state: cannot be stored: {state.problem}; inherit from Stateful to name what the trainer keeps")
     elif state.names:

@@ -1,1 +1,20 @@
-"""A site's part in a job on tables: its rows, their summary, their examples, and the sums of Newton's method."""
+"""A site's table in a job: how it is read, what may be told about it, and how its rows become examples.
+
+Before round 1, each site sends a summary of its columns. This exchange is the *survey*. The pooled summaries give the
+*preparation*: the means, scales and category levels by which all sites encode their rows alike. A *member* is a site
+with a policy of its own. Its *offer* holds the terms for one file, and its *limits* set the fewest patients that a
+figure may describe. An *own client* is started by the job's owner, who has its file anyway. A *key* is the normalised
+name of a column or of a value.
+
+Start with `trainer`, which joins these steps:
+
+- Reading: `source` opens a `site_table`, with the functions in `reading`.
+- The survey: `statistics` and `column_summary`; under ``spec.privacy``, `declared`.
+- Refusals: `guard` applies `limits`, `small_groups` and `strict`.
+- Encoding: `preprocessing` for trainers, `rows` for algorithms, and `prediction` for new rows.
+
+To the survey, images and texts are a table that has only a label (`example_table`). So they share its classes, limits,
+masks and partitions. A workload adapts all this through `workload`.
+
+This folder may import the data sets, the policy, the built-in models and the protocol. It sends nothing itself.
+"""

@@ -1,6 +1,10 @@
-"""Views of a column that was read."""
+"""Look up, convert and cross the columns of a table that was read.
 
-from collections.abc import Collection
+A column of numbers holds floats, with NaN for a missing value. A category holds for each row a position among its
+levels, with -1 for a missing value. So a lookup table with one extra entry at its end also maps the missing values.
+"""
+
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 import numpy as np
@@ -16,23 +20,25 @@ from fedjob_protocol._tables.summary import NO, YES, Kind
 
 def column_of(table: Table, key: str, purpose: str) -> Column:
     """Return a column; raise `ColumnError` if the table lacks it. Only the site learns its other names."""
-    if key not in table.columns:
-        remedy = "correct the name, or give this file's name for it as from in data.parameters.recode"
-        if near := near_names(key, table.keys):
-            remedy = f"if you mean {near[0]!r}, {remedy}"
-        elif not table.has_header:
-            remedy = "name the columns in data.parameters.columns"
-        remedy = "remove it from data.parameters.ignore" if key in table.keys else remedy
-        problem = f"has no column {key!r} {purpose}"
-        raise ColumnError(
-            f"{table.source}: {problem}; it has {shortened(table.keys, 20)}; {remedy}", f"its table {problem}"
-        )
-    return table.columns[key]
+    if key in table.columns:
+        return table.columns[key]
+    remedy = "correct the name, or give this file's name for it as from in data.parameters.recode"
+    if key in table.keys:
+        remedy = "remove it from data.parameters.ignore"
+    elif similar := near_names(key, table.keys):
+        remedy = f"if you mean {similar[0]!r}, {remedy}"
+    elif not table.has_header:
+        remedy = "name the columns in data.parameters.columns"
+    problem = f"has no column {key!r} {purpose}"
+    message_for_site = f"{table.source}: {problem}; it has {shortened(table.keys, 20)}; {remedy}"
+    raise ColumnError(message_for_site, f"its table {problem}")
 
 
 def gaps(column: Column) -> Array:
-    """Return for each row whether its cell is missing."""
-    return np.asarray(column.values < 0 if column.kind is Kind.CATEGORY else np.isnan(column.values))
+    """Return for each row whether its value is missing."""
+    if column.kind is Kind.CATEGORY:
+        return np.asarray(column.values < 0)
+    return np.asarray(np.isnan(column.values))
 
 
 def as_category(column: Column) -> Column:
@@ -47,6 +53,26 @@ def as_category(column: Column) -> Column:
 
 
 def as_yes_or_no(column: Column, positive: Collection[str]) -> Column:
-    """Return a category with two levels."""
-    codes = np.array([*(level in positive for level in column.levels), -1])[column.values]
+    """Return a category that is yes for the ``positive`` levels, and no for the others."""
+    is_positive = [level in positive for level in column.levels]
+    codes = np.array([*is_positive, -1])[column.values]
     return replace(column, values=codes, levels=(NO, YES), spellings=("no", "yes"))
+
+
+def cells_of(factors: Iterable[Array]) -> Array:
+    """Return each row's cell in the cross table of some factors. A missing value counts as a value.
+
+    Only the cells that occur are numbered: the factors [5, 5, 7] and [0, 1, 1] give [0, 1, 2].
+    """
+    cells: Array = np.zeros(1, dtype=np.int64)
+    for factor in factors:
+        levels, codes = np.unique(factor, return_inverse=True)
+        _, cells = np.unique(cells * len(levels) + codes, return_inverse=True)
+    return cells
+
+
+def is_binary(values: Array) -> bool:
+    """Return whether numbers, none of them missing, have at most two different values."""
+    is_lowest = values == values.min(initial=np.inf)
+    is_highest = values == values.max(initial=-np.inf)
+    return bool((is_lowest | is_highest).all())

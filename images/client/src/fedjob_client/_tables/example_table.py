@@ -29,7 +29,9 @@ from fedjob_client._datasets.whole_groups import group_owners, held_out, single_
 from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client._tables.cells import gaps
 from fedjob_client._tables.preprocessing import examples
-from fedjob_client._tables.site_table import Rows, SiteTable, _blank_label, _design, coded
+from fedjob_client._tables.reading.labels import blank_label
+from fedjob_client._tables.reading.table_reader import design_of
+from fedjob_client._tables.site_table import Rows, SiteTable, coded
 from fedjob_client.data.dataset import Array, Split, path_of
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_protocol._registry.model_traits import model_traits
@@ -151,7 +153,7 @@ class ExampleTable(SiteTable):
 
     def _designed(self) -> Design:
         if self.train.listing.label is not None:
-            design = _design(self.settings, self.train.label, has_classes=True)
+            design = design_of(self.settings, self.train.label, has_classes=True)
         elif self._own.classes is None:
             design = Design(outcome=Outcome.NONE, label="")
         else:
@@ -175,9 +177,7 @@ class ExampleTable(SiteTable):
         else:
             listing = list_texts(path, self._own, self._offer, only_held_out=only_held_out)
         table = _for_survey(listing, self._user, is_member=self._offer is not None)
-        label = (
-            _blank_label(table) if listing.label is None else replace(listing.label, key=LABEL, name=LABEL, title="")
-        )
+        label = blank_label(table) if listing.label is None else replace(listing.label, key=LABEL, name=LABEL, title="")
         if not len(numbers := np.flatnonzero(listing.is_usable & ~gaps(label))):
             what = "picture that can be read" if self.config.name == IMAGES else "example with a text or an answer"
             problem = f"has no {what}{' and a label' * bool(label.key)}; the site's log says more"

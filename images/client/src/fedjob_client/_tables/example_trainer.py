@@ -1,4 +1,9 @@
-"""Stands in for the trainer of pictures or texts, which can only be created once the classes of all sites are known."""
+"""Stand in for the trainer of images or texts, until the classes of all sites are known.
+
+The client creates an `ExampleTrainer` for the data sets ``images`` and ``texts``. It treats them as a table with a
+label and no inputs. So it answers the survey before round 1, keeps the site's limits, and creates the real trainer
+once a model lists the classes.
+"""
 
 from collections.abc import Callable
 from functools import cached_property
@@ -9,13 +14,16 @@ from typing_extensions import override
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer, StrictTerms
 from fedjob_client._tables.example_table import ExampleTable
-from fedjob_client._tables.site_table import Rows
+from fedjob_client._tables.guard import TableGuard
+from fedjob_client._tables.reading.selected_rows import Rows
+from fedjob_client._tables.source import TableJob, TableSource
 from fedjob_client._tables.statistics import summarise
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import ArchitectureError, ColumnError, RefusedError, SettingsError
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, Trainer
 from fedjob_protocol._privacy.settings import DeclaredColumn, PrivacyUnit, differential
+from fedjob_protocol._registry.builtin import MODEL_TRAITS
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TABLE, Question
@@ -25,6 +33,8 @@ from fedjob_protocol.config import ClientConfig, Role
 class ExampleTrainer(TableTrainer):
     """A `TableTrainer` for the data sets ``images`` and ``texts``."""
 
+    table_source: "_ExampleSource"
+
     def __init__(
         self, config: ClientConfig, context: ClientContext, make: Callable[[ClientContext], Trainer], limits: Disclosure
     ) -> None:
@@ -32,28 +42,30 @@ class ExampleTrainer(TableTrainer):
             _check_job(config)
         super().__init__(config, context, make, limits)
 
-    @cached_property
     @override
-    def site(self) -> ExampleTable:
-        """The client's examples; most model servers have none."""
-        return ExampleTable(self.config.data, self._context.shared_data, self._context.threads)
+    def _open(self, job: TableJob) -> TableGuard:
+        return _ExampleGuard(_ExampleSource(job))
 
     @property
     @override
-    def _declared(self) -> tuple[DeclaredColumn, ...]:
-        return ()
+    def site(self) -> ExampleTable:
+        """The client's examples. They are listed on first use, since most model servers have none."""
+        return self.table_source.site
 
     def begin_trial(self) -> None:
         """Answer the survey for all examples, and name rare classes: a trial has few examples and no other site."""
         self.limits = self.limits.model_copy(update={"min_cell": 1})
-        self._answered = Question(), summarise(self.site.undivided(), Question(), self.limits)
+        summary = summarise(self.site.undivided(), Question(), self.limits)
+        self._last_answer = (Question(), summary)
 
     @override
     def prepare(self, preparation: Preparation) -> None:
         """Create the trainer for a model's classes, unless it exists."""
-        theirs, own = preparation.design.data_set or TABLE, self.config.data.name
-        if preparation.features or (theirs != own and self.config.role is not Role.SERVER):
-            raise ArchitectureError(f"the model was trained on the data set {theirs}, but this client has {own}")
+        trained_on = preparation.design.data_set or TABLE
+        here = self.config.data.name
+        has_other_data = trained_on != here and self.config.role is not Role.SERVER
+        if preparation.features or has_other_data:
+            raise ArchitectureError(f"the model was trained on the data set {trained_on}, but this client has {here}")
         super().prepare(preparation)
 
     @override
@@ -63,36 +75,63 @@ class ExampleTrainer(TableTrainer):
             raise RefusedError("privacy.differential: metrics of the training examples have no noise; hold some out")
         return super().evaluate(params, config)
 
+
+class _ExampleSource(TableSource):
+    """Lists images or texts in place of reading a table."""
+
+    @cached_property
     @override
-    def _split(self, rows: Rows, preparation: Preparation) -> Split:
-        return self.site.split(rows, preparation)
+    def site(self) -> ExampleTable:
+        return ExampleTable(self.config.data, self.context.shared_data, self.context.threads)
+
+    @property
+    @override
+    def declared_columns(self) -> tuple[DeclaredColumn, ...]:
+        return ()
 
     @override
-    def _fitting(self, preparation: Preparation) -> ExampleTable:
+    def table_for(self, preparation: Preparation) -> ExampleTable:
         if self.site.design.outcome is not preparation.design.outcome:
             raise ColumnError("data.parameters.label: only one of the model and this client has a label; use the same")
         return self.site
 
     @override
-    def _begin_strictly(self, offer: Offer, terms: StrictTerms) -> None:
-        """Let all jobs use the same examples, so that no two of them differ by a few."""
+    def examples(self, rows: Rows, preparation: Preparation) -> Split:
+        return self.site.split(rows, preparation)
+
+
+class _ExampleGuard(TableGuard):
+    """The checks of examples, whose only column is the label."""
+
+    @override
+    def check_file(self, offer: Offer, terms: StrictTerms) -> None:
+        """Make all jobs use the same examples, so that no two of them differ by a few."""
         if chosen := sorted(offer.chosen - {"classes"}):
             raise RefusedError(f"strict: only the site's policy may set {chosen[0]} of {terms.data}; remove it")
 
     @override
     def _check_combinations(self, train: Rows, preparation: Preparation) -> None:
-        """There are no columns to combine."""
+        """Accept, since there are no columns to combine."""
 
 
 def _check_job(config: ClientConfig) -> None:
+    """Raise `SettingsError` if the job's algorithm, privacy or model does not fit images or texts."""
     name = config.data.name
     if not config.traits.trains:
         raise SettingsError(f"strategy {config.site_algorithm.name}: needs a table, not {name}; use FedAvg")
     if differential(config.privacy, PrivacyUnit.RECORD) and config.role is Role.TRAINER:
-        given = {to_camel(key) for key, value in config.data.parameters.items() if value is not None}
-        if named := sorted(given & {"group", "groupPattern"}):
-            found = f"protects single examples, but with data.parameters.{named[0]} a patient has several"
-            raise SettingsError(f"privacy.differential: unit Record {found}; keep one example of each, or use Client")
+        parameters = {to_camel(key) for key, value in config.data.parameters.items() if value is not None}
+        if grouping := sorted(parameters & {"group", "groupPattern"}):
+            problem = f"protects single examples, but with data.parameters.{grouping[0]} a patient has several"
+            raise SettingsError(f"privacy.differential: unit Record {problem}; keep one example of each, or use Client")
     if config.trainer is None and model_traits(config.model.name).data_set != name:
-        remedy = "image-classifier" if name == "images" else "text-classifier or language-model"
-        raise SettingsError(f"model {config.model.name}: cannot read the data set {name}; use {remedy}, or a trainer")
+        raise SettingsError(f"model {config.model.name}: cannot read the data set {name}; use {_readers_of(name)}")
+
+
+def _readers_of(data_set: str) -> str:
+    """Name the built-in models that take a data set, with the classifiers first, and the alternative to them."""
+    models = [name for name, traits in MODEL_TRAITS.items() if traits.data_set == data_set]
+    if not models:
+        return "a trainer"
+    models.sort(key=lambda name: MODEL_TRAITS[name].generates_text)
+    return f"{' or '.join(models)}, or a trainer"

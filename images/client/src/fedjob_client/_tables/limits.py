@@ -1,8 +1,13 @@
-"""Refuse a job whose answers would show single rows of a table."""
+"""Refuse a job whose answers would show single rows of a table.
+
+`TableGuard` calls these functions when a site joins and when a model arrives. They gather the algorithm's own
+objections and the columns with a *small group*, a value that fewer than ``statistics.minCell`` patients have, into one
+refusal.
+"""
 
 import logging
 from collections.abc import Collection, Iterable, Sequence
-from typing import Final
+from typing import Final, TypeAlias
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.groups import singles_out
@@ -15,6 +20,9 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import Algorithm, DisclosureError, State
 
 REMEDY: Final = "use fewer columns, or state the exception in the site's policy"
+
+EncodedColumn: TypeAlias = tuple[str, Array, Array | None]
+"""The key of a column, its values as a model sees them, and the patient of each value."""
 
 _log = logging.getLogger(__name__)
 
@@ -39,28 +47,30 @@ def objections(algorithm: Algorithm, rows: PreparedRows, preparation: Preparatio
 
 
 def check_limits(
-    rules: Sequence[str],
-    columns: Iterable[tuple[str, Array, Array | None]],
+    broken_rules: Sequence[str],
+    columns: Iterable[EncodedColumn],
     limits: Disclosure,
-    small: Collection[str],
+    small_keys: Collection[str],
     unit: str,
 ) -> None:
     """Raise `RefusedError` with every rule that is broken, so that one change of the policy is enough.
 
     Args:
-        rules: The `objections` of the algorithm.
-        columns: Inputs and outcome, each with the key of its column and the patient of each value.
-        limits: The site's.
-        small: Keys of further columns that have small groups.
-        unit: The word for what the limits count.
+        broken_rules: The `objections` of the algorithm.
+        columns: The inputs and the outcome, which are searched for small groups.
+        limits: The site's limits.
+        small_keys: Keys of further columns that are known to have small groups.
+        unit: The word for what the limits count: rows or patients.
     """
+    refused_keys = set(small_keys)
     if not limits.allow_small_groups:
-        small = {*small, *(key for key, values, patients in columns if singles_out(values, limits.min_cell, patients))}
-    if small:
-        rules = [
-            *(rule.removesuffix(f"; {REMEDY}") for rule in rules),
-            small_groups_rule(small, limits.min_cell, unit),
-            REMEDY,
-        ]
-    if rules:
-        raise RefusedError("; ".join(rules))
+        for key, values, patients in columns:
+            if singles_out(values, limits.min_cell, patients):
+                refused_keys.add(key)
+    reasons = list(broken_rules)
+    if refused_keys:
+        reasons = [reason.removesuffix(f"; {REMEDY}") for reason in reasons]
+        reasons.append(small_groups_rule(refused_keys, limits.min_cell, unit))
+        reasons.append(REMEDY)
+    if reasons:
+        raise RefusedError("; ".join(reasons))

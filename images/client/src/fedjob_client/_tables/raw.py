@@ -1,7 +1,11 @@
-"""Turn rows into the inputs of trees: one for each column, in the file's units, with NaN for a gap."""
+"""Encode rows for a model that takes its inputs as they are, which its checkpoint says by `Preparation.is_raw`.
 
-from collections.abc import Iterator
-from typing import Final
+Each column gives one input: a number in the file's unit, or a category's position among the model's levels. Nothing
+is standardised or filled in, and a missing value is NaN. Evaluations and predictions both encode their rows here.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -10,53 +14,58 @@ from fedjob_client._datasets.reading.table import Column, Table
 from fedjob_client._tables.cells import as_category, column_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
-from fedjob_protocol._tables.patients import (
-    patients_of,
-)
-from fedjob_protocol._tables.preparation import OTHER, Feature, Preparation
+from fedjob_protocol._tables.preparation import OTHER, Preparation
 from fedjob_protocol._tables.summary import Kind
 
 _LARGEST: Final = float(np.finfo(np.float32).max)
 _BLOCK_CELLS: Final = 1 << 17
-"""Inputs that are written at a time, so that they stay in the processor's cache."""
+"""The number of inputs that are written at a time, so that they stay in the processor's cache."""
+
+
+class RawColumn(NamedTuple):
+    """A column of the file that gives one input."""
+
+    values: Array
+    level_inputs: Array | None
+    """For a category, the input of each of the site's levels, and then that of a missing value."""
+
+    def inputs(self, rows: Array) -> Array:
+        """Return the input of each of some rows."""
+        if self.level_inputs is None:
+            return np.asarray(self.values[rows])
+        return np.asarray(self.level_inputs[self.values[rows]])
 
 
 def raw_inputs(table: Table, rows: Array, preparation: Preparation) -> Array:
-    """Return the inputs of some rows in float32; raise `ColumnError` if a column is missing or of another kind."""
-    columns = list(_columns(table, preparation))
-    x, step = np.empty((len(rows), len(columns)), np.float32), max(_BLOCK_CELLS // max(len(columns), 1), 1024)
-    for begin in range(0, len(rows), step):
-        block, part = x[begin : begin + step], rows[begin : begin + step]
+    """Return the inputs in float32, with the shape (rows, columns)."""
+    columns = list(raw_columns(table, preparation))
+    x = np.empty((len(rows), len(columns)), np.float32)
+    block_size = max(_BLOCK_CELLS // max(len(columns), 1), 1024)
+    for start in range(0, len(rows), block_size):
+        block = x[start : start + block_size]
+        block_rows = rows[start : start + block_size]
         with np.errstate(over="ignore"):
-            for at, (values, codes) in enumerate(columns):
-                block[:, at] = values[part] if codes is None else codes[values[part]]
+            for position, column in enumerate(columns):
+                block[:, position] = column.inputs(block_rows)
         block.clip(-_LARGEST, _LARGEST, out=block)
     return x
 
 
-def raw_groups(table: Table, rows: Array, preparation: Preparation) -> Iterator[tuple[str, Array, Array | None]]:
-    """Yield each input as trees tell its rows apart, with the key of its column and the patient of each value."""
-    for feature, (values, codes) in zip(preparation.inputs, _columns(table, preparation), strict=True):
-        inputs = values[rows] if codes is None else codes[values[rows]]
-        is_filled = ~np.isnan(inputs)
-        filled = inputs[is_filled] if codes is None else inputs[is_filled].astype(int)
-        yield feature.key, filled, patients_of(table.patients, rows[is_filled])
-
-
-def _columns(table: Table, preparation: Preparation) -> Iterator[tuple[Array, Array | None]]:
-    """Yield the cells of each input; for a category, with the input that each of them stands for."""
+def raw_columns(table: Table, preparation: Preparation) -> Iterator[RawColumn]:
+    """Yield the column of each input; raise `ColumnError` if one is absent or of another kind."""
     for feature in preparation.inputs:
         column = column_of(table, feature.key, "that the model needs")
         if feature.levels is not None:
-            column = as_category(column)
-            yield column.values, _codes(column, feature)
+            category = as_category(column)
+            yield RawColumn(category.values, _level_inputs(category, feature.levels))
         elif column.kind in (Kind.NUMBER, Kind.EMPTY):
-            yield column.values, None
+            yield RawColumn(column.values, None)
         else:
             raise ColumnError(f"column {feature.key!r} has no numbers, unlike at the other sites; code it alike")
 
 
-def _codes(column: Column, feature: Feature) -> Array:
-    position = {level: float(number) for number, level in enumerate(feature.levels or ())}
-    unknown = position.get(OTHER, np.nan)
-    return np.array([*(position.get(key_among(level, position), unknown) for level in column.levels), np.nan])
+def _level_inputs(category: Column, model_levels: Sequence[str]) -> Array:
+    position_of = {level: float(position) for position, level in enumerate(model_levels)}
+    unknown = position_of.get(OTHER, np.nan)
+    positions = [position_of.get(key_among(level, position_of), unknown) for level in category.levels]
+    return np.array([*positions, np.nan])

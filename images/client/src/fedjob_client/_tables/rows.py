@@ -1,4 +1,9 @@
-"""A site's table, as an algorithm sees it. `fedjob_protocol.algorithms.Site` documents each member."""
+"""A site's training rows as an algorithm sees them, in ``site.table``.
+
+The client passes a `PreparedRows` to an algorithm's ``contribute`` and ``check_disclosure``. It shows only the columns
+of the model's *preparation*, the encoding that all sites share, so a category has the same codes everywhere.
+`fedjob_protocol.algorithms.Site` documents each member for the authors of algorithms.
+"""
 
 from collections.abc import Iterator, MutableMapping
 from contextlib import contextmanager, suppress
@@ -18,22 +23,17 @@ from fedjob_client.data.dataset import Array, Dataset
 from fedjob_protocol._tables.preparation import NOT_CATEGORICAL, OTHER, Preparation
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Outcome
 from fedjob_protocol.algorithms import AlgorithmError, Training
-from fedjob_workloads._studies.design.model_frame import Frame
 
 
 class PreparedRows:
     """Some rows, with the columns of a preparation. The coordinator reads the errors, so they quote no cell."""
 
-    def __init__(
-        self,
-        rows: Rows,
-        preparation: Preparation,
-        dataset: Dataset | None,
-        family: Family | None,
-        frame: Frame | None = None,
-    ) -> None:
-        self._rows, self._preparation, self._dataset, self._family = rows, preparation, dataset, family
-        self._design, self.frame = preparation.design, frame
+    def __init__(self, rows: Rows, preparation: Preparation, dataset: Dataset | None, family: Family | None) -> None:
+        self._rows = rows
+        self._preparation = preparation
+        self._design = preparation.design
+        self._dataset = dataset
+        self._family = family
 
     def __len__(self) -> int:
         return len(self._rows.numbers)
@@ -54,15 +54,19 @@ class PreparedRows:
         if cells.kind is not Kind.CATEGORY and not self._preparation.feature(column).levels:
             return np.asarray(cells.values[self._rows.numbers])
         with suppress(ValueError):  # a category may be coded by numbers
-            return np.asarray(np.array([*map(float, self._preparation.levels(column)), np.nan])[self.codes(column)])
+            level_numbers = [float(level) for level in self._preparation.levels(column)]
+            lookup = np.array([*level_numbers, np.nan])
+            return np.asarray(lookup[self.codes(column)])
         raise AlgorithmError(f"site.table: column {column!r} has categories, not numbers; use codes or indicators")
 
     def codes(self, column: str) -> Array:
         cells = self._column(column)
         with _naming_errors():
             levels = self._preparation.levels(column)
-        if cells.kind is not Kind.CATEGORY and not {*(cells := as_category(cells)).levels} <= {NO, YES}:
-            raise AlgorithmError(f"site.table: column {column!r} {NOT_CATEGORICAL}")
+        if cells.kind is not Kind.CATEGORY:
+            cells = as_category(cells)
+            if not set(cells.levels) <= {NO, YES}:
+                raise AlgorithmError(f"site.table: column {column!r} {NOT_CATEGORICAL}")
         return self._positions(cells, levels)
 
     def indicators(self, column: str) -> Array:
@@ -74,10 +78,12 @@ class PreparedRows:
         cells = self._role("label")
         if self._design.positive:
             return self._yes_or_no(cells)
-        levels = self._preparation.feature(cells.key).levels if self._design.roles else self._preparation.classes
-        if not levels:
-            return np.asarray(cells.values[self._rows.numbers])
-        return _with_gaps(self.codes(cells.key) if self._design.roles else self._positions(cells, levels))
+        if self._design.roles:  # without a model, the label is an ordinary column
+            if self._preparation.feature(cells.key).levels:
+                return _missing_as_nan(self.codes(cells.key))
+        elif self._preparation.classes:
+            return _missing_as_nan(self._positions(cells, self._preparation.classes))
+        return np.asarray(cells.values[self._rows.numbers])
 
     @property
     def time(self) -> Array:
@@ -88,18 +94,23 @@ class PreparedRows:
         return self._yes_or_no(self._role("event"))
 
     def design_matrix(self, *, fill: bool = False) -> Array:
-        table, rows = self._rows.table, self._rows.numbers
+        table = self._rows.table
+        rows = self._rows.numbers
         x = inputs(table, rows, self._preparation)
-        for position, term in enumerate(() if fill else self._preparation.terms):
-            x[gaps(table.columns[term.feature.key])[rows], position] = np.nan
+        if not fill:
+            for position, term in enumerate(self._preparation.terms):
+                is_missing = gaps(table.columns[term.feature.key])[rows]
+                x[is_missing, position] = np.nan
         return x
 
     @property
     def examples(self) -> tuple[Array, Array]:
         if self._dataset is None or self._design.outcome is Outcome.NONE:
             raise AlgorithmError("site.table.examples needs a model; use design_matrix() and outcome")
-        x, y = np.asarray(self._dataset.train.x).view(), self._dataset.train.y.view()
-        x.flags.writeable = y.flags.writeable = False
+        x = np.asarray(self._dataset.train.x).view()
+        y = self._dataset.train.y.view()
+        x.flags.writeable = False
+        y.flags.writeable = False
         return x, y
 
     @property
@@ -117,28 +128,42 @@ class PreparedRows:
         return cells
 
     def _role(self, role: Literal["label", "time", "event"]) -> Column:
+        """Return the column that ``data.parameters`` names for a role."""
         design = self._design
         if design.roles and role in design.roles:
             return self._column(design.roles[role])
-        if design.outcome is Outcome.NONE or (role == "label") != (design.time is None):
+        model_roles = ["label"] if design.time is None else ["time", "event"]
+        if design.outcome is Outcome.NONE or role not in model_roles:
             raise AlgorithmError(
                 f"site.table: the algorithm reads the {role}; name its column in data.parameters.{role}"
             )
-        return self._rows.table.columns[design.time] if role == "time" and design.time else self._rows.label
+        if role == "time" and design.time:
+            return self._rows.table.columns[design.time]
+        return self._rows.label
 
     def _yes_or_no(self, cells: Column) -> Array:
-        return _with_gaps(as_yes_or_no(as_category(cells), self._design.positive or (YES,)).values[self._rows.numbers])
+        answers = as_yes_or_no(as_category(cells), self._design.positive or (YES,))
+        return _missing_as_nan(answers.values[self._rows.numbers])
 
     def _positions(self, cells: Column, levels: tuple[str, ...]) -> Array:
-        position = {level: number for number, level in enumerate(levels)}
-        # A warm start keeps the levels of its trees, to which a new value is a gap.
-        is_input = self._preparation.is_raw and cells.key != self._design.label
-        unknown = position.get(OTHER, -1 if is_input else len(levels))
-        own = [position.get(key_among(level, position), unknown) for level in cells.levels]
-        codes: Array = np.array([*own, -1])[cells.values[self._rows.numbers]]
-        if (codes == len(levels)).any():
+        """Return each row's position among the levels of all sites, or -1 for a missing value."""
+        position_of = {level: position for position, level in enumerate(levels)}
+        invalid = len(levels)
+        if OTHER in position_of:
+            unknown = position_of[OTHER]
+        elif self._preparation.is_raw and cells.key != self._design.label:
+            unknown = -1  # a warm start keeps the levels of its model, to which a new value is a missing one
+        else:
+            unknown = invalid
+        positions = [position_of.get(key_among(level, position_of), unknown) for level in cells.levels]
+        codes: Array = np.array([*positions, -1])[cells.values[self._rows.numbers]]
+        if (codes == invalid).any():
             raise AlgorithmError(f"site.table: column {cells.key!r} has a value that the survey lacks; start a new job")
         return codes
+
+
+def _missing_as_nan(codes: Array) -> Array:
+    return np.where(codes < 0, np.nan, codes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,10 +184,6 @@ class JoiningSite:
 def smallest_group(limits: Disclosure) -> int:
     """Return the fewest patients that a group in an algorithm's answer may have."""
     return 1 if limits.allow_small_groups else limits.min_cell
-
-
-def _with_gaps(codes: Array) -> Array:
-    return np.where(codes < 0, np.nan, codes)
 
 
 @contextmanager

@@ -1,4 +1,8 @@
-"""A client as a statistic sees it."""
+"""A client as a statistic sees it.
+
+A statistic is an exchange between rounds, such as the survey of tables or an evaluation. The runner passes an
+`AnsweringSite` to it. Its methods are the statistic's only way to the client's data, and each keeps the site's limits.
+"""
 
 import logging
 from collections.abc import Mapping, Sequence
@@ -20,7 +24,6 @@ from fedjob_protocol._schemas.study_inputs import StudyInput
 from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.summary import Question, SiteSummary
-from fedjob_workloads._studies.site.outline import site_outline
 
 NO_TABLE: Final = "its data set is not table, unlike that of the others; a member names it in its policy"
 
@@ -53,9 +56,9 @@ class AnsweringSite:
         return self._with_provenance(blank), sums
 
     def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
-        """Describe the subset, dates and computed terms of the study."""
+        """Describe the values that the job computes from the table's columns."""
         table = self._table()
-        return site_outline(table.site, inputs, table.limits)
+        return table.site.outline(inputs, table.limits)
 
     def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
         """Log the result of a check."""
@@ -83,6 +86,7 @@ class AnsweringSite:
         return summary.model_copy(update={"provenance": self.job.provenance.told}) if self.job.provenance else summary
 
     def _table(self) -> TableTrainer:
-        if not isinstance(trainer := self.job.trainer, TableTrainer):
+        table = self.job.table
+        if table is None:
             raise ColumnError(NO_TABLE)
-        return trainer
+        return table

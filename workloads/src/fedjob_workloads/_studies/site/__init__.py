@@ -1,0 +1,13 @@
+"""A study at a site: how its formula reads the file, and the rules by which the site refuses it.
+
+The *frame* holds the study's variables in the complete rows of its subset. A *small group* has fewer patients than the
+site's ``statistics.minCell``. A formula can build one from harmless columns, as in ``age == 97``, and sums over it
+would show single patients. Even a refusal can tell something, so a *guess* at a rare value is refused whether or not
+some row has that value.
+
+Start with `guard`, which says when each check runs. `source` and `table` read the file. `strict_rules` has the rules
+and their messages; it finds small groups with `conditions`, `shapes` and `model_columns`. `outline` computes what is
+compared between sites, and `description` tells the site's owner what leaves.
+
+This folder may import the client, the protocol and the study's mathematics. Only the part `trainer` imports it.
+"""

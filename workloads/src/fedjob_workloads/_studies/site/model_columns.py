@@ -8,19 +8,18 @@ from typing import Final
 
 import numpy as np
 
+from fedjob_client._tables.cells import cells_of, is_binary
 from fedjob_client._tables.strict.leverage import EXACT, concealment
-from fedjob_client._tables.strict.sample import Sample, cells_of, expressions, is_binary
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._formula.functions import Levels, operands, source_column
 from fedjob_protocol._formula.terms import Term, distinct, label
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._schemas.study_parameters import ORDINAL
-from fedjob_protocol._tables.patients import (
-    patients_by_code,
-)
+from fedjob_protocol._tables.patients import patients_by_code
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor, coded_columns
 from fedjob_workloads._studies.site.possible_cells import has_all_possible_cells
+from fedjob_workloads._studies.site.sample import Sample, expressions
 from fedjob_workloads._studies.site.shapes import is_computed_number
 
 LOST_CONCEALMENT: Final = 1e-4

@@ -1,4 +1,9 @@
-"""Outline a study's subset, dates and computed terms at a site, within its limits of disclosure."""
+"""Describe a study's subset, dates and computed terms at one site, so that the sites can be compared.
+
+The survey sees only the rows that a subset keeps, so it misses a site whose ``weight > 50`` is in pounds. After the
+survey, each site therefore sends an *outline*. For each such *input* of the study, it has flags, rounded quartiles,
+and short hashes of the common values. No quartiles leave if the policy forbids them or the patients are too few.
+"""
 
 import logging
 import math
@@ -9,9 +14,7 @@ import numpy as np
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._tables.missing_codes import missing_codes
-from fedjob_client._tables.site_table import SiteTable
 from fedjob_client.data.dataset import Array, random_generator
-from fedjob_client.errors import RefusedError
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput, study_inputs
 from fedjob_protocol._schemas.study_outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
@@ -20,10 +23,10 @@ from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.patients import count_patients, patients_by_code, patients_of
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_workloads._studies.design.evaluation import evaluate
+from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.inputs.totals import mean_quartiles
 from fedjob_workloads._studies.site.placeholder_dates import is_placeholder_date
-from fedjob_workloads._studies.site.table import StudyTable
 
 MOST_VALUES: Final = 30
 """With more common values, some differ between sites by chance, and their hashes coincide."""
@@ -34,33 +37,33 @@ ROUNDING_STEPS: Final = 8
 _log = logging.getLogger(__name__)
 
 
-def site_outline(site: SiteTable, inputs: Sequence[StudyInput], limits: Disclosure) -> SiteOutline:
-    """Describe the inputs that the site's study has, and leave others blank; raise `RefusedError` without a study."""
-    if not isinstance(site, StudyTable):
-        raise RefusedError("only a study with a formula has inputs to compare")
-    frame = site.frame
-    outliner = _Outliner(site, limits)
+def site_outline(frame: Frame, inputs: Sequence[StudyInput], limits: Disclosure, *, is_partition: bool) -> SiteOutline:
+    """Describe the inputs that the server asks for. One that the site's own copy of the study lacks stays blank."""
+    outliner = _Outliner(frame, limits)
     asked = set(inputs)
-    expressions = study_inputs(frame.selection)
-    outlines = {each: outliner.outline(each, node) for each, node in expressions.items() if each in asked}
+    outlines = {}
+    for study_input, expression in study_inputs(frame.selection).items():
+        if study_input in asked:
+            outlines[study_input] = outliner.outline(study_input, expression)
     return SiteOutline(
         rows=KeptRows(frame.eligible, frame.offered),
         analysed=len(frame),
-        is_partition=site.config.partition is not None,
-        inputs=tuple(outlines.get(each, InputOutline()) for each in inputs),
+        is_partition=is_partition,
+        inputs=tuple(outlines.get(study_input, InputOutline()) for study_input in inputs),
     )
 
 
 class _Outliner:
     """Describes the inputs of one study. Its arrays have an entry for each offered row."""
 
-    def __init__(self, site: StudyTable, limits: Disclosure) -> None:
-        self._frame = site.frame
+    def __init__(self, frame: Frame, limits: Disclosure) -> None:
+        self._frame = frame
         self._limits = limits
         self._common = max(limits.min_cell, MIN_CELL)
-        self._patients = site.frame.offered_patients
-        self._is_analysed = np.zeros(site.frame.offered, dtype=bool)
-        self._is_analysed[site.frame.rows] = True
+        """The number of patients from which a value is common."""
+        self._patients = frame.offered_patients
+        self._is_analysed = np.zeros(frame.offered, dtype=bool)
+        self._is_analysed[frame.rows] = True
 
     def outline(self, study_input: StudyInput, node: Node) -> InputOutline:
         if study_input.kind is InputKind.EVENT:
@@ -165,16 +168,23 @@ def _coding(sample: Array, common: int) -> tuple[int, int] | None:
     return coding if min(patients[0], patients[-1]) >= common else None
 
 
-def _rounded_quartiles(sample: Array, cell: int) -> Quartiles | None:
-    """Return ``None`` for fewer than three different numbers, whose quartiles would only tell a share."""
+def _rounded_quartiles(sample: Array, min_cell: int) -> Quartiles | None:
+    """Return the median and the interquartile range, rounded to a power of two.
+
+    With the quartiles 61.2, 70.9 and 81.5, the step is 2, so the median is 70 and the range 20. Fewer than three
+    different numbers give ``None``, since their quartiles would only tell a share.
+    """
     numbers, patients = np.unique(sample, return_counts=True)
     if len(numbers) < 3:
         return None
     # Mid-quantiles, since ordinary ones of whole numbers jump by chance.
     shares = (np.cumsum(patients) - patients / 2) / len(sample)
     lower, median, upper = np.interp([0.25, 0.5, 0.75], shares, numbers).tolist()
-    if not 0 < (upper - lower) / ROUNDING_STEPS < math.inf:
+    largest_step = (upper - lower) / ROUNDING_STEPS
+    if not 0 < largest_step < math.inf:
         return None
-    step = 2.0 ** math.floor(math.log2((upper - lower) / ROUNDING_STEPS))
-    weight = len(sample) // cell * cell
-    return mean_quartiles(weight, weight * step * round(median / step), weight * step * round((upper - lower) / step))
+    step = 2.0 ** math.floor(math.log2(largest_step))
+    rounded_patients = len(sample) // min_cell * min_cell
+    weighted_median = rounded_patients * step * round(median / step)
+    weighted_range = rounded_patients * step * round((upper - lower) / step)
+    return mean_quartiles(rounded_patients, weighted_median, weighted_range)

@@ -11,10 +11,10 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_client._tables.strict.sample import Sample
 from fedjob_protocol._formula.functions import COMPARISONS, unwrapped
 from fedjob_protocol._formula.tree import Node, column
 from fedjob_workloads._studies.design.values import Values
+from fedjob_workloads._studies.site.sample import Sample
 
 MAX_COMBINATIONS: Final = 100_000
 _TESTS: Final = (*COMPARISONS, "%in%", "is.na")

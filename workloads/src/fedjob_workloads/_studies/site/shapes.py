@@ -5,14 +5,11 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_client._tables.strict.sample import Sample, expressions
 from fedjob_protocol._formula.functions import levels, operands
 from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._tables.patients import (
-    patient_total,
-    patients_of,
-)
+from fedjob_protocol._tables.patients import patient_total, patients_of
 from fedjob_workloads._studies.design.evaluation import evaluate
+from fedjob_workloads._studies.site.sample import Sample, expressions
 
 LOGARITHMS: Final = ("log", "log2", "log10", "log1p")
 MILD_DEGREE: Final = 4

@@ -11,7 +11,7 @@ from fedjob_client._datasets.offer import Offer
 from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._datasets.reading.table import Table
 from fedjob_client._datasets.table import TableParameters
-from fedjob_client._tables.strict.sample import Sample, expressions, is_binary
+from fedjob_client._tables.cells import is_binary
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import shortened
@@ -19,15 +19,14 @@ from fedjob_protocol._formula.functions import operands, unwrapped
 from fedjob_protocol._formula.terms import distinct, label
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._schemas.study_parameters import Selection
-from fedjob_protocol._tables.patients import (
-    patient_total,
-)
+from fedjob_protocol._tables.patients import patient_total
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.policy import check_model
 from fedjob_workloads._studies.site.conditions import singling_subset, singling_variables
 from fedjob_workloads._studies.site.model_columns import ModelColumns
+from fedjob_workloads._studies.site.sample import Sample, expressions
 from fedjob_workloads._studies.site.shapes import turns
 from fedjob_workloads._studies.survival.disclosure import objections
 
@@ -35,7 +34,7 @@ _EXCEPTION: Final = "or write `statistics: {allowSmallGroups: true}` in the site
 
 
 @dataclass(frozen=True, slots=True)
-class StudyGuard:
+class StrictRules:
     """The checks raise `RefusedError`, or `FormulaError` if the study cannot be computed."""
 
     offer: Offer

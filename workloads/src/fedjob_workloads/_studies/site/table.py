@@ -1,15 +1,20 @@
-"""A site's table as a formula reads it. Survey and analyses then see the same rows, and only the columns in use."""
+"""Read a site's file as a study's formula needs it.
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+The client builds one `StudyTable` when it loads a study. A `Selection` lists the columns that the study reads, and the
+*frame* holds its variables in the complete rows of its subset. The table is narrowed to these columns and rows before
+the survey. Otherwise, the difference between the sums of survey and model would show the incomplete rows.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import cast
+from typing import TypeAlias, cast
 
 import numpy as np
 from typing_extensions import override
 
+from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._datasets.reading.options import Wanted
 from fedjob_client._datasets.reading.reader import read_table
@@ -19,22 +24,29 @@ from fedjob_client._datasets.table import TableParameters
 from fedjob_client._models.family import family_of
 from fedjob_client._tables.cells import as_category, column_of
 from fedjob_client._tables.declared import declared_kinds
-from fedjob_client._tables.site_table import Rows, SiteTable
+from fedjob_client._tables.reading.selected_rows import Rows
+from fedjob_client._tables.reading.settings import column_keys, reference_levels
+from fedjob_client._tables.site_table import SiteTable
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, SettingsError
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._privacy.settings import DeclaredColumn
+from fedjob_protocol._schemas.study_inputs import StudyInput
+from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
 from fedjob_protocol._tables.keys import is_number
-from fedjob_protocol._tables.patients import (
-    patients_of,
-)
+from fedjob_protocol._tables.patients import patients_of
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 from fedjob_protocol.config import ClientConfig, ModelConfig
 from fedjob_workloads._studies.design.model_frame import Consent, Family, model_frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.rules import contradictions
+from fedjob_workloads._studies.site.data_use import StudyDataUse
+from fedjob_workloads._studies.site.outline import site_outline
+
+Screen: TypeAlias = Callable[[Table, Selection, Mapping[str, Values], Array | None], None]
+"""A strict site's check of a study, given the columns that it reads and the patient of each row."""
 
 
 class StudyTable(SiteTable):
@@ -46,107 +58,141 @@ class StudyTable(SiteTable):
         study: StudyParameters,
         consent: Consent,
         shared: SharedData | None,
-        screen: Callable[[Table, Selection, Mapping[str, Values], Array | None], None] | None = None,
+        screen: Screen | None = None,
     ) -> None:
         self._study = study
         declared = declared_kinds(config.privacy.columns) if config.privacy else None
         super().__init__(config.data, config.model.name, declared, shared)
-        table, rows = self.train.table, self._own_rows()
-        listed = declared.categorical | declared.numeric if declared else frozenset()
-        useless = {key for key, each in table.columns.items() if each.kind in UNUSABLE | {Kind.EMPTY}}
-        useless -= {key for key in useless & listed if table.columns[key].kind is Kind.EMPTY}
-        with _refusing():
-            selection = study.selection(table.columns.keys() - useless)
-            columns = {key: _values(table, key, rows) for key in sorted(selection.read)}
-            groups = {key: _groups(table, key, rows) for key in sorted(selection.grouping)}
+        table = self.train.table
+        offered_rows = self._offered_rows()
+        patients = patients_of(table.patients, offered_rows)
+        unusable_keys = _unusable_keys(table, declared or Wanted())
+
+        try:
+            selection = study.selection(table.columns.keys() - unusable_keys)
+            columns = {key: _column_values(table, key, offered_rows) for key in sorted(selection.read)}
+            groups = {key: _group_codes(table, key, offered_rows) for key in sorted(selection.grouping)}
             if screen:  # first, since an error of the frame could answer a guess at a value
-                screen(table, selection, columns, patients_of(table.patients, rows))
+                screen(table, selection, columns, patients)
             frame = model_frame(selection, columns, groups, client=config.index, consent=consent, family=_family)
-        is_cut = (config.data.max_train_samples or table.rows) < table.rows
-        self.frame = replace(
-            frame, is_partial=self.holds_out or is_cut, offered_patients=patients_of(table.patients, rows)
-        )
-        self.train = replace(self.train, numbers=rows[self.frame.rows])
+        except FormulaError as error:
+            raise ColumnError(str(error)) from None
+        row_limit = config.data.max_train_samples or table.rows
+        is_partial = self.holds_out or row_limit < table.rows
+        self.frame = replace(frame, is_partial=is_partial, offered_patients=patients)
+
         if consent.min_cell > 1:
             self.only_described = _only_described(selection)
-        self.features = [*_surveyed(table, selection)]
-        # A policy sets references for all jobs. One that the file lacks stays, so that the survey refuses it.
-        idle = {*filter(self.offers, table.keys)} - selection.surveyed
-        reference = {key: level for key, level in self.design.reference.items() if key not in idle}
-        self.design = self.design.model_copy(update={"reference": reference})
+        self.design = self._design_for(selection)
+        self.features = list(_surveyed_columns(table, selection))
         if declared and config.privacy:
-            self.features = [column for column in self.features if column.key not in useless]
+            self.features = [column for column in self.features if column.key not in unusable_keys]
             _check_declared(self.features, selection, declared)
-            _check_slopes(config.privacy.columns or (), selection.plain - selection.categorical - self._factors)
-        table = replace(table, columns={**table.columns, **{column.key: column for column in self.features}})
-        self.train = replace(self.train, table=table)
-
-    def _own_rows(self) -> Array:
-        """If clients share a file, each cluster goes to the one that has its first row."""
-        table, rows, cluster = self.train.table, self.train.numbers, self._study.selection().formula.cluster
-        if self.config.partition is None or cluster is None or not cluster.columns:
-            return rows
-        every = self._all_rows(table)[0].numbers
-        codes = _groups(table, name_key(cluster.name), every).data
-        _, first, places = np.unique(codes, return_index=True, return_inverse=True)
-        return np.asarray(every[np.isin(every[first], rows)[places]])
+            slope_keys = selection.plain - selection.categorical - self._stated_factors
+            _check_slopes(config.privacy.columns or (), slope_keys)
+        surveyed = {column.key: column for column in self.features}
+        table = replace(table, columns={**table.columns, **surveyed})
+        self.train = replace(self.train, table=table, numbers=offered_rows[frame.rows])
 
     @property
-    def _factors(self) -> frozenset[str]:
-        """The columns that the parameters make factors, whatever the formula says."""
-        offered = self._offer.strict.categorical if self._offer and self._offer.strict else ()
-        return frozenset(map(name_key, (*self.settings.categorical, *self.settings.reference, *offered)))
-
     @override
-    def _checked(self, settings: TableParameters) -> TableParameters:
-        given = settings.model_dump(by_alias=True, exclude_unset=True)
-        own = self._offer.own if self._offer else frozenset()
-        for name, problem in contradictions(given):
-            if name not in own:
-                raise SettingsError(f"data.parameters.{name}: {problem}")
-        return settings.model_copy(update={"held_out": given.get("heldOut", 0.0), "test_path": None})
-
-    @override
-    def _read(self, path: Path, kinds: Wanted) -> tuple[Table, Design]:
-        settings, named = self.settings, self._study.selection()
-        listed, numeric, ignored = (
-            frozenset(map(name_key, names)) for names in (settings.categorical, settings.numeric, settings.ignore)
-        )
-        has_dot = self._study.has_dot
-        stated = (functions.bound(node)["x"] for node in self._study.formula.walk() if node.is_call(*functions.FACTORS))
-        factors = named.categorical.union(filter(None, map(functions.source_column, stated)))
-        # The kind of a column in a term must not change because `by` or `factor` also needs its levels.
-        natural = factors - (named.formula.outcome.columns - named.plain) if has_dot else factors & named.plain
-        categorical = self._factors | ((factors | kinds.categorical) - natural)
-        declared = kinds.categorical | kinds.numeric
-        only = named.read | declared if has_dot else named.read
-        wanted = Wanted(
-            expected=frozenset(key for key in named.read if not key.isdecimal()),
-            ignored=ignored,
-            only=None if has_dot and not declared else only,
-            categorical=categorical,
-            numeric=(numeric | kinds.numeric) - categorical,
-            dates=named.read,
-            groups=named.grouping,
-        )
-        wanted = self._offer.limited(wanted) if self._offer else wanted
-        table = read_table(path, settings, wanted.with_roles(settings.group))
-        for key in sorted((listed | numeric) - {*table.keys}):
-            column_of(table, key, "that categorical or numeric lists")
-        reference = dict(sorted((name_key(name), value_key(level)) for name, level in settings.reference.items()))
-        return table, Design(outcome=Outcome.NONE, label="", reference=reference, has_formula=True)
+    def data_use(self) -> StudyDataUse:
+        return StudyDataUse(self.design, self.features, self.frame)
 
     @override
     def used(self, keys: object) -> tuple[Rows, Rows]:
+        """Return the rows of the frame, whatever columns the server names. There may be none."""
         return self.train, self.test
 
+    @override
+    def outline(self, inputs: Sequence[StudyInput], limits: Disclosure) -> SiteOutline:
+        return site_outline(self.frame, inputs, limits, is_partition=self.config.partition is not None)
 
-@contextmanager
-def _refusing() -> Iterator[None]:
-    try:
-        yield
-    except FormulaError as error:
-        raise ColumnError(str(error)) from None
+    @override
+    def _checked_settings(self, settings: TableParameters) -> TableParameters:
+        stated = settings.model_dump(by_alias=True, exclude_unset=True)
+        set_by_policy = self._offer.own if self._offer else frozenset()
+        for name, problem in contradictions(stated):
+            if name not in set_by_policy:
+                raise SettingsError(f"data.parameters.{name}: {problem}")
+        return settings.model_copy(update={"held_out": stated.get("heldOut", 0.0), "test_path": None})
+
+    @override
+    def _read(self, path: Path, kinds: Wanted) -> tuple[Table, Design]:
+        settings = self.settings
+        wanted = self._wanted_columns(kinds)
+        if self._offer:
+            wanted = self._offer.limited(wanted)
+        table = read_table(path, settings, wanted.with_roles(settings.group))
+        listed_keys = column_keys([*settings.categorical, *settings.numeric])
+        for key in sorted(listed_keys - set(table.keys)):
+            column_of(table, key, "that categorical or numeric lists")
+        return table, Design(outcome=Outcome.NONE, label="", reference=reference_levels(settings), has_formula=True)
+
+    def _wanted_columns(self, declared: Wanted) -> Wanted:
+        """Return the columns to read and their kinds, given those in ``privacy.columns``."""
+        named = self._study.selection()
+        declared_keys = declared.categorical | declared.numeric
+        if not self._study.has_dot:
+            only = named.read
+        elif declared_keys:
+            only = named.read | declared_keys
+        else:
+            only = None
+        categorical = self._categorical_keys(named, declared)
+        numeric = column_keys(self.settings.numeric) | declared.numeric
+        return Wanted(
+            expected=frozenset(key for key in named.read if not key.isdecimal()),
+            ignored=column_keys(self.settings.ignore),
+            only=only,
+            categorical=categorical,
+            numeric=numeric - categorical,
+            dates=named.read,
+            groups=named.grouping,
+        )
+
+    def _categorical_keys(self, named: Selection, declared: Wanted) -> frozenset[str]:
+        """Return the columns that are read as categories, even if they have only numbers."""
+        factor_calls = [node for node in self._study.formula.walk() if node.is_call(*functions.FACTORS)]
+        factor_columns = [functions.source_column(functions.bound(call)["x"]) for call in factor_calls]
+        factors = named.categorical.union(filter(None, factor_columns))
+        # The kind of a column in a term must not change because `by` or `factor` also needs its levels.
+        if self._study.has_dot:
+            only_in_outcome = named.formula.outcome.columns - named.plain
+            also_plain_terms = factors - only_in_outcome
+        else:
+            also_plain_terms = factors & named.plain
+        return self._stated_factors | ((factors | declared.categorical) - also_plain_terms)
+
+    @property
+    def _stated_factors(self) -> frozenset[str]:
+        """The columns that ``data.parameters`` or the site's offer make factors, whatever the formula says."""
+        keys = column_keys([*self.settings.categorical, *self.settings.reference])
+        if self._offer and self._offer.strict:
+            keys |= column_keys(self._offer.strict.categorical)
+        return keys
+
+    def _offered_rows(self) -> Array:
+        """Return this client's rows. If clients share a file, each cluster goes to the one that has its first row."""
+        cluster = self._study.selection().formula.cluster
+        if self.config.partition is None or cluster is None or not cluster.columns:
+            return self.train.numbers
+        table = self.train.table
+        undivided, _, _ = self._rows_of_all_clients(table)
+        all_rows = undivided.numbers
+        codes = _group_codes(table, name_key(cluster.name), all_rows).data
+        _, first_positions, cluster_of_row = np.unique(codes, return_index=True, return_inverse=True)
+        is_cluster_here = np.isin(all_rows[first_positions], self.train.numbers)
+        return np.asarray(all_rows[is_cluster_here[cluster_of_row]])
+
+    def _design_for(self, selection: Selection) -> Design:
+        """Drop the reference levels of unused columns, which a policy sets for all its jobs.
+
+        That of a column which the file lacks stays, so that the survey refuses it.
+        """
+        unused_keys = set(filter(self.offers, self.train.table.keys)) - selection.surveyed
+        reference = {key: level for key, level in self.design.reference.items() if key not in unused_keys}
+        return self.design.model_copy(update={"reference": reference})
 
 
 @cache
@@ -154,7 +200,16 @@ def _family(name: str) -> Family:
     return cast("Family", family_of(ModelConfig(name=name)))
 
 
-def _values(table: Table, key: str, rows: Array) -> Values:
+def _unusable_keys(table: Table, declared: Wanted) -> set[str]:
+    """Return the columns that a dot leaves out: identifiers, dates, free text, and undeclared empty columns."""
+    declared_keys = declared.categorical | declared.numeric
+    unusable = {key for key, column in table.columns.items() if column.kind in UNUSABLE}
+    empty = {key for key, column in table.columns.items() if column.kind is Kind.EMPTY}
+    return unusable | (empty - declared_keys)
+
+
+def _column_values(table: Table, key: str, rows: Array) -> Values:
+    """Return some rows of a column, in the form in which formulas compute."""
     column = column_of(table, key, "that the study names")
     if column.days is not None:
         values = Values(column.days, "Date")
@@ -162,15 +217,17 @@ def _values(table: Table, key: str, rows: Array) -> Values:
         remedy = "to use it, list it in data.parameters.categorical or numeric (a member does that in its policy)"
         raise ColumnError(f"column {key!r} seems to have identifiers, times or free text; {remedy}")
     elif column.kind is Kind.CATEGORY:
-        spelt = zip(column.levels, column.spellings, strict=True)
-        is_worded = any(level in (NO, YES) and spelling.isalpha() for level, spelling in spelt)
-        values = Values(np.where(column.values < 0, np.nan, column.values), "Category", column.levels, is_worded)
+        spellings = zip(column.levels, column.spellings, strict=True)
+        is_worded = any(level in (NO, YES) and spelling.isalpha() for level, spelling in spellings)
+        codes = np.where(column.values < 0, np.nan, column.values)
+        values = Values(codes, "Category", column.levels, is_worded)
     else:
         values = Values(column.values, is_worded=column.is_worded)
     return values if len(rows) == table.rows else values.of(rows)
 
 
-def _groups(table: Table, key: str, rows: Array) -> Values:
+def _group_codes(table: Table, key: str, rows: Array) -> Values:
+    """Return a number for the cluster of each of some rows."""
     if key not in table.groups:
         column_of(table, key, "that the study names")
     codes = table.groups[key][rows]
@@ -178,15 +235,19 @@ def _groups(table: Table, key: str, rows: Array) -> Values:
 
 
 def _only_described(selection: Selection) -> frozenset[str]:
-    analysed = (*selection.required, *selection.formula.variables, selection.by, selection.parameters.subset)
-    used = {key for node in analysed if node is not None for key in node.columns}
-    return frozenset(map(name_key, selection.parameters.describe)) - used
+    """Return the columns that only Table 1 reads."""
+    analysed_keys: set[str] = set()
+    for node in (*selection.required, *selection.formula.variables, selection.by, selection.parameters.subset):
+        if node is not None:
+            analysed_keys |= node.columns
+    return column_keys(selection.parameters.describe) - analysed_keys
 
 
-def _surveyed(table: Table, selection: Selection) -> Iterator[Column]:
+def _surveyed_columns(table: Table, selection: Selection) -> Iterator[Column]:
     """Yield the columns in use, and those that the dot leaves out, so that the survey names them."""
     for key, column in table.columns.items():
-        if column.kind in UNUSABLE or (column.kind is Kind.EMPTY and key not in selection.surveyed):
+        is_empty_and_unused = column.kind is Kind.EMPTY and key not in selection.surveyed
+        if column.kind in UNUSABLE or is_empty_and_unused:
             if key not in selection.read | selection.grouping:
                 yield column
         elif key in selection.surveyed:
@@ -194,23 +255,31 @@ def _surveyed(table: Table, selection: Selection) -> Iterator[Column]:
 
 
 def _with_levels(column: Column) -> Column:
+    """Return a column as a category. If the file says yes and no in words, so do its levels."""
     category = as_category(column)
+    if not column.is_worded:
+        return category
     words = tuple("yes" if level == YES else "no" for level in category.levels)
-    return replace(category, spellings=words) if column.is_worded else category
+    return replace(category, spellings=words)
 
 
-def _check_slopes(declared: Iterable[DeclaredColumn], keys: Collection[str]) -> None:
-    """Without masks, such a column would have one slope."""
+def _check_slopes(declared: Iterable[DeclaredColumn], slope_keys: Collection[str]) -> None:
+    """Refuse declared categories for numbers that would get one slope in the same study without masks."""
     for column in declared:
-        levels = {*map(value_key, column.categories or ())}
-        if name_key(column.name) in keys and all(map(is_number, levels)) and not levels <= {NO, YES}:
-            found = f"privacy.columns lists categories of {column.name!r}, but the formula uses its numbers"
-            raise ColumnError(f"{found}; write factor() of it, or remove the categories")
+        levels = set(map(value_key, column.categories or ()))
+        are_numbers = all(map(is_number, levels)) and not levels <= {NO, YES}
+        if are_numbers and name_key(column.name) in slope_keys:
+            problem = f"privacy.columns lists categories of {column.name!r}, but the formula uses its numbers"
+            raise ColumnError(f"{problem}; write factor() of it, or remove the categories")
 
 
 def _check_declared(features: Collection[Column], selection: Selection, declared: Wanted) -> None:
+    """Raise `ColumnError` if ``privacy.columns`` lacks a column of the study, or its categories."""
     for column in features:
-        needs_levels = column.key in selection.categorical or column.kind is Kind.CATEGORY
-        if column.key not in declared.categorical and (needs_levels or column.key not in declared.numeric):
-            what = " with its categories" if needs_levels else ""
-            raise ColumnError(f"the study uses column {column.key!r}; list it{what} in privacy.columns")
+        if column.key in declared.categorical:
+            continue
+        problem = f"the study uses column {column.key!r}"
+        if column.key in selection.categorical or column.kind is Kind.CATEGORY:
+            raise ColumnError(f"{problem}; list it with its categories in privacy.columns")
+        if column.key not in declared.numeric:
+            raise ColumnError(f"{problem}; list it in privacy.columns")

@@ -1,4 +1,9 @@
-"""List the sets of rows over which a job on a table sums."""
+"""List the sets of rows over which a job on a table sums.
+
+A strict site compares these sets with those of its earlier jobs: if two differ by one patient, the difference of
+their sums is that patient's row. A job sums over its analysed rows, over groups such as the smokers, and over the rows
+in which a column has a value.
+"""
 
 from collections.abc import Iterator, Sequence
 from itertools import islice
@@ -8,46 +13,43 @@ import numpy as np
 
 from fedjob_client._datasets.reading.table import Column
 from fedjob_client._tables.cells import gaps
+from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.strict.row_sets import ANALYSED, GROUP, RowSet
-from fedjob_client._tables.strict.sample import is_binary
-from fedjob_client.data.dataset import Array
-from fedjob_protocol._tables.patients import (
-    count_patients,
-)
-from fedjob_protocol._tables.summary import Kind, Outcome
-from fedjob_workloads._studies.site.model_columns import ModelColumns
-from fedjob_workloads._studies.site.table import StudyTable
+from fedjob_protocol._tables.patients import count_patients
+from fedjob_protocol._tables.summary import Outcome
 
 MAX_GROUPS: Final = 100
-"""Of one job, the history keeps so many groups, and as many columns with gaps."""
+"""The most groups that the history keeps of one job, and also the most columns with missing values."""
 
 
-def used_rows(site: SiteTable, columns: Sequence[Column], cell: int) -> list[RowSet]:
-    """Return the sets of a job with these inputs."""
+def used_rows(site: SiteTable, columns: Sequence[Column], min_cell: int) -> list[RowSet]:
+    """Return the sets of a job with these inputs. The first has its training rows."""
     train, test = site.used(column.key for column in columns)
-    rows = train.numbers
-    sets = [RowSet(ANALYSED, rows)]
-    if site.design.outcome is not Outcome.NONE and site.settings.test_path is None and test.patient_count >= cell:
-        sets += [RowSet(ANALYSED, np.union1d(rows, test.numbers)), RowSet(GROUP, test.numbers)]
-    groups = (
-        ModelColumns(site.frame).groups() if isinstance(site, StudyTable) else _groups([train.outcome, *columns], rows)
-    )
-    parts = (flags for flags in groups if not flags.all() and count_patients(flags, train.patients) >= cell)
-    sets += islice((RowSet(GROUP, rows[flags]) for flags in parts), MAX_GROUPS)
-    filled = (RowSet(f"values of {each.key}", rows[~is_gap[rows]]) for each in columns if (is_gap := gaps(each)).any())
-    return [*sets, *islice(filled, MAX_GROUPS)]
+    sets = [RowSet(ANALYSED, train.numbers)]
+    evaluates_same_file = site.design.outcome is not Outcome.NONE and site.settings.test_path is None
+    if evaluates_same_file and test.patient_count >= min_cell:
+        sets.append(RowSet(ANALYSED, np.union1d(train.numbers, test.numbers)))
+        sets.append(RowSet(GROUP, test.numbers))
+    sets += islice(_groups(site, train, columns, min_cell), MAX_GROUPS)
+    sets += islice(_rows_with_values(train, columns), MAX_GROUPS)
+    return sets
 
 
 def summed_columns(site: SiteTable, columns: Sequence[Column]) -> frozenset[str]:
     """Return the keys of a job's inputs and outcome."""
-    outcome = filter(None, (site.design.label, site.design.time))
-    return frozenset({*outcome, *(column.key for column in columns)})
+    outcome_keys = filter(None, (site.design.label, site.design.time))
+    return frozenset(column.key for column in columns).union(outcome_keys)
 
 
-def _groups(columns: Sequence[Column], rows: Array) -> Iterator[Array]:
+def _groups(site: SiteTable, train: Rows, columns: Sequence[Column], min_cell: int) -> Iterator[RowSet]:
+    for is_member in site.data_use.summed_groups(train, columns):
+        if not is_member.all() and count_patients(is_member, train.patients) >= min_cell:
+            yield RowSet(GROUP, train.numbers[is_member])
+
+
+def _rows_with_values(train: Rows, columns: Sequence[Column]) -> Iterator[RowSet]:
     for column in columns:
-        values = column.values[rows]
-        known = values[~gaps(column)[rows]]
-        if column.kind is Kind.CATEGORY or is_binary(known):
-            yield from (values == level for level in np.unique(known))
+        is_missing = gaps(column)
+        if is_missing.any():
+            yield RowSet(f"values of {column.key}", train.where(~is_missing).numbers)

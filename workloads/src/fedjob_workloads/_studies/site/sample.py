@@ -1,21 +1,20 @@
-"""Some rows of a table, and the groups that values make of them."""
+"""The rows on which a strict site tests the expressions of a study.
 
-from collections.abc import Iterable, Iterator, Mapping
+The rules for formulas compute each part of an expression on a `Sample`, and count the patients whom it sets apart.
+An expression is a tree of `Node`. A value is *rare* if fewer patients have it than a group needs.
+"""
+
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 
+from fedjob_client._tables.cells import cells_of
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._formula.functions import operands
 from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._tables.patients import (
-    count_patients,
-    counted_unit,
-    patient_total,
-    patients_by_code,
-    patients_of,
-)
+from fedjob_protocol._tables.patients import count_patients, counted_unit, patient_total, patients_by_code, patients_of
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
 
@@ -56,35 +55,30 @@ class Sample:
         return evaluate(node, self.columns)
 
     def finite(self, node: Node) -> Array:
-        """Return the values of an expression without gaps and infinities."""
+        """Return the values of an expression that are neither missing nor infinite."""
         data = np.atleast_1d(self.values(node).data)
         return np.compress(np.isfinite(data), data)
 
     def has_rare_values(self, node: Node) -> bool:
-        """Return whether the columns of an expression leave anything to guess. Its constants play no part."""
-        data = np.array([self.columns[key].data for key in node.columns])
+        """Return whether the columns of an expression have a rare combination of values, at which a job could guess.
+
+        The expression's constants play no part, so the answer confirms no guess.
+        """
+        data = np.array([self.columns[key].data for key in node.columns])  # (columns, rows)
         is_complete = ~np.isnan(data).any(axis=0)
-        sizes = patients_by_code(cells_of(data[:, is_complete]), patients_of(self.patients, is_complete))
+        cells = cells_of(data[:, is_complete])
+        sizes = patients_by_code(cells, patients_of(self.patients, is_complete))
         return bool((sizes < self.cell).any())
 
 
 def expressions(node: Node) -> Iterator[Node]:
-    """Yield the parts of an expression that have a value for each row, from the inside out."""
-    if node.columns:
-        for operand in operands(node) if node.kind == "Call" else ():
+    """Yield the parts of an expression that have a value for each row, from the inside out.
+
+    For ``log(age + 1)``, these are ``age``, ``age + 1`` and the whole.
+    """
+    if not node.columns:
+        return
+    if node.kind == "Call":
+        for operand in operands(node):
             yield from expressions(operand)
-        yield node
-
-
-def cells_of(factors: Iterable[Array]) -> Array:
-    """Number the combinations of values that occur, from 0. A gap is a value."""
-    cells: Array = np.zeros(1, dtype=np.int64)
-    for factor in factors:
-        levels, codes = np.unique(factor, return_inverse=True)
-        cells = np.unique(cells * len(levels) + codes, return_inverse=True)[1]
-    return cells
-
-
-def is_binary(values: Array) -> bool:
-    """Return whether numbers without gaps have at most two values."""
-    return bool(((values == values.min(initial=np.inf)) | (values == values.max(initial=-np.inf))).all())
+    yield node

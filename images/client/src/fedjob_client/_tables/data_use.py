@@ -1,0 +1,110 @@
+"""Describe how a job uses a table, for the checks that depend on it.
+
+The survey warns of codes that get a slope, a report hides cells with few patients, and a strict site records the
+groups over which a job sums. Each of them asks `SiteTable.data_use`. The class here answers for a model that takes
+each column as one input. A workload that computes its own variables subclasses it.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import ClassVar, NamedTuple
+
+import numpy as np
+
+from fedjob_client._datasets.reading.table import Column
+from fedjob_client._tables.cells import gaps, is_binary
+from fedjob_client._tables.reading.selected_rows import Rows
+from fedjob_client.data.dataset import Array
+from fedjob_protocol._tables.summary import UNUSABLE, Design, Kind, Outcome
+
+
+class Grouping(NamedTuple):
+    """A division of rows into the cells of a table of counts."""
+
+    cells: Array
+    """The cell of each row, counted from 0."""
+    patients: Array | None
+    """The patient of each row."""
+
+
+class Variable(NamedTuple):
+    """A variable that a report describes, with a value for each training row."""
+
+    values: Array
+    is_category: bool
+
+
+class DataUse:
+    """The use of a table by a model with inputs and a label. Columns are named by their keys."""
+
+    can_hold_out: ClassVar[bool] = True
+    """False if the job refuses ``data.parameters.split``."""
+
+    def __init__(self, design: Design, features: Sequence[Column], *, fits_regression: bool) -> None:
+        self._design = design
+        self._features = features
+        self._fits_regression = fits_regression
+
+    def named_columns(self) -> frozenset[str]:
+        """Return the columns that the job names outside ``data.parameters``."""
+        return frozenset()
+
+    def slope_columns(self) -> frozenset[str]:
+        """Return the columns that enter a regression as they are, so that numbers get one slope."""
+        if not self._fits_regression:
+            return frozenset()
+        return frozenset(column.key for column in self._features)
+
+    def time_columns(self) -> frozenset[str]:
+        """Return the columns that give the time of follow-up."""
+        if self._design.time is None:
+            return frozenset()
+        return frozenset([self._design.time])
+
+    def ordered_columns(self) -> frozenset[str]:
+        """Return the categories whose levels the model takes in order."""
+        return frozenset()
+
+    def grouping_columns(self) -> frozenset[str]:
+        """Return the columns by which the model groups rows, so that a repeated identifier is intended."""
+        return frozenset()
+
+    def is_left_out(self, key: str) -> bool:  # noqa: ARG002 - for subclasses
+        """Return whether the survey lists a column only to say that the job does not use it."""
+        return False
+
+    def independent_rows(self, train: Rows) -> Array | None:
+        """Return the numbers of the rows that the model takes for different patients; ``None`` to skip that check."""
+        if train.table.patients is not None or self._design.outcome is Outcome.NONE:
+            return None
+        return train.numbers
+
+    def reported_counts(self, train: Rows, test: Rows) -> Iterator[Grouping]:
+        """Yield the groupings that a report counts beyond the training rows, such as the reasons to drop a row."""
+        # 0: dropped for a missing input, 1: without a label, 2: trained on, 3: held out
+        stages = gaps(train.label).astype(int)
+        stages[train.numbers] = 2
+        is_same_file = test.label is train.label
+        if is_same_file:
+            stages[test.numbers] = 3
+        yield Grouping(stages, train.table.patients)
+        if test.outcome.kind is Kind.CATEGORY:
+            yield Grouping(test.outcome.values[test.numbers], test.patients)
+
+    def reported_variables(self, train: Rows, withheld: set[str]) -> Iterator[Variable]:
+        """Yield the variables that a report describes, given the columns of which the site sends no figure."""
+        for column in (train.outcome, *self._features):
+            if column.kind not in UNUSABLE and column.key not in withheld:
+                yield Variable(column.values[train.numbers], column.kind is Kind.CATEGORY)
+
+    def reported_arms(self) -> Array | None:
+        """Return the arm of each training row, if a report describes the variables by arm."""
+        return None
+
+    def summed_groups(self, train: Rows, inputs: Sequence[Column]) -> Iterator[Array]:
+        """Yield each group over which the job sums values, as a flag for each training row."""
+        for column in (train.outcome, *inputs):
+            values = column.values[train.numbers]
+            known_values = values[~gaps(column)[train.numbers]]
+            if column.kind is Kind.CATEGORY or is_binary(known_values):
+                for level in np.unique(known_values):
+                    yield values == level

@@ -1,0 +1,146 @@
+"""The part ``trainer`` of a workload: the questions that a client asks about a job's trainer and its data.
+
+A workload is a kind of job with a folder in the package of workloads. Its ``trainer.py`` has an object ``TRAINER``,
+of a subclass of `TrainerPart`. The methods of the base class serve custom trainers and the engine's own models.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+# ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
+from typing import Any, ClassVar, NamedTuple
+
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._tables.guard import TableGuard
+from fedjob_client._tables.site_table import SiteTable
+from fedjob_client._tables.source import TableJob, TableSource
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.errors import ArchitectureError
+from fedjob_client.trainer import TrainerFactory
+from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._registry.builtin import STRATEGIES, WORKLOAD_OF_ALGORITHM
+from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM
+from fedjob_protocol._registry.workloads import part_of_job
+from fedjob_protocol._schemas.study_result import StudyResult
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import TableSurvey
+from fedjob_protocol.algorithms import Algorithm, State
+from fedjob_protocol.config import ClientConfig
+
+
+class AuditedTable(NamedTuple):
+    """The description of a table in a site's audit log."""
+
+    columns: list[str]
+    """Keys of the columns that the job reads."""
+    analysis: dict[str, Any]
+    """Further entries of the field ``analysis``."""
+
+
+class Rehearsal(NamedTuple):
+    """The outcome of checking a job against all its tables, in `fedjob survey`."""
+
+    survey: TableSurvey
+    preparation: Preparation | None
+    """The encoding of rows; ``None`` if the job would fail."""
+    census: StudyResult | None = None
+    """The numbers of rows that the job would use and leave out."""
+
+
+class TrialRound(NamedTuple):
+    """The output of `fedjob try` about a job's algorithm."""
+
+    line: str
+    results: dict[str, Any]
+
+
+class TrainerPart:
+    """Creates a job's trainer, opens its table, and describes both to the commands that check a job."""
+
+    table_type: ClassVar[type[SiteTable]] = SiteTable
+    """The class that reads a file given only the model's name, as `fedjob partition` does."""
+    has_costly_factory: ClassVar[bool] = False
+    """True if `factory` may download files. `fedjob survey` then calls it once, and `fedjob-client check` never."""
+    needs_strict_policy: ClassVar[bool] = False
+    """True if `fedjob_client.testing.simulate` has to give its members a policy with ``strict: true``."""
+
+    def factory(self, config: ClientConfig) -> TrainerFactory:
+        """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""
+        return BuiltinTrainer.from_context
+
+    def default_threads(self) -> int:
+        """Return the threads of a client that sets none. Use several only if results do not depend on their number."""
+        return 1
+
+    def open_table(self, job: TableJob) -> TableGuard:
+        """Return the site's checks of the job, around the source that will read its table."""
+        return TableGuard(TableSource(job))
+
+    def check_checkpoint(self, preparation: Preparation) -> None:
+        """Raise `ArchitectureError` if a checkpoint encodes rows in a way that the checks of `open_table` miss."""
+        if preparation.is_raw:
+            raise ArchitectureError(
+                "the checkpoint has trees, but the job has another model; use the model.name of the checkpoint"
+            )
+
+    def compare_sites(
+        self, sources: Mapping[str, TableSource], survey: TableSurvey, preparation: Preparation
+    ) -> TableSurvey:
+        """Add the findings of the workload's statistics to a survey of named sites that are all in this process."""
+        return survey
+
+    def rehearse(
+        self,
+        config: ClientConfig,
+        site_names: Sequence[str],
+        survey: TableSurvey,
+        preparation: Preparation,
+        run_first_round: Callable[[Algorithm], State],
+    ) -> Rehearsal | None:
+        """Check a job further after the survey of `fedjob survey`; return ``None`` if there is no such check."""
+        return None
+
+    def trial_round(self, config: ClientConfig, site: SiteTable) -> TrialRound | None:
+        """Return the output of `fedjob try`, or ``None`` to let it take round 1 with this site alone."""
+        return None
+
+    def describe_table(
+        self, site: SiteTable, column_lines: Callable[[], Iterable[str]], privacy: Privacy | None
+    ) -> list[str] | None:
+        """Return the whole output of `fedjob-client check`, or ``None`` for the usual description of a training.
+
+        ``column_lines`` describes the figures that the survey would send about each column.
+        """
+        return None
+
+    def audited_table(self, site: SiteTable, privacy: Privacy | None) -> AuditedTable | None:
+        """Describe an accepted job's table for the audit log; return ``None`` to record its inputs and label."""
+        return None
+
+    def check_libraries(self, config: ClientConfig) -> None:
+        """Raise `ClientError` if a library of the trainer is not installed."""
+
+    def describe_unloaded_model(self, config: ClientConfig, policy: SitePolicy) -> list[str]:
+        """Describe a model with a costly factory for `fedjob-client check`, and verify the files that the site has."""
+        return []
+
+
+def trainer_part_of(config: ClientConfig, algorithm: Algorithm | None = None) -> TrainerPart:
+    """Return the part of a job's workload. In a simulation, ``algorithm`` replaces the one that the job names."""
+    algorithm_name = config.site_algorithm.name
+    for name in WORKLOAD_OF_ALGORITHM:
+        if isinstance(algorithm, STRATEGIES[name]):
+            algorithm_name = name
+    # Naming a model's algorithm must not give another trainer the checks that were written for that model.
+    if algorithm_name in WORKLOAD_OF_ALGORITHM and algorithm_name not in MODEL_OF_ALGORITHM:
+        return part_of_job("trainer", TrainerPart, None, algorithm_name)
+    return trainer_part_of_model(None if config.trainer else config.model.name)
+
+
+def trainer_part_of_model(model: str | None) -> TrainerPart:
+    """Return the part of a built-in model's workload. Pass ``None`` for a custom trainer."""
+    return part_of_job("trainer", TrainerPart, model, None)
+
+
+def built_in_factory(config: ClientConfig) -> TrainerFactory:
+    """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""
+    return trainer_part_of_model(config.model.name).factory(config)

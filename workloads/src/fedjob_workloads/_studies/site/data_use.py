@@ -1,0 +1,110 @@
+"""Tell the client's general checks how a study uses a table.
+
+The survey's warnings, the hiding of small cells in a report, and a strict site's history of rows all depend on that.
+The answers come from the *frame*: the study's variables in the complete rows of its subset.
+"""
+
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_client._datasets.reading.table import Column
+from fedjob_client._tables.cells import cells_of
+from fedjob_client._tables.data_use import DataUse, Grouping, Variable
+from fedjob_client._tables.reading.selected_rows import Rows
+from fedjob_client.data.dataset import Array
+from fedjob_protocol._formula.functions import source_column
+from fedjob_protocol._schemas.study_parameters import ORDINAL
+from fedjob_protocol._tables.summary import Design
+from fedjob_workloads._studies.design.evaluation import evaluate
+from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.site.model_columns import ModelColumns
+
+
+class StudyDataUse(DataUse):
+    """The use of a table by a formula."""
+
+    can_hold_out = False
+
+    def __init__(self, design: Design, features: Sequence[Column], frame: Frame) -> None:
+        super().__init__(design, features, fits_regression=True)
+        self._frame = frame
+        self._selection = frame.selection
+        self._formula = frame.selection.formula
+        self._study = frame.selection.parameters
+
+    @override
+    def named_columns(self) -> frozenset[str]:
+        """Return the columns that the study names itself, without those that a dot stands for."""
+        return self._study.selection().read
+
+    @override
+    def slope_columns(self) -> frozenset[str]:
+        return frozenset(self._selection.plain) - self._formula.outcome.columns
+
+    @override
+    def time_columns(self) -> frozenset[str]:
+        times = filter(None, (self._formula.start, self._formula.time, *self._formula.offsets))
+        return frozenset(key for time in times for key in time.columns)
+
+    @override
+    def ordered_columns(self) -> frozenset[str]:
+        return self._formula.outcome.columns if self._study.model == ORDINAL else frozenset()
+
+    @override
+    def grouping_columns(self) -> frozenset[str]:
+        strata = filter(None, map(source_column, self._formula.strata))
+        return self._selection.categorical.union(strata)
+
+    @override
+    def is_left_out(self, key: str) -> bool:
+        return key not in self._selection.surveyed
+
+    @override
+    def independent_rows(self, train: Rows) -> Array | None:
+        if self._formula.cluster is not None:
+            return None
+        if self._formula.start is not None and len(train.numbers):
+            # A patient's intervals are independent until the first event.
+            return np.asarray(train.numbers[self._likely_events()])
+        return train.numbers
+
+    @override
+    def reported_counts(self, train: Rows, test: Rows) -> Iterator[Grouping]:
+        """Yield the offered rows by their box in the flow chart, and by the missing values of each column."""
+        frame = self._frame
+        subset = self._study.subset
+        is_eligible = np.ones(frame.offered, bool)
+        if subset is not None:
+            is_eligible = evaluate(subset, frame.columns).numbers(subset) == 1
+        is_analysed = np.isin(np.arange(frame.offered), frame.rows)
+        yield Grouping(cells_of([is_eligible, is_analysed]), frame.offered_patients)
+        required_keys = {key for variable in self._selection.required for key in variable.columns}
+        for key in required_keys & frame.columns.keys():
+            is_dropped = is_eligible & np.isnan(frame.columns[key].data)
+            yield Grouping(is_dropped.astype(int), frame.offered_patients)
+
+    @override
+    def reported_variables(self, train: Rows, withheld: set[str]) -> Iterator[Variable]:
+        for variable in self._selection.variables:
+            if withheld.isdisjoint(variable.columns):
+                values = self._frame.values[variable.key]
+                yield Variable(values.data, is_category=values.kind == "Category")
+
+    @override
+    def reported_arms(self) -> Array | None:
+        by = self._selection.by
+        return None if by is None else cells_of([self._frame.values[by.key].data])
+
+    @override
+    def summed_groups(self, train: Rows, inputs: Sequence[Column]) -> Iterator[Array]:
+        return ModelColumns(self._frame).groups()
+
+    def _likely_events(self) -> Array:
+        """Guess the rows with an event. Only all sites together show whether 1 means none, so a constant 1 does."""
+        outcome = self._formula.outcome
+        values = self._frame.values[outcome.key]
+        if self._study.positive:
+            return np.asarray(~np.isnan(values.positions(outcome, self._study.positive)))
+        return np.asarray(values.data > values.data.min())

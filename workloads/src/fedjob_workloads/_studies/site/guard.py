@@ -1,0 +1,55 @@
+"""Decide from a site's rows whether it takes part in a study.
+
+A member accepts a study only with a strict policy. Its `StrictRules` then run at three moments:
+
+1. ``screen`` checks the formula's expressions while the table is read, before any of them can fail on a row.
+2. ``check`` checks the columns of the model, before the site has sent anything.
+3. ``check_levels`` checks the categories that the server sends after the survey.
+
+As in every job, the site also checks the columns of its file, and compares the rows with those of earlier jobs.
+"""
+
+from collections.abc import Callable
+
+from typing_extensions import override
+
+from fedjob_client._datasets.offer import Offer, StrictTerms
+from fedjob_client._tables.guard import TableGuard
+from fedjob_client._tables.reading.selected_rows import Rows
+from fedjob_client._tables.small_groups import small_groups
+from fedjob_client._tables.statistics import usable
+from fedjob_client.data.dataset import Dataset
+from fedjob_client.errors import ColumnError
+from fedjob_protocol._formula.tree import FormulaError
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._studies.site.source import StudySource
+
+
+class StudyGuard(TableGuard):
+    """Applies the rules for formulas in place of the checks of a matrix of examples."""
+
+    source: StudySource
+
+    @override
+    def check_file(self, offer: Offer, terms: StrictTerms) -> None:
+        super().check_file(offer, terms)
+        source = self.source
+        assert source.strict_rules is not None
+        site = source.site
+        try:
+            source.strict_rules.check(site.frame, small_groups(site, site.train, usable(site), offer))
+        except FormulaError as error:
+            raise ColumnError(str(error)) from None
+        if not len(site.frame):  # the rules have allowed that, and all sums are zero
+            source.limits = source.limits.model_copy(update={"min_rows": 0})
+
+    @override
+    def check_model(self, preparation: Preparation, training_rows: Callable[[], Rows], dataset: Dataset) -> None:
+        """Check the server's columns and levels. The rows follow from the formula, so no model can change them."""
+        self._check_declared(preparation)
+        if self.source.strict_rules:
+            self.source.strict_rules.check_levels(self.source.site.frame, preparation)
+
+    @override
+    def _check_combinations(self, train: Rows, preparation: Preparation) -> None:
+        """Accept, since `check_file` has tested the columns that the formula builds."""

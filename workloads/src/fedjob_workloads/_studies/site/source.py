@@ -1,0 +1,101 @@
+"""Open a client's table for a study, under the permissions of the site's policy.
+
+The client creates one `StudySource` when it loads the job. In each round, the source hands the algorithm the *frame*:
+the study's variables in the complete rows of its subset.
+"""
+
+from collections.abc import Iterable
+from functools import cached_property
+
+from pydantic import ValidationError
+from typing_extensions import override
+
+from fedjob_client._datasets.disclosure import OWN_CLIENT
+from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._tables.reading.selected_rows import Rows
+from fedjob_client._tables.reading.settings import table_settings
+from fedjob_client._tables.rows import PreparedRows, smallest_group
+from fedjob_client._tables.source import TableJob, TableSource
+from fedjob_client.data.dataset import Dataset
+from fedjob_client.errors import SettingsError
+from fedjob_protocol._privacy.settings import DeclaredColumn
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._steps.parameters import field_errors
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._studies.design.model_frame import Consent, Frame
+from fedjob_workloads._studies.site.strict_rules import StrictRules
+from fedjob_workloads._studies.site.table import StudyTable
+
+
+class StudyRows(PreparedRows):
+    """The object that the algorithm of a study sees as ``site.table``."""
+
+    frame: Frame
+
+
+class StudySource(TableSource):
+    """Reads a `StudyTable`. Raises `SettingsError` if the study's parameters are invalid."""
+
+    def __init__(self, job: TableJob) -> None:
+        super().__init__(job)
+        self._study = _study_of(job)
+        if self.limits == OWN_CLIENT:  # as in the pooled file, a level may be rare and a site empty
+            self.limits = self.limits.model_copy(update={"min_rows": 0, "min_cell": 1})
+        self.strict_rules: StrictRules | None = None
+        if self.offer and self.offer.strict:
+            self.strict_rules = StrictRules(self.offer, self.limits, table_settings(self.config.data))
+
+    @cached_property
+    @override
+    def site(self) -> StudyTable:
+        screen = self.strict_rules.screen if self.strict_rules else None
+        site = StudyTable(self.config, self._study, self._consent(), self.context.shared_data, screen)
+        if self.config.privacy:  # the sums of all sites have to be in the order of the manifest
+            declared_keys = [name_key(column.name) for column in self.config.privacy.columns or ()]
+            site.features.sort(key=lambda column: declared_keys.index(column.key))
+        return site
+
+    @property
+    @override
+    def declared_columns(self) -> tuple[DeclaredColumn, ...]:
+        """The entries of ``privacy.columns`` that the study uses."""
+        declared = super().declared_columns
+        if not declared:
+            return ()
+        surveyed_keys = {column.key for column in self.site.features}
+        return tuple(column for column in declared if name_key(column.name) in surveyed_keys)
+
+    @override
+    def substitutions(self, preparation: Preparation) -> Iterable[str]:
+        """Return nothing, since a study replaces no cell."""
+        return ()
+
+    @override
+    def algorithm_view(self, rows: Rows, preparation: Preparation, dataset: Dataset | None) -> StudyRows:
+        view = StudyRows(rows, preparation, dataset, self.family)
+        view.frame = self.site.frame
+        return view
+
+    @override
+    def _corrected_kinds(self, preparation: Preparation) -> None:
+        """Keep the first reading, which the site's rules have checked."""
+
+    def _consent(self) -> Consent:
+        min_cell = smallest_group(self.limits)
+        if self.offer is None:
+            return Consent(min_cell=min_cell)
+        return Consent(
+            min_cell=min_cell,
+            event_times=self.limits.allow_event_times,
+            site_estimates=self.offer.strict is not None and self.offer.strict.allows_site_estimates,
+            quantiles=self.limits.allow_quantiles,
+        )
+
+
+def _study_of(job: TableJob) -> StudyParameters:
+    if isinstance(job.algorithm, StudyParameters):
+        return job.algorithm
+    try:
+        return StudyParameters.model_validate(job.config.site_algorithm.parameters)
+    except ValidationError as error:
+        raise SettingsError(field_errors(error, "strategy", "parameters")) from None

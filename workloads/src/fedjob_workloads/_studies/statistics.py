@@ -1,0 +1,29 @@
+"""Add a study's two exchanges to the survey: they compare its subset, dates and computed terms between the sites.
+
+Operator and clients both load this part when they start.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from typing_extensions import override
+
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._statistics.interface import Statistic, SurveyCheck
+from fedjob_protocol._statistics.workload import StatisticsPart
+from fedjob_workloads._studies.inputs.statistics import InputComparison, InputSurvey
+
+
+class StudyStatisticsPart(StatisticsPart):
+    """The part ``statistics`` of studies."""
+
+    @override
+    def statistics(self) -> Sequence[Statistic[Any, Any]]:
+        return [InputSurvey(), InputComparison()]
+
+    @override
+    def checks_of_job(self, parameters: Mapping[str, Any], site_names: Mapping[int, str]) -> Sequence[SurveyCheck[Any]]:
+        return [InputSurvey(study=StudyParameters.model_validate(parameters), site_names=site_names)]
+
+
+STATISTICS: Final = StudyStatisticsPart()

@@ -1,0 +1,120 @@
+"""Tell a client how to run a study, and how to show it in `fedjob survey`, `fedjob try`, `check` and the audit log.
+
+A study trains nothing. It reads the table through its formula, which gives the *frame*: the study's variables in the
+complete rows of its subset. Its first round, the *census*, counts rows and levels.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final
+
+from typing_extensions import override
+
+from fedjob_client._tables.guard import TableGuard
+from fedjob_client._tables.site_table import SiteTable
+from fedjob_client._tables.source import TableJob, TableSource
+from fedjob_client._tables.workload import AuditedTable, Rehearsal, TrainerPart, TrialRound
+from fedjob_client.errors import ClientError
+from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._schemas.study_result import StudyResult, with_site_names
+from fedjob_protocol._statistics.interface import with_findings
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import UNUSABLE, TableSurvey
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, State
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.wire import MAX_MESSAGE
+from fedjob_workloads._studies.algorithm import Study
+from fedjob_workloads._studies.design.census import Census
+from fedjob_workloads._studies.design.flow import FlowSection
+from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.inputs.findings import plain_findings
+from fedjob_workloads._studies.inputs.statistics import InputSurvey
+from fedjob_workloads._studies.plan import CENSUS, Plan
+from fedjob_workloads._studies.site.description import sent_in_rounds, study_lines
+from fedjob_workloads._studies.site.guard import StudyGuard
+from fedjob_workloads._studies.site.source import StudySource
+from fedjob_workloads._studies.site.table import StudyTable
+from fedjob_workloads._studies.task import within
+
+
+class StudyTrainerPart(TrainerPart):
+    """The part ``trainer`` of studies."""
+
+    needs_strict_policy = True
+
+    @override
+    def open_table(self, job: TableJob) -> TableGuard:
+        return StudyGuard(StudySource(job))
+
+    @override
+    def compare_sites(
+        self, sources: Mapping[str, TableSource], survey: TableSurvey, preparation: Preparation
+    ) -> TableSurvey:
+        """Add the findings about the subset, dates and computed terms."""
+        first_source = next(iter(sources.values()))
+        study = _frame_of(first_source.site).selection.parameters
+        question = InputSurvey(study=study).question_after(survey, preparation)
+        if question is None:
+            return survey
+        outlines = {name: source.site.outline(question.inputs, source.limits) for name, source in sources.items()}
+        return with_findings(survey, InputSurvey.purpose, plain_findings(question.inputs, outlines))
+
+    @override
+    def rehearse(
+        self,
+        config: ClientConfig,
+        site_names: Sequence[str],
+        survey: TableSurvey,
+        preparation: Preparation,
+        run_first_round: Callable[[Algorithm], State],
+    ) -> Rehearsal:
+        """Take the census, which checks the formula against all rows and fits nothing."""
+
+        def with_names(line: str) -> str:
+            return with_site_names(line, lambda client: site_names[client])[:MAX_MESSAGE]
+
+        study = Study.model_validate(config.site_algorithm.parameters)
+        try:
+            state = run_first_round(study)
+        except (AlgorithmError, ClientError) as error:
+            errors = (with_names(str(error)),)
+            return Rehearsal(survey.model_copy(update={"errors": errors}), preparation=None)
+        selection = study.selection(feature.key for feature in preparation.features)
+        plan = Plan(Census(selection, preparation), {CENSUS: within(state.arrays, CENSUS)})
+        flow = FlowSection(plan)
+        warnings = (*survey.warnings, *map(with_names, flow.warnings()))
+        census = StudyResult(version=__version__, **flow.results())
+        return Rehearsal(survey.model_copy(update={"warnings": warnings}), preparation, census)
+
+    @override
+    def trial_round(self, config: ClientConfig, site: SiteTable) -> TrialRound:
+        """Only count rows: the census of one site would refuse what others make up for, such as a lack of events."""
+        frame = _frame_of(site)
+        rows = f"{len(frame)} of {frame.offered} rows"
+        return TrialRound(
+            line=f"formula: this client would analyse {rows}; `fedjob survey` checks it against all sites",
+            results={"name": config.site_algorithm.name, "results": [], "rows": len(frame)},
+        )
+
+    @override
+    def describe_table(
+        self, site: SiteTable, column_lines: Callable[[], Iterable[str]], privacy: Privacy | None
+    ) -> list[str]:
+        return list(study_lines(_frame_of(site), column_lines(), privacy))
+
+    @override
+    def audited_table(self, site: SiteTable, privacy: Privacy | None) -> AuditedTable:
+        frame = _frame_of(site)
+        analysis = {
+            "namedOnly": [column.key for column in site.features if column.kind in UNUSABLE],
+            "sends": list(sent_in_rounds(frame, privacy)),
+        }
+        return AuditedTable(sorted(frame.selection.read | frame.selection.grouping), analysis)
+
+
+def _frame_of(site: SiteTable) -> Frame:
+    assert isinstance(site, StudyTable)
+    return site.frame
+
+
+TRAINER: Final = StudyTrainerPart()
