@@ -615,8 +615,10 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
     "studies": {
         "rules": "fedjob_workloads._studies.rules:RULES",
         "status": "fedjob_workloads._studies.status:STATUS",
+        "statistics": "fedjob_workloads._studies.statistics:STATISTICS",
         "draft": "fedjob_workloads._studies.draft:DRAFT",
         "policy": "fedjob_workloads._studies.policy:POLICY",
+        "trainer": "fedjob_workloads._studies.trainer:TRAINER",
     },
     "trees": {
         "rules": "fedjob_workloads._trees.rules:RULES",

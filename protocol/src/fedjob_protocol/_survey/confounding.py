@@ -18,8 +18,8 @@ from fedjob_protocol._tables.level_counts import rows_by_level
 from fedjob_protocol._tables.preparation import Feature, Preparation
 from fedjob_protocol._tables.summary import ColumnSummary, SiteSummary, TableSurvey
 from fedjob_protocol.algorithms import State
+from fedjob_protocol.strategies._diagnostics import changes_much
 from fedjob_protocol.strategies._newton import as_vector
-from fedjob_workloads._studies.regression.warnings import changes_much
 
 FEW_ROWS: Final = 0.05
 """The share of the rows that may be at sites which cannot be told apart."""

@@ -336,7 +336,7 @@ def test_the_trainer_of_a_table_gets_its_state_when_it_is_prepared(tmp_path):
         loaded.trainer.prepare(preparation)
         return trained(BASE, number, loaded)
 
-    with mock.patch.object(site_table, "_read", wraps=site_table._read) as read:
+    with mock.patch.object(site_table, "TableReader", wraps=site_table.TableReader) as read:
         for index in host.indices:
             rows = host.call(index, lambda loaded: loaded.trainer.dataset.train.x, preparation=preparation)
             assert np.array_equal(rows, own[str(index)].dataset.train.x)

@@ -4,7 +4,9 @@ The *base* is the pretrained model that a job fine-tunes. A process downloads an
 job, so that no round has to wait for that. `fedjob-client check` describes the job without downloading anything.
 """
 
+from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from pkgutil import resolve_name
 from typing import Final, cast
 
@@ -18,9 +20,8 @@ from fedjob_client.trainer import TrainerFactory
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import MODELS, implementation
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol.config import ClientConfig, ModelConfig, Role
+from fedjob_protocol.config import ClientConfig, Role
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
-from fedjob_workloads._finetuning.description import tuning_in_words
 from fedjob_workloads._finetuning.trainers import bases, libraries
 
 _FLOAT32_BYTES: Final = 4
@@ -38,7 +39,7 @@ class FineTuningTrainerPart(TrainerPart):
         settings = read_parameters(
             _parameter_class(name), config.model.parameters, where="model.parameters", error=SettingsError
         )
-        self.check_libraries(config)
+        libraries.require(libraries.TRAINING, f"model {name}")
         base = bases.verified(settings)
         bases.check_fit(name, model_traits(name).data_set, base)
         base_bytes = _FLOAT32_BYTES * base.num_weights
@@ -52,25 +53,10 @@ class FineTuningTrainerPart(TrainerPart):
         return partial(trainer_class, base=base, settings=settings)
 
     @override
-    def check_libraries(self, config: ClientConfig) -> None:
-        libraries.require(libraries.TRAINING, f"model {config.model.name}")
+    def check_unloaded(self, site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> list[str] | None:
+        from fedjob_workloads._finetuning.consent.check import check_lines  # noqa: PLC0415 - only this command needs it
 
-    @override
-    def describe_unloaded_model(self, config: ClientConfig, policy: SitePolicy) -> list[str]:
-        parameters = config.model.parameters
-        local_base = next((base for base in policy.bases if base.folder == parameters["base"]), None)
-        if local_base is None:
-            verification = "The base was not downloaded, so it is not verified."
-        else:
-            bases.verified(_parameter_class(config.model.name).model_validate(parameters))
-            verification = f"The folder {local_base.folder} has that digest."
-            parameters = {**parameters, "base": local_base.name}
-        return [
-            *tuning_in_words(ModelConfig(name=config.model.name, parameters=parameters)),
-            verification,
-            "sent of the base model: a hash of its digest",
-            "sent by one site before round 1, without a mask: the initial model, which follows from the base alone",
-        ]
+        return check_lines(site, config, state)
 
 
 def _check_job(config: ClientConfig) -> None:

@@ -4,7 +4,7 @@ A study trains nothing. It reads the table through its formula, which gives the 
 complete rows of its subset. Its first round, the *census*, counts rows and levels.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from typing_extensions import override
@@ -12,29 +12,29 @@ from typing_extensions import override
 from fedjob_client._tables.guard import TableGuard
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.source import TableJob, TableSource
-from fedjob_client._tables.workload import AuditedTable, Rehearsal, TrainerPart, TrialRound
+from fedjob_client._tables.workload import Rehearsal, TrainerPart, TrialRound
 from fedjob_client.errors import ClientError
+from fedjob_client.trainer import Trainer
 from fedjob_protocol._codes.routes import __version__
-from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._schemas.study_result import StudyResult, with_site_names
 from fedjob_protocol._statistics.interface import with_findings
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import UNUSABLE, TableSurvey
+from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, State
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_MESSAGE
 from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._studies.design.census import Census
-from fedjob_workloads._studies.design.flow import FlowSection
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.inputs.findings import plain_findings
 from fedjob_workloads._studies.inputs.statistics import InputSurvey
-from fedjob_workloads._studies.plan import CENSUS, Plan
-from fedjob_workloads._studies.site.description import sent_in_rounds, study_lines
+from fedjob_workloads._studies.rounds.census import Census
+from fedjob_workloads._studies.rounds.plan import CENSUS, Plan
+from fedjob_workloads._studies.rounds.task import within
+from fedjob_workloads._studies.sections.flow import FlowSection
+from fedjob_workloads._studies.site import description
 from fedjob_workloads._studies.site.guard import StudyGuard
 from fedjob_workloads._studies.site.source import StudySource
 from fedjob_workloads._studies.site.table import StudyTable
-from fedjob_workloads._studies.task import within
 
 
 class StudyTrainerPart(TrainerPart):
@@ -97,19 +97,12 @@ class StudyTrainerPart(TrainerPart):
         )
 
     @override
-    def describe_table(
-        self, site: SiteTable, column_lines: Callable[[], Iterable[str]], privacy: Privacy | None
-    ) -> list[str]:
-        return list(study_lines(_frame_of(site), column_lines(), privacy))
+    def check_loaded(self, config: ClientConfig, trainer: Trainer) -> list[str] | None:
+        return description.check_lines(config, trainer)
 
     @override
-    def audited_table(self, site: SiteTable, privacy: Privacy | None) -> AuditedTable:
-        frame = _frame_of(site)
-        analysis = {
-            "namedOnly": [column.key for column in site.features if column.kind in UNUSABLE],
-            "sends": list(sent_in_rounds(frame, privacy)),
-        }
-        return AuditedTable(sorted(frame.selection.read | frame.selection.grouping), analysis)
+    def audit_rows(self, config: ClientConfig, trainer: Trainer) -> tuple[list[str], list[str]] | None:
+        return description.audit_rows(config, trainer)
 
 
 def _frame_of(site: SiteTable) -> Frame:

@@ -9,12 +9,11 @@ from fedjob_client._tables.source import TableJob
 from fedjob_client._tables.workload import TrainerPart
 from fedjob_client.errors import ArchitectureError
 from fedjob_client.trainer import TrainerFactory
-from fedjob_protocol._runtime.system import usable_cores
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._trees.site.forest_trainer import ForestTrainer
 from fedjob_workloads._trees.site.guard import TreeGuard
 from fedjob_workloads._trees.site.table import TreeSource, TreeTable
-from fedjob_workloads._trees.trainer import ForestTrainer
 
 
 class TreeTrainerPart(TrainerPart):
@@ -25,11 +24,6 @@ class TreeTrainerPart(TrainerPart):
     @override
     def factory(self, config: ClientConfig) -> TrainerFactory:
         return ForestTrainer
-
-    @override
-    def default_threads(self) -> int:
-        """Take all cores, since trees add integers and so do not depend on the number of threads."""
-        return usable_cores()
 
     @override
     def open_table(self, job: TableJob) -> TableGuard:

@@ -19,6 +19,7 @@ from fedjob_client._datasets.reading.table import Table
 from fedjob_client._datasets.shared import Results, SharedData
 from fedjob_client._datasets.table import TableParameters
 from fedjob_client._datasets.users import check_not_member
+from fedjob_client._datasets.whole_groups import refuse_parted_patients
 from fedjob_client._tables.cells import gaps
 from fedjob_client._tables.data_use import DataUse
 from fedjob_client._tables.reading.labels import (

@@ -4,7 +4,8 @@ A workload is a kind of job with a folder in the package of workloads. Its ``tra
 of a subclass of `TrainerPart`. The methods of the base class serve custom trainers and the engine's own models.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
 from typing import Any, ClassVar, NamedTuple
@@ -15,8 +16,7 @@ from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.source import TableJob, TableSource
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import ArchitectureError
-from fedjob_client.trainer import TrainerFactory
-from fedjob_protocol._privacy.settings import Privacy
+from fedjob_client.trainer import Trainer, TrainerFactory
 from fedjob_protocol._registry.builtin import STRATEGIES, WORKLOAD_OF_ALGORITHM
 from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM
 from fedjob_protocol._registry.workloads import part_of_job
@@ -25,15 +25,6 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Algorithm, State
 from fedjob_protocol.config import ClientConfig
-
-
-class AuditedTable(NamedTuple):
-    """The description of a table in a site's audit log."""
-
-    columns: list[str]
-    """Keys of the columns that the job reads."""
-    analysis: dict[str, Any]
-    """Further entries of the field ``analysis``."""
 
 
 class Rehearsal(NamedTuple):
@@ -59,17 +50,13 @@ class TrainerPart:
     table_type: ClassVar[type[SiteTable]] = SiteTable
     """The class that reads a file given only the model's name, as `fedjob partition` does."""
     has_costly_factory: ClassVar[bool] = False
-    """True if `factory` may download files. `fedjob survey` then calls it once, and `fedjob-client check` never."""
+    """True if `factory` may download files. `fedjob survey` then calls it once for all clients."""
     needs_strict_policy: ClassVar[bool] = False
     """True if `fedjob_client.testing.simulate` has to give its members a policy with ``strict: true``."""
 
     def factory(self, config: ClientConfig) -> TrainerFactory:
         """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""
         return BuiltinTrainer.from_context
-
-    def default_threads(self) -> int:
-        """Return the threads of a client that sets none. Use several only if results do not depend on their number."""
-        return 1
 
     def open_table(self, job: TableJob) -> TableGuard:
         """Return the site's checks of the job, around the source that will read its table."""
@@ -103,25 +90,23 @@ class TrainerPart:
         """Return the output of `fedjob try`, or ``None`` to let it take round 1 with this site alone."""
         return None
 
-    def describe_table(
-        self, site: SiteTable, column_lines: Callable[[], Iterable[str]], privacy: Privacy | None
-    ) -> list[str] | None:
-        """Return the whole output of `fedjob-client check`, or ``None`` for the usual description of a training.
+    def check_unloaded(self, site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> list[str] | None:
+        """Return the output of `fedjob-client check` without loading the job, or ``None`` to have it loaded.
 
-        ``column_lines`` describes the figures that the survey would send about each column.
+        Use this if loading would download files. ``state`` returns the site's state folder.
         """
         return None
 
-    def audited_table(self, site: SiteTable, privacy: Privacy | None) -> AuditedTable | None:
-        """Describe an accepted job's table for the audit log; return ``None`` to record its inputs and label."""
+    def check_loaded(self, config: ClientConfig, trainer: Trainer) -> list[str] | None:
+        """Return the output of `fedjob-client check`, or ``None`` for the usual description of a training."""
         return None
 
-    def check_libraries(self, config: ClientConfig) -> None:
-        """Raise `ClientError` if a library of the trainer is not installed."""
+    def audit_rows(self, config: ClientConfig, trainer: Trainer) -> tuple[list[str], list[str]] | None:
+        """Return the columns that an accepted job reads, and a line for each thing that its rounds send.
 
-    def describe_unloaded_model(self, config: ClientConfig, policy: SitePolicy) -> list[str]:
-        """Describe a model with a costly factory for `fedjob-client check`, and verify the files that the site has."""
-        return []
+        With ``None``, the audit log records the job's inputs and its label.
+        """
+        return None
 
 
 def trainer_part_of(config: ClientConfig, algorithm: Algorithm | None = None) -> TrainerPart:

@@ -40,8 +40,8 @@ from fedjob_protocol._tables.patients import patients_of
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 from fedjob_protocol.config import ClientConfig, ModelConfig
 from fedjob_workloads._studies.design.model_frame import Consent, Family, model_frame
+from fedjob_workloads._studies.design.table_parameters import contradictions
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.rules import contradictions
 from fedjob_workloads._studies.site.data_use import StudyDataUse
 from fedjob_workloads._studies.site.outline import site_outline
 

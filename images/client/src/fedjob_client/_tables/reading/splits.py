@@ -9,11 +9,12 @@ from typing import TypeVar
 
 import numpy as np
 
+from fedjob_client._datasets.csv_table import SPLIT_SEED
 from fedjob_client._datasets.partition import WITHOUT_LABELS, Parts, held_out_owners, owners
 from fedjob_client._datasets.registry import limited
 from fedjob_client._datasets.table import TableParameters
 from fedjob_client._datasets.users import held_out_of_each
-from fedjob_client._datasets.whole_groups import group_owners
+from fedjob_client._datasets.whole_groups import group_owners, held_out_patients, refuse_parted_patients
 from fedjob_client._tables.reading.labels import coded
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client.data.dataset import Array, random_generator

@@ -13,6 +13,7 @@ from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._datasets.reading.options import Cell, Wanted
 from fedjob_client._datasets.reading.reader import read_table
 from fedjob_client._datasets.reading.table import Column, Table
+from fedjob_client._datasets.split_column import RESERVED_NOTE
 from fedjob_client._datasets.table import TableParameters
 from fedjob_client._tables.cells import column_of
 from fedjob_client._tables.reading.labels import blank_label
