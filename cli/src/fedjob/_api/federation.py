@@ -19,11 +19,10 @@ from fedjob._federation.invitations import write_invitations
 from fedjob._federation.overview import column_rows, job_lines, site_rows, term_lines
 from fedjob._local.locations import local_path
 from fedjob._manifest.baseline import with_baseline
-from fedjob._manifest.tables import Request
+from fedjob._manifest.request import OfferedExamplesRequest, TablesRequest
 from fedjob._observer import observer, warn
 from fedjob_protocol._federation.admin_api import FederationView
 from fedjob_protocol._federation.catalogue import Catalogue
-from fedjob_workloads._finetuning.catalogue_draft import TuningRequest, draft_examples
 
 
 class Federation:
@@ -54,10 +53,11 @@ class Federation:
 
     def invite(self, *sites: str, out: StrPath = ".") -> list[Path]:
         """Write `SITE.invitation` to the folder `out`, and return the files. Anyone who has one can join with it."""
-        written = [*write_invitations(self._hub, sites, local_path(out).absolute())]
-        for note in filter(None, (each.note for each in written)):
-            warn(note)
-        return [each.file for each in written]
+        invitations = list(write_invitations(self._hub, sites, local_path(out).absolute()))
+        for invitation in invitations:
+            if invitation.note:
+                warn(invitation.note)
+        return [invitation.file for invitation in invitations]
 
     def remove(self, *sites: str) -> None:
         """Remove sites with immediate effect.
@@ -100,20 +100,27 @@ class Federation:
                 compare the models.
             **parameters: As for `Job.from_tables`, such as `by` and `subset`, or `label` instead of a formula.
         """
-        given, study = split_parameters({"formula": formula, **parameters})
+        data_parameters, study = split_parameters({"formula": formula, **parameters})
+        request: TablesRequest | OfferedExamplesRequest
         if base is None:
             if lora:
                 raise UsageError("lora needs the model to fine-tune; name it with base=")
-            request = Request(tables=(), parameters=given, folder=Path.cwd(), model=model, privacy=privacy, study=study)
-            found = draft_for(self.name, self._hub.offers(), request, data=data, secure=secure_aggregation)
+            request = TablesRequest(
+                tables=(), parameters=data_parameters, folder=Path.cwd(), model=model, privacy=privacy, study=study
+            )
         else:
-            if others := [*given, *study, *["model"] * (model is not None)]:
+            others = [*data_parameters, *study]
+            if model is not None:
+                others.append("model")
+            if others:
                 raise UsageError(f"{others[0]} cannot be used with base, since the sites describe their data; omit it")
-            tuning = TuningRequest(base=base, data=data, lora=lora, secure=secure_aggregation, privacy=privacy)
-            found = draft_examples(self.name, self._hub.offers(), tuning)
-        job = Job.from_dict(with_baseline(found.document, is_wanted=local_baseline)).replace(name=name)
-        job.notes = (*(f"warning: {line}" for line in found.warnings), *(f"note: {line}" for line in found.notes))
-        for line in found.warnings:
+            request = OfferedExamplesRequest(base=base, lora=lora, privacy=privacy)
+        draft = draft_for(self.name, self._hub.offers(), request, data=data, secure=secure_aggregation)
+        job = Job.from_dict(with_baseline(draft.document, is_wanted=local_baseline)).replace(name=name)
+        warnings = [f"warning: {line}" for line in draft.warnings]
+        notes = [f"note: {line}" for line in draft.notes]
+        job.notes = (*warnings, *notes)
+        for line in draft.warnings:
             warn(line)
         return job
 

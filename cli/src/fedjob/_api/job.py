@@ -20,7 +20,7 @@ from fedjob._cluster.submission import SubmitOptions
 from fedjob._engine.execution import start_job
 from fedjob._engine.hosting import hosting_here
 from fedjob._errors import FedjobError, UsageError, file_errors
-from fedjob._federation.checks import Fit, check_offers
+from fedjob._federation.checks import CatalogueComparison, check_offers
 from fedjob._federation.folder import NO_HUB
 from fedjob._federation.hub import find_hub
 from fedjob._federation.submission import submit_job
@@ -28,14 +28,16 @@ from fedjob._local.code import Code
 from fedjob._local.locations import local_path, location, without_slash
 from fedjob._manifest.baseline import with_baseline
 from fedjob._manifest.checks import check_here, home_of, own_modules
+from fedjob._manifest.draft import draft_examples, draft_tables
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.privacy_warnings import privacy_warnings
 from fedjob._manifest.reading import check_document, job_document, read_document
 from fedjob._manifest.rehearsal import rehearse
-from fedjob._manifest.tables import Draft, Request, draft
+from fedjob._manifest.request import Draft, ExamplesRequest, TablesRequest
 from fedjob._manifest.traits import probed, with_traits
 from fedjob._manifest.trial import run_trial, validated
+from fedjob._manifest.workload import drafting_of
 from fedjob._manifest.writing import manifest_text
 from fedjob._observer import inform, warn
 from fedjob._results.partition import class_count, count_readable, draw, padded
@@ -43,7 +45,7 @@ from fedjob._results.privacy_forecast import Forecast, forecast, tell
 from fedjob._results.source import source_of
 from fedjob._results.survey import findings, survey_rows
 from fedjob_operator._api.problems import Problem, field_names
-from fedjob_operator._api.resolve import algorithm_name, federation_of, lacks_sites, num_clients, study_parameters
+from fedjob_operator._api.resolve import federation_of, lacks_sites, num_clients
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._messages.client_api import Survey
@@ -51,7 +53,6 @@ from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._registry.references import traits_line
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS, TableSurvey
-from fedjob_workloads._finetuning.draft import ExamplesRequest, draft_examples
 
 UNCHECKED_CATALOGUE: Final = "the catalogue was not checked"
 _REPLICAS: Final = "spec.clientGroups[0].replicas"
@@ -205,7 +206,7 @@ class Job:
             isinstance(sites, Mapping) and all(isinstance(at, Mapping) for at in sites.values())
         ):
             raise UsageError('sites has the parameters of each site by its name, as in {"south": {"ignore": ["ward"]}}')
-        request = Request(
+        request = TablesRequest(
             tables=[location(cast("StrPath", file)) for file in files],
             parameters=data,
             folder=Path.cwd(),
@@ -215,7 +216,7 @@ class Job:
             study=study,
             sites={site: _table_parameters(own) for site, own in (sites or {}).items()},
         )
-        return cls._drafted(draft(request), name, local_baseline=local_baseline)
+        return cls._drafted(draft_tables(request), name, local_baseline=local_baseline)
 
     @classmethod
     def from_images(
@@ -286,10 +287,10 @@ class Job:
         )
 
     @classmethod
-    def _drafted(cls, found: Draft, name: str, *, local_baseline: bool) -> Self:
-        document = with_baseline(found.document, is_wanted=local_baseline)
-        job, survey = cls.from_dict(document).replace(name=name), found.rehearsal.survey
-        job.notes = (*findings(survey), *(f"note: {choice}" for choice in found.choices))
+    def _drafted(cls, draft: Draft, name: str, *, local_baseline: bool) -> Self:
+        document = with_baseline(draft.document, is_wanted=local_baseline)
+        job, survey = cls.from_dict(document).replace(name=name), draft.rehearsal.survey
+        job.notes = (*findings(survey), *(f"note: {note}" for note in draft.notes))
         for line in (*survey.warnings, *(f"the job would fail: {error}" for error in survey.errors)):
             warn(line)
         return job
@@ -333,10 +334,13 @@ class Job:
         """
         job = copy.copy(self)
         job._change(overrides, _Shortcuts(name, trainer, clients, clients_per_round, clients_per_pod, vectorize), spec)
-        has_other_study = study_parameters(job.spec) != study_parameters(self.spec)
-        if job.spec.data != self.spec.data or job.spec.model != self.spec.model or has_other_study:
+        if job._noted_settings() != self._noted_settings():
             job.notes = ()
         return job
+
+    def _noted_settings(self) -> tuple[object, ...]:
+        """Return the settings that the notes of a draft are about."""
+        return self.spec.data, self.spec.model, drafting_of(self.spec).noted_settings(self.spec)
 
     def _change(self, overrides: Sequence[str], shortcuts: _Shortcuts, spec: Any) -> None:
         name, trainer, clients, clients_per_round, clients_per_pod, vectorize = shortcuts
@@ -418,7 +422,7 @@ class Job:
             return job
         offers = find_hub(name, cluster_of(where) if where else None, self.folder).offers()
         check_offers(job, offers, self._code)
-        return Fit(job, offers).job
+        return CatalogueComparison(job, offers).job
 
     def budget(self) -> Forecast | None:
         """Return the epsilon that all rounds would spend, and the noise needed to stay within `maxEpsilon`.
@@ -520,11 +524,8 @@ class Job:
         return f"<Job {self._title()}>"
 
     def _title(self) -> str:
-        spec = self.spec
-        count = "all" if lacks_sites(spec) else num_clients(spec)
-        if study := study_parameters(spec):
-            return f"{self.name}: {study.formula.text}, {count} sites"
-        return f"{self.name}: {spec.model.name}, {algorithm_name(spec)}, {count} clients, {spec.rounds} rounds"
+        clients = "all" if lacks_sites(self.spec) else num_clients(self.spec)
+        return f"{self.name}: {drafting_of(self.spec).title(self.spec, clients)}"
 
     def _repr_html_(self) -> str:
         texts = {"manifest": self.to_yaml(), **self._code.modules}

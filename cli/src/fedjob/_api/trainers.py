@@ -11,6 +11,7 @@ from types import ModuleType
 from fedjob._api.cells import MAIN, module_source, refusal
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
+from fedjob_protocol._codes.packages import OUR_PACKAGES
 from fedjob_protocol._registry.builtin import BUILT_IN, STRATEGIES
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy
@@ -62,7 +63,7 @@ def _root(module: ModuleType) -> Path | None:
     """Return the folder from which a module was imported, unless it is installed."""
     top = module.__name__.partition(".")[0]
     places = [*getattr(module, "__path__", ()), getattr(module, "__file__", None)]
-    if not places[0] or top in sys.stdlib_module_names or top in {"fedjob", "fedjob_client", "fedjob_protocol"}:
+    if not places[0] or top in sys.stdlib_module_names or top in OUR_PACKAGES:
         return None
     root = Path(places[0]).absolute().parents[module.__name__.count(".")].resolve()
     return None if root.name in {"site-packages", "dist-packages"} else root

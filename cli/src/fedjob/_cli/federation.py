@@ -11,9 +11,10 @@ from typing import Any
 from fedjob._cli.output import answer, say
 from fedjob._cli.signals import interrupt_on_signals
 from fedjob._cluster.client import Cluster
+from fedjob._federation.findings import MAX_NAMED
 from fedjob._federation.hub import running_hub
 from fedjob._federation.invitations import JOINED, write_invitations
-from fedjob._federation.overview import MAX_NAMED, column_rows, job_lines, next_steps, site_rows, term_lines
+from fedjob._federation.overview import column_rows, job_lines, next_steps, site_rows, term_lines
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol.wire import printable

@@ -16,10 +16,12 @@ from fedjob._cli.output import answer, say
 from fedjob._cli.recode_hints import with_recode_hints
 from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError
-from fedjob._federation.draft import FederationDraft, draft_for
+from fedjob._federation.draft import draft_for
 from fedjob._federation.hub import running_hub
 from fedjob._manifest.baseline import baseline_comment, with_baseline
-from fedjob._manifest.tables import Request, draft, site_of
+from fedjob._manifest.draft import draft_tables
+from fedjob._manifest.request import FederationDraft, TablesRequest
+from fedjob._manifest.site_names import site_of
 from fedjob._manifest.writing import manifest_text
 from fedjob._results.survey import contents, findings
 from fedjob_protocol._storage.yaml_files import YamlError, read_documents
@@ -50,24 +52,24 @@ def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None 
         _from_catalogue(file, request, options, cluster, force=force)
         return
     with _explained(file):
-        found = draft(request)
-    survey = found.rehearsal.survey
+        draft = draft_tables(request)
+    survey = draft.rehearsal.survey
     for line in with_recode_hints(
-        findings(survey), [group["name"] for group in found.document["spec"]["clientGroups"]]
+        findings(survey), [group["name"] for group in draft.document["spec"]["clientGroups"]]
     ):
         say(line)
     if survey.errors:
         answer({"files": [], "errors": survey.errors})
         raise FedjobError(_remedy(file, " ".join(survey.errors)))
-    document = with_baseline(found.document, is_wanted=options.get("local_baseline"))
-    choices = [f"note: {choice}" for choice in found.choices]
+    document = with_baseline(draft.document, is_wanted=options.get("local_baseline"))
+    choices = [f"note: {choice}" for choice in draft.notes]
     above = ["A study of tables. Check changes with `fedjob survey FILE`, and run it with `fedjob run FILE`.", *choices]
     below = [f"Found in the {'analysed' if request.study else 'training'} rows:", *contents(survey), *findings(survey)]
-    if found.is_private:  # the sites get the manifest, too
+    if draft.is_private:  # the sites get the manifest, too
         below = []
     write_manifest(file, manifest_text(document, [*above, *baseline_comment(document)], below), force=force)
     answer(
-        {"files": [str(file)], "notes": [*survey.notes, *found.choices], "warnings": survey.warnings},
+        {"files": [str(file)], "notes": [*survey.notes, *draft.notes], "warnings": survey.warnings},
         *choices,
         f"wrote {file}",
         f"run it with: fedjob run {shlex.quote(str(file))}",
@@ -81,27 +83,27 @@ def job_name(file: Path) -> str | None:
 
 
 def _from_catalogue(
-    file: Path, request: Request, options: Mapping[str, Any], cluster: Cluster | None, *, force: bool
+    file: Path, request: TablesRequest, options: Mapping[str, Any], cluster: Cluster | None, *, force: bool
 ) -> None:
     name = options["federation"]
     if (job := job_name(file)) not in (None, "job"):  # the sites tell jobs apart by their names
         request = replace(request, overrides=(f'metadata.name="{job}"', *request.overrides))
     offers = running_hub(name, cluster, request.folder).offers()
     with _explained(file):
-        found = draft_for(name, offers, request, data=options["data"], secure=options["secure_aggregation"])
-    write_for_federation(file, found, name, cluster, local_baseline=options.get("local_baseline"), force=force)
+        draft = draft_for(name, offers, request, data=options["data"], secure=options["secure_aggregation"])
+    write_for_federation(file, draft, name, cluster, local_baseline=options.get("local_baseline"), force=force)
 
 
 def write_for_federation(
-    file: Path, found: FederationDraft, name: str, cluster: Cluster | None, *, local_baseline: bool | None, force: bool
+    file: Path, draft: FederationDraft, name: str, cluster: Cluster | None, *, local_baseline: bool | None, force: bool
 ) -> None:
     """Write a manifest that was drafted from the catalogue of a federation."""
-    document = with_baseline(found.document, is_wanted=local_baseline)
-    lines = [*(f"note: {line}" for line in found.notes), *(f"warning: {line}" for line in found.warnings)]
+    document = with_baseline(draft.document, is_wanted=local_baseline)
+    lines = [*(f"note: {line}" for line in draft.notes), *(f"warning: {line}" for line in draft.warnings)]
     title = f"A study of the federation {name}. Check changes with `fedjob validate FILE{cluster_options(cluster)}`."
     write_manifest(file, manifest_text(document, [title, *lines, *baseline_comment(document)], []), force=force)
     answer(
-        {"files": [str(file)], "notes": found.notes, "warnings": found.warnings},
+        {"files": [str(file)], "notes": draft.notes, "warnings": draft.warnings},
         *lines,
         f"wrote {file}",
         f"run it with: fedjob {'submit' if cluster else 'run'} {shlex.quote(str(file))}{cluster_options(cluster)}",
@@ -120,11 +122,11 @@ def _explained(file: Path) -> Iterator[None]:
 
 def _remedy(file: Path, problem: str) -> str:
     """Show the options for the parameters that a problem names. Its text is written for a manifest."""
-    found = [usage for pattern, usage in _USAGES.items() if re.search(pattern, problem)]
-    return f"{file} was not written; set parameters with {' or '.join([*found, '--set spec.data.parameters.NAME=…'])}"
+    usages = [usage for pattern, usage in _USAGES.items() if re.search(pattern, problem)]
+    return f"{file} was not written; set parameters with {' or '.join([*usages, '--set spec.data.parameters.NAME=…'])}"
 
 
-def _request(options: Mapping[str, Any], folder: Path) -> Request:
+def _request(options: Mapping[str, Any], folder: Path) -> TablesRequest:
     study = {to_camel(name): options[name] for name in _OF_STUDY if options[name] is not None}
     study |= {"describe": _listed(options["describe"])} if options["describe"] else {}
     data: dict[str, Any] = {
@@ -138,7 +140,7 @@ def _request(options: Mapping[str, Any], folder: Path) -> Request:
         if column in recoded:
             raise UsageError(f"--recode names {column!r} twice for {site or 'all sites'}; put its rules in one {{…}}")
         recoded[column] = rules
-    return Request(
+    return TablesRequest(
         **{name: options[name] for name in ("tables", "model", "clients", "overrides")},
         parameters=data,
         folder=folder,

@@ -32,7 +32,7 @@ from fedjob._manifest.reading import check_document, load_manifest
 from fedjob._manifest.traits import with_traits
 from fedjob._observer import observed_by
 from fedjob_operator._adapters.local import leader_folder
-from fedjob_operator._api.resolve import has_trees, traits
+from fedjob_operator._api.resolve import can_resume
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._reconcile import OnChange
@@ -176,7 +176,7 @@ def _continuation(job: FederatedJob, folder: RunFolder, options: RunOptions) -> 
     status = job.status
     if status.phase is not Phase.FAILED or status.rounds.committed <= 0 or not (status.model and status.model.path):
         return None
-    if not (traits(job.spec).trains or has_trees(job.spec)):  # its message says what to change
+    if not can_resume(job.spec):  # its message says what to change
         return None
     model = (folder.path / leader_folder(job) / status.model.path).resolve()
     kept = tuple(item for item in options.overrides if not item.startswith(("spec.model.initFrom", "spec.rounds=")))

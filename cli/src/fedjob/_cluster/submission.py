@@ -18,10 +18,10 @@ from fedjob._errors import ClusterError, ManifestError, ResultError, UsageError
 from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.traits import probed
+from fedjob._manifest.workload import drafting_of
 from fedjob._observer import inform, observer, option, warn
 from fedjob_operator._adapters.kube.documents import JOBS
-from fedjob_operator._api.examples import job_traits
-from fedjob_operator._api.resolve import federation_of, has_formula
+from fedjob_operator._api.resolve import federation_of, yields_model
 from fedjob_operator._api.types import Document, Phase, as_object, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.volumes import CLAIM_ANNOTATION, START_ANEW
@@ -70,8 +70,7 @@ def create_job(
         found = f"the job goes to namespace {cluster.current_namespace}, not {job.metadata.namespace}"
         warn(f"warning: metadata.namespace is ignored: {found}; choose it with {option('--namespace')}")
     if code:
-        _warn_of_local_data(job)
-        _warn_of_local_base(job, code.folder)
+        _warn_of_local_files(job, code.folder)
     document = _new_document(job, options)
     if archive := _archive(cluster, job, code, options):
         archive.name_in(document)
@@ -121,25 +120,16 @@ def _new_document(job: FederatedJob, options: SubmitOptions) -> Document:
     return document
 
 
-def _warn_of_local_data(job: FederatedJob) -> None:
+def _warn_of_local_files(job: FederatedJob, home: Path) -> None:
     for group in job.spec.client_groups:
         path = effective_data(job.spec.data, group.data).path
-        if (
-            path
-            and not path.startswith("/")
-            and "://" not in path
-            and not (group.external or group.image or group.template)
-        ):
+        is_relative = path and not path.startswith("/") and "://" not in path
+        may_have_it = group.external or group.image or group.template
+        if is_relative and not may_have_it:
             remedy = "put it on a volume or in an object store"
             warn(f"warning: group {group.name} reads {path}, but data are not sent to the cluster; {remedy}")
-
-
-def _warn_of_local_base(job: FederatedJob, home: Path) -> None:
-    base = str(job.spec.model.parameters.get("base")) if job_traits(job).data_set else None
-    is_folder = base is not None and (base.startswith((".", "~", "/")) or (home / base).is_dir())
-    if is_folder and any(not (group.external or group.image or group.template) for group in job.spec.client_groups):
-        remedy = "put it on a volume or into the clients' image, or name a base on the hub"
-        warn(f"warning: the base {base} is a folder, which is not sent to the cluster; {remedy}")
+    for warning in drafting_of(job.spec).submission_warnings(job, home):
+        warn(f"warning: {warning}")
 
 
 def _with_image(job: FederatedJob, image: str) -> FederatedJob:
@@ -227,7 +217,7 @@ def resume_job(source: ClusterJob, overrides: Sequence[str]) -> Document:
             raise UsageError(f"only failed jobs are resumed with changes, but {name} is {job.status.phase}")
         return source.set_suspended(is_suspended=False)
     point = resume_point(job.status)
-    if point is None or has_formula(job.spec):
+    if point is None or not yields_model(job.spec):
         raise ResultError(f"job {name} has no model to continue from; correct its manifest and submit it again")
     checkpoint, number = point
     document = continuation(job, checkpoint, source.cluster.job_names())

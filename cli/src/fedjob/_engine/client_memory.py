@@ -1,6 +1,5 @@
 """The memory that the clients of a job need: assumed, and measured if the machine may be too small for them."""
 
-import os
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -12,6 +11,7 @@ from fedjob._local.machine import Machine
 from fedjob._local.processes import BASE_SECONDS, TASK_SECONDS, run_module
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._manifest.reading import with_layout
+from fedjob._manifest.workload import drafting_of
 from fedjob._observer import inform
 from fedjob_operator._api.spec import ClientGroup
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -32,8 +32,6 @@ COPIED_BYTES: Final = 100 * 10**6
 """The part of its imports that a forked client with PyTorch copies as it runs, and its server."""
 AMPLE_BYTES: Final = 2 * 10**9
 """With so much for each process, a custom trainer is not measured, which takes seconds."""
-AMPLE_FOR_BASE: Final = (4 * 10**9, 10)
-"""The same for a pretrained model: bytes, and a multiple of the base's files."""
 
 
 def process_bytes(libraries: Collection[str], *, is_forked: bool = HAS_FORK_SERVER) -> int:
@@ -78,21 +76,12 @@ def _have_ample_room(
         return False
     is_doubled = bool(job.spec.training.local_baseline)  # by a second trainer, or at most by the second model
     needed = sum(ranks[group.name] * AMPLE_BYTES for group in groups if group.trainer)
-    if tuning := sum(ranks[group.name] for group in groups if not group.trainer):
-        if not (base := _base_bytes(str(job.spec.model.parameters.get("base")), home)):
+    if built_in_ranks := sum(ranks[group.name] for group in groups if not group.trainer):
+        ample_bytes = drafting_of(job.spec).ample_memory(job.spec, home)
+        if ample_bytes is None:
             return False
-        needed += tuning * (AMPLE_FOR_BASE[0] + AMPLE_FOR_BASE[1] * base)
+        needed += built_in_ranks * ample_bytes
     return needed * (2 if is_doubled else 1) <= machine.memory_bytes
-
-
-def _base_bytes(base: str, home: Path) -> int:
-    """Return the size of a base's weights, in a folder or in the hub's cache; 0 if they are not there yet."""
-    with suppress(OSError, RuntimeError):
-        caches = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-        hub = Path(os.environ.get("HF_HUB_CACHE") or Path(os.environ.get("HF_HOME") or caches / "huggingface") / "hub")
-        folders = [home / base, *(hub / f"models--{base.replace('/', '--')}").glob("snapshots/*")]
-        return max(sum(file.stat().st_size for file in folder.glob("*.safetensors")) for folder in folders)
-    return 0
 
 
 def _measured(job: FederatedJob, index: int, home: Path, import_path: str) -> Need | None:

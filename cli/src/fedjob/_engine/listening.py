@@ -8,6 +8,7 @@ from pathlib import Path
 
 from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
 from fedjob._errors import ManifestError, UsageError
+from fedjob._manifest.workload import drafting_of
 from fedjob._observer import option
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import (
@@ -21,7 +22,6 @@ from fedjob_operator._api.resolve import (
 from fedjob_operator._api.spec import External
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._messages.registration import MEMBER_TOKENS_VARIABLE, REGISTRATION_TOKEN_VARIABLE
-from fedjob_protocol._registry.algorithm_traits import study_of
 from fedjob_protocol._registry.builtin import DATA_SETS, STRATEGIES
 from fedjob_protocol._runtime.process import INSECURE_VARIABLE, CannotListenError, base_url, check_reach, listen
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
@@ -107,31 +107,30 @@ def join_command(job: FederatedJob, url: str) -> str:
 def algorithm_option(job: FederatedJob) -> str:
     """Return the option with which a site allows the job's algorithm, unless its policy does by default."""
     algorithm = ClientConfig.naming(strategy_settings(job.spec))["algorithm"]
-    if algorithm and study_of(algorithm.name, algorithm.parameters):
+    if not algorithm or _site_instructions(job):
         return ""
-    return f" --algorithm {algorithm.name}" if algorithm else ""
+    return f" --algorithm {algorithm.name}"
 
 
 def algorithm_hints(job: FederatedJob) -> list[str]:
     """Return what the coordinator has to tell the sites about the job's algorithm."""
-    settings = strategy_settings(job.spec)
-    if study_of(settings.name, settings.parameters):
-        files = ", ".join(f"{name}: {{name: table, path: FILE}}" for name in sorted(_data_names(job)))
-        return [
-            f"a site.yaml for this study: {{strict: true, statistics: {{}}, data: {{{files}}}}}",
-            "`fedjob-client check` with the manifest and that policy shows what a site sends, or what it has to allow",
-        ]
+    if instructions := _site_instructions(job):
+        return instructions
     if not algorithm_option(job):
         return []
-    name = settings.name
+    name = strategy_settings(job.spec).name
     code = "" if name in STRATEGIES else ", and needs it installed or on PYTHONPATH"
     return [f"each site runs a part of {name}{code}; `fedjob-client check` with the manifest shows what it sends"]
+
+
+def _site_instructions(job: FederatedJob) -> list[str]:
+    return drafting_of(job.spec).site_instructions(_data_names(job))
 
 
 def _data_names(job: FederatedJob) -> set[str]:
     groups = [group for group in job.spec.client_groups if group.external is not None]
     data = [group.data if group.data is not None and group.data.name else job.spec.data for group in groups]
-    return {found.name for found in data if found is not None and found.name}
+    return {source.name for source in data if source is not None and source.name}
 
 
 def _own_data(job: FederatedJob) -> str:

@@ -1,16 +1,23 @@
-"""Check a job against the catalogue, before any site is asked to approve it."""
+"""Compare a job with its federation's catalogue, before any site is asked to approve it.
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeAlias
+The catalogue has each site's *offer*: its data, and what its policy allows. Drafting, validating, running and
+submitting a job all use this comparison. An *error*, such as a missing column, always stops the job. A *refusal* is
+what a site's policy is expected to answer; it is only a warning if the job can run without that site.
+"""
+
+from collections.abc import Iterable, Sequence
 
 from fedjob._cluster.code.packing import site_modules
 from fedjob._cluster.code.selection import module_paths
 from fedjob._errors import ManifestError
-from fedjob._federation.column_checks import Findings, column_errors, column_warnings, lacking_declarations
-from fedjob._federation.overview import MAX_NAMED, by_finding
+from fedjob._federation.class_checks import class_errors, class_warnings
+from fedjob._federation.column_checks import column_errors, column_warnings
+from fedjob._federation.findings import MAX_NAMED, Findings, finding_lines
 from fedjob._federation.policy_checks import refusals, roster_refusal, sum_refusals
 from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document, with_layout
+from fedjob._manifest.request import Offers
+from fedjob._manifest.workload import drafting_of
 from fedjob._observer import inform, warn
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import federation_group, federation_of, is_secure, min_sites, sites_of
@@ -21,77 +28,118 @@ from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._validation.privacy import privacy_problems
 from fedjob_operator._validation.rules import builtin_problems
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._federation.units import offered_columns
 from fedjob_protocol._privacy.settings import MIN_PARTIES
-from fedjob_workloads._finetuning.catalogue_checks import example_errors, example_warnings
-
-Offers: TypeAlias = Mapping[str, SiteOffer | None]
-"""Of all sites of a federation; ``None`` for one that has yet to join."""
 
 
-class Fit:
-    """A job beside the offers of its sites. Raises `ManifestError` if it has unknown sites, or too few."""
+class CatalogueComparison:
+    """A job beside the offers of its sites. Raises `ManifestError` if the job has unknown sites, or too few.
+
+    Attributes:
+        job: The job, with its sites listed as members.
+        config: The settings that the first site would get.
+        offers: The offers of the job's sites that have joined.
+        columns: Their columns in the job's data set, by key and then by site.
+        awaited: The job's sites that have yet to join.
+    """
 
     def __init__(self, job: FederatedJob, offers: Offers) -> None:
-        name, place = federation_of(job.spec), job.spec.client_groups.index(federation_group(job.spec))
-        self._path, sites = f"spec.clientGroups[{place}].external", [*(sites_of(job.spec) or offers)]
-        if (unknown := [site for site in sites if site not in offers]) or not sites:
-            found = f"no site {unknown[0]}, only {shortened([*offers], MAX_NAMED)}" if offers else "no sites"
-            remedy = f"invite with: fedjob federation invite {name} {' '.join(unknown) or 'SITE…'}"
-            raise ManifestError([Problem(self._path, f"{name} has {found}; {remedy}")])
+        group_index = job.spec.client_groups.index(federation_group(job.spec))
+        self._field = f"spec.clientGroups[{group_index}].external"
+        sites = list(sites_of(job.spec) or offers)
+        if problem := _unknown_sites(federation_of(job.spec), sites, offers):
+            raise ManifestError([Problem(self._field, problem)])
         document = dump(job)
-        document["spec"]["clientGroups"][place]["external"]["members"] = sites
-        self.job = job = with_layout(check_document(document))
-        self.config = client_config(job, role=PodRole.CLIENT, index=job.status.layout[place].first)
-        self.offers = {site: offer for site in sites if (offer := offers[site])}
-        self.awaited = [site for site in sites if site not in self.offers]
-        self._absent = [site for site, offer in offers.items() if offer and site not in sites]
+        document["spec"]["clientGroups"][group_index]["external"]["members"] = sites
+        self.job = with_layout(check_document(document))
+        first_client = self.job.status.layout[group_index].first
+        self.config = client_config(self.job, role=PodRole.CLIENT, index=first_client)
+        joined = {site: offer for site, offer in offers.items() if offer}
+        self.offers = {site: joined[site] for site in sites if site in joined}
+        self.columns = offered_columns(self.offers, self.config.data.name)
+        self.awaited = [site for site in sites if site not in joined]
+        self._left_out = [site for site in joined if site not in sites]
+        self._drafting = drafting_of(self.job.spec)
 
     def classes_to_send(self, code: Code, *, is_wanted: bool | None = None) -> list[str]:
-        """Return the classes in the user's code that the sites run; none if they all have them installed."""
-        modules, offers = site_modules(self.job), self.offers.values()
-        classes = [name for name, own in modules.items() if any(module_paths(code, module) for module in own)]
+        """Return the classes in the user's code that the sites run; by default none if all sites have them."""
+        classes = []
+        for name, modules in site_modules(self.job).items():
+            if any(module_paths(code, module) for module in modules):
+                classes.append(name)
         if is_wanted is None:
-            are_listed = all({*classes} <= {*offer.trainers, *offer.algorithms} for offer in offers)
-            is_wanted = not are_listed or (bool(self.awaited) and all(offer.accepts_code for offer in offers))
+            is_wanted = self._needs_code(classes)
         return classes if is_wanted else []
 
+    def _needs_code(self, classes: Sequence[str]) -> bool:
+        for offer in self.offers.values():
+            installed = {*offer.trainers, *offer.algorithms}
+            if not installed.issuperset(classes):
+                return True
+        # A site that joins later may lack the classes, so they are sent unless another site would refuse that.
+        return bool(self.awaited) and all(offer.accepts_code for offer in self.offers.values())
+
     def check_columns(self) -> None:
-        """Raise `ManifestError` unless the sites have the job's columns alike."""
-        self._refuse(column_errors(self.config, self.offers))
+        """Raise `ManifestError` unless all sites have the job's columns, and describe them alike."""
+        self._raise_for(column_errors(self.config, self.offers, self._drafting))
 
     def check(self, sent: Sequence[str] = (), *, is_draft: bool = False) -> list[str]:
-        """Return warnings, or raise `ManifestError` if the job cannot run; ``sent`` are the classes that it brings."""
+        """Return warnings, or raise `ManifestError` if the job cannot run.
+
+        Args:
+            sent: The classes whose code the job brings.
+            is_draft: Only warn if sites would refuse secure aggregation without the rest of the federation.
+        """
         spec = self.job.spec
-        if problems := [*privacy_problems(spec, is_packed_later=True)]:
+        if problems := list(privacy_problems(spec, is_packed_later=True)):
             raise ManifestError(problems)
-        refused, errors = [*self._refusals(sent)], [*column_errors(self.config, self.offers)]
-        errors += example_errors(self.config, self.offers)
-        doubts = [*column_warnings(self.config, self.offers), *example_warnings(self.config, self.offers)]
-        doubts += self._unavailable_data()
-        (doubts if is_draft else refused).extend(self._roster_refusals())
-        can_do_without = len(sites_of(spec)) - len(dict(refused)) >= min_sites(spec)
-        self._refuse(errors if can_do_without else [*refused, *errors])
-        if entries := ", ".join(lacking_declarations(self.config, self.offers)):
-            raise ManifestError([Problem("spec.privacy.columns", f"must list all that the study uses; add {entries}")])
-        return [f"{sites}: {finding}" for finding, sites in by_finding([*refused, *doubts]).items()]
+        expected_refusals = list(self._refusals(sent))
+        errors = [*column_errors(self.config, self.offers, self._drafting), *class_errors(self.config, self.offers)]
+        warnings = [
+            *column_warnings(self.config, self.offers),
+            *class_warnings(self.config, self.offers),
+            *self._unavailable_data(),
+        ]
+        if is_draft:
+            warnings += self._roster_refusals()
+        else:
+            expected_refusals += self._roster_refusals()
+        refusing_sites = {site for site, _ in expected_refusals}
+        if len(sites_of(spec)) - len(refusing_sites) < min_sites(spec):
+            errors = [*expected_refusals, *errors]
+        self._raise_for(errors)
+        if problems := self._drafting.catalogue_problems(self.config, self.columns):
+            raise ManifestError(problems)
+        return finding_lines([*expected_refusals, *warnings])
 
     def notes(self) -> list[str]:
-        """Say which sites could not be checked."""
+        """Return a note on the sites that could not be checked, if there are any."""
+        if not self.awaited:
+            return []
         plan = "waits for" if len(self.offers) < min_sites(self.job.spec) else "may run without"
-        text = f"yet to join: {shortened(self.awaited, MAX_NAMED)}; the job {plan} them, and their data are unchecked"
-        return [text] if self.awaited else []
+        return [f"yet to join: {shortened(self.awaited, MAX_NAMED)}; the job {plan} them, and their data are unchecked"]
 
     def _refusals(self, sent: Sequence[str]) -> Findings:
         spec = self.job.spec
-        can_hide = len(sites_of(spec)) + len(self._absent) >= MIN_PARTIES
+        can_hide = len(sites_of(spec)) + len(self._left_out) >= MIN_PARTIES
         for site, offer in self.offers.items():
-            yield from ((site, text) for text in refusals(spec, self.config, offer, sent))
-            yield from ((site, text) for text in sum_refusals(spec, self.config, offer, can_hide=can_hide))
-        rules = {site: sorted({*at.allow}) for site, at in self.offers.items() if at.requires_secure_aggregation}
-        if is_secure(spec) and len({*map(tuple, rules.values())}) > 1:
-            problem = "require.secureAggregation has `allow: [{}]`; ask the sites to agree on one list"
-            yield from ((site, problem.format(", ".join(allowed))) for site, allowed in rules.items())
+            for refusal in refusals(spec, self.config, offer, sent):
+                yield site, refusal
+            for refusal in sum_refusals(spec, self.config, offer, can_hide=can_hide):
+                yield site, refusal
+        if is_secure(spec):
+            yield from self._differing_allowances()
+
+    def _differing_allowances(self) -> Findings:
+        """Yield all sites that demand secure aggregation, unless they allow the same exceptions to it."""
+        allowances = {
+            site: frozenset(offer.allow) for site, offer in self.offers.items() if offer.requires_secure_aggregation
+        }
+        if len(set(allowances.values())) < 2:
+            return
+        for site, allowed in allowances.items():
+            listed = ", ".join(sorted(allowed))
+            yield site, f"require.secureAggregation has `allow: [{listed}]`; ask the sites to agree on one list"
 
     def _unavailable_data(self) -> Findings:
         name = self.config.data.name
@@ -100,22 +148,35 @@ class Fit:
                 yield site, f"the data {name!r} are unavailable; ask the site to restore or repair its file"
 
     def _roster_refusals(self) -> Findings:
-        offers = self.offers if is_secure(self.job.spec) else {}
-        return ((site, text) for site, offer in offers.items() if (text := roster_refusal(offer, self._absent)))
+        if not is_secure(self.job.spec):
+            return
+        for site, offer in self.offers.items():
+            if refusal := roster_refusal(offer, self._left_out):
+                yield site, refusal
 
-    def _refuse(self, findings: Iterable[tuple[str, str]]) -> None:
-        if found := by_finding(findings):
-            raise ManifestError(Problem(self._path, f"{sites}: {finding}") for finding, sites in found.items())
+    def _raise_for(self, findings: Iterable[tuple[str, str]]) -> None:
+        if lines := finding_lines(findings):
+            raise ManifestError(Problem(self._field, line) for line in lines)
+
+
+def _unknown_sites(federation: str | None, sites: Sequence[str], offers: Offers) -> str | None:
+    """Return a message if a job has no sites, or some that its federation lacks."""
+    unknown = [site for site in sites if site not in offers]
+    if sites and not unknown:
+        return None
+    lack = f"no site {unknown[0]}, only {shortened(list(offers), MAX_NAMED)}" if offers else "no sites"
+    to_invite = " ".join(unknown) or "SITE…"
+    return f"{federation} has {lack}; invite with: fedjob federation invite {federation} {to_invite}"
 
 
 def check_offers(job: FederatedJob, offers: Offers, code: Code, *, sends_code: bool | None = None) -> bool:
-    """Check a job with its traits, report the doubts, and return whether its sites get code."""
-    if problems := [*builtin_problems(job.spec)]:
+    """Check a job whose algorithm's traits are filled in, report warnings, and return whether its sites get code."""
+    if problems := list(builtin_problems(job.spec)):
         raise ManifestError(problems)
-    fit = Fit(job, offers)
-    sent = fit.classes_to_send(code, is_wanted=sends_code)
-    for line in fit.check(sent):
+    comparison = CatalogueComparison(job, offers)
+    sent = comparison.classes_to_send(code, is_wanted=sends_code)
+    for line in comparison.check(sent):
         warn(f"warning: {line}")
-    for line in fit.notes():
+    for line in comparison.notes():
         inform(f"note: {line}")
     return bool(sent)

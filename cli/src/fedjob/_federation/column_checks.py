@@ -1,122 +1,181 @@
-"""Compare the columns of a job with those that its sites offer. Each check yields sites with their problems. Pure."""
+"""Compare the columns that a job uses with those that the sites of its federation offer.
 
-import json
-import shlex
+This runs before any site is asked to approve the job. Each check yields *findings*: pairs of a site and its problem.
+Where sites differ, the most common description counts as the usual one. Columns and values are matched by their *key*,
+which ignores differences of spelling.
+"""
+
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple
 
-from fedjob._federation.offered_values import Parts, has_words, name_of, spellings, stated_factors, united
+from fedjob._federation.findings import Findings
+from fedjob._federation.offered_values import ColumnBySite, has_words, name_of, spellings
+from fedjob._manifest.workload import Drafting
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.units import listed_keys, offered_columns, other_units, used_columns
-from fedjob_protocol._registry.algorithm_traits import study_of
 from fedjob_protocol._tables.keys import is_number, key_among, name_key, near_names
-from fedjob_protocol._tables.summary import UNUSABLE, Kind
+from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.config import ClientConfig
 
-Findings: TypeAlias = Iterator[tuple[str, str]]
 _RECODE: Final = "ask the site to recode it in its policy's offer"
 
 
-def column_errors(config: ClientConfig, offers: Mapping[str, SiteOffer]) -> Findings:
-    """Yield what would make the job fail, or its result wrong."""
+class _ValueMismatch(NamedTuple):
+    """A site that has as many values in a column as most sites, but other ones."""
+
+    site: str
+    description: str
+    is_other_coding: bool
+    """True if the values must mean the same, as with f and m against female and male."""
+
+
+def column_errors(config: ClientConfig, offers: Mapping[str, SiteOffer], drafting: Drafting) -> Findings:
+    """Yield the differences that would make a job fail, or its result wrong. ``drafting`` is that of its workload."""
     columns = offered_columns(offers, config.data.name)
-    used, stated = used_columns(config, columns), listed_keys(config, "categorical")
-    study = study_of(config.site_algorithm.name, config.site_algorithm.parameters)
-    valued = study.selection(used).read if study else used
-    cluster = study.selection(used).formula.cluster if study else None
+    used = used_columns(config, columns)
+    categorical = listed_keys(config, "categorical")
+    compared = drafting.compared_columns(config, used)
     for site in offers:
-        own = {key: parts[site].name for key, parts in columns.items() if site in parts}
-        for key in sorted((used | stated) - own.keys()) if own else ():
-            near = near_names(key, own) or [at for at in own if at.startswith(key)]
-            hint = f"did you mean {own[near[0]]!r}?" if near else f"it has {shortened([*own.values()], 12)}"
-            if cluster and cluster.kind == "Column" and key in cluster.columns:
-                setting = shlex.quote(f"data.{config.data.name}.offer.{cluster.name}.kind=Identifier")
-                remedy = f"to offer it for cluster(), the site runs `fedjob-client set {setting}`"
-                hint = f"{remedy}; or {hint}" if near else remedy
+        names = {key: column[site].name for key, column in columns.items() if site in column}
+        if not names:  # the site does not list its columns
+            continue
+        for key in sorted((used | categorical) - names.keys()):
+            hint = _missing_column_hint(key, names, drafting.missing_column_remedy(config, used, key))
             yield site, f"{config.data.name} has no column {key!r}; {hint}"
     yield from other_units(config, columns)
-    for key in sorted(valued & columns.keys()):
-        mismatches = [] if key in stated else [*_other_kinds(columns[key])] or [*_other_words(columns[key])]
-        yield from mismatches or _undeclared(config, key, columns[key])
-
-
-def lacking_declarations(config: ClientConfig, offers: Mapping[str, SiteOffer]) -> Iterator[str]:
-    """Yield the entries that ``privacy.columns`` needs for a formula, as they would be written there."""
-    study, columns = (
-        study_of(config.site_algorithm.name, config.site_algorithm.parameters),
-        offered_columns(offers, config.data.name),
-    )
-    if study is None or config.privacy is None:
-        return
-    declared = {name_key(each.name): each.categories for each in config.privacy.columns or ()}
-    selection = study.selection(declared)
-    for key in sorted(selection.surveyed & columns.keys()):
-        parts = columns[key]
-        has_levels = key in stated_factors(config, selection) or any(map(has_words, parts.values()))
-        is_lacking = key not in declared or (has_levels and not declared[key])
-        if is_lacking and not any(part.kind in UNUSABLE for part in parts.values()):
-            levels = {"categories": united(parts) or ["…"]} if has_levels else {}
-            yield json.dumps({"name": name_of(parts), **levels}, ensure_ascii=False)
+    for key in sorted(compared & columns.keys()):
+        yield from _value_errors(config, key, columns[key], is_categorical=key in categorical)
 
 
 def column_warnings(config: ClientConfig, offers: Mapping[str, SiteOffer]) -> Findings:
     """Yield the differences that may be harmless."""
     columns = offered_columns(offers, config.data.name)
-    for parts in (columns[key] for key in sorted(used_columns(config, columns) & columns.keys())):
-        if unit := next((part.unit for part in parts.values() if part.unit), None):
-            problem = f"column {name_of(parts)!r} states no unit; ask whether it is {unit!r}, as at other sites"
-            yield from ((site, problem) for site, part in parts.items() if not part.unit)
-        for site, found, _ in _other_values(parts):
-            yield site, f"{found}; if they mean the same, {_RECODE}"
+    for key in sorted(used_columns(config, columns) & columns.keys()):
+        yield from _missing_units(columns[key])
+        for mismatch in _value_mismatches(columns[key]):
+            yield mismatch.site, f"{mismatch.description}; if they mean the same, {_RECODE}"
 
 
-def _other_kinds(parts: Parts) -> Findings:
-    known = {key for part in parts.values() if has_words(part) for key in spellings(part.categories)}
-    # Yes and no are numbers at a site that has no third answer.
-    kinds = {
-        site: Kind.CATEGORY if has_words(part) or known & spellings(part.categories).keys() else part.kind
-        for site, part in parts.items()
-        if has_words(part) or part.kind not in (None, Kind.EMPTY)
-    }
-    for usual, _ in Counter(kinds.values()).most_common(1):
-        against = f"{usual} at {shortened([site for site, kind in kinds.items() if kind is usual], 5)}"
-        for site in (site for site, kind in kinds.items() if kind is not usual):
-            yield site, f"column {name_of(parts)!r} has the kind {kinds[site]}, but {against}; {_RECODE}"
+def declared_categories(config: ClientConfig) -> dict[str, tuple[str, ...] | None]:
+    """Return the categories of each column in ``privacy.columns``, by the column's key."""
+    if config.privacy is None:
+        return {}
+    return {name_key(column.name): column.categories for column in config.privacy.columns or ()}
 
 
-def _other_values(parts: Parts) -> Iterator[tuple[str, str, bool]]:
-    """Yield the sites with as many values as most sites, but other ones, and whether they must mean the same."""
-    lists = {site: frozenset(keys) for site, part in parts.items() if len(keys := spellings(part.categories)) > 1}
-    for usual, agreeing in Counter(lists.values()).most_common(1):
-        others = [site for site, keys in lists.items() if keys == usual]
-        against = f"{shortened(parts[others[0]].categories or (), 8)} at {shortened(others, 5)}"
-        for site, own in lists.items():
-            if own != usual and len(own) == len(usual):
-                found = f"column {name_of(parts)!r} has {shortened(parts[site].categories or (), 8)}, but {against}"
-                is_abridged = all(any(key.startswith(at) or at.startswith(key) for at in usual) for key in own)
-                yield site, found, has_words(parts[site]) and own.isdisjoint(usual) and (agreeing > 1 or is_abridged)
+def _missing_column_hint(key: str, names: Mapping[str, str], remedy: str | None) -> str:
+    similar = near_names(key, names)
+    if not similar:
+        similar = [other for other in names if other.startswith(key)]
+    if not similar:
+        return remedy or f"it has {shortened(list(names.values()), 12)}"
+    question = f"did you mean {names[similar[0]]!r}?"
+    return f"{remedy}; or {question}" if remedy else question
 
 
-def _other_words(parts: Parts) -> Findings:
-    remedy = f"{_RECODE}, or list the column in categorical if all these values differ"
-    return ((site, f"{found}; {remedy}") for site, found, is_clear in _other_values(parts) if is_clear)
+def _missing_units(column: ColumnBySite) -> Findings:
+    units = [offered.unit for offered in column.values() if offered.unit]
+    for site, offered in column.items():
+        if units and not offered.unit:
+            yield site, f"column {name_of(column)!r} states no unit; ask whether it is {units[0]!r}, as at other sites"
 
 
-def _undeclared(config: ClientConfig, key: str, parts: Parts) -> Findings:
-    """Yield the values that ``privacy.columns`` or ``classes`` lacks."""
-    given, field = config.data.parameters, "privacy.columns"
-    declared = {name_key(each.name): each.categories for each in (config.privacy and config.privacy.columns) or ()}
-    if key in listed_keys(config, "label") and isinstance(given.get("classes"), list) and not given.get("positive"):
-        declared, field = {key: tuple(map(str, given["classes"]))}, "data.parameters.classes"
-    if key not in declared:
+def _value_errors(
+    config: ClientConfig, key: str, column: ColumnBySite, *, is_categorical: bool
+) -> list[tuple[str, str]]:
+    """Return the findings of the first check that fails, since those of the later ones would follow from them."""
+    if not is_categorical:
+        if errors := list(_other_kinds(column)):
+            return errors
+        if errors := list(_other_codings(column)):
+            return errors
+    return list(_undeclared_values(config, key, column))
+
+
+def _other_kinds(column: ColumnBySite) -> Findings:
+    kinds = _kinds_by_site(column)
+    if not kinds:
         return
-    known = spellings(declared[key])
-    for site, part in parts.items():
-        own = {at: name for at, name in spellings(part.categories).items() if known or not is_number(at)}
-        if unknown := [at for at in own if key_among(at, known) not in known]:
-            near = near_names(unknown[0], known.keys() - own.keys())
-            remedy = f"is {known[near[0]]!r} there misspelt?" if near else f"add to its categories there, or {_RECODE}"
-            values = shortened([repr(own[at]) for at in unknown], 8)
-            yield site, f"column {part.name!r} has {values}, which {field} lacks; {remedy}"
+    usual, _ = Counter(kinds.values()).most_common(1)[0]
+    usual_sites = shortened([site for site, kind in kinds.items() if kind is usual], 5)
+    for site, kind in kinds.items():
+        if kind is not usual:
+            yield site, f"column {name_of(column)!r} has the kind {kind}, but {usual} at {usual_sites}; {_RECODE}"
+
+
+def _kinds_by_site(column: ColumnBySite) -> dict[str, Kind]:
+    """Return the kind of a column at each site that tells it."""
+    categories: set[str] = set()
+    for offered in column.values():
+        if has_words(offered):
+            categories.update(spellings(offered.categories))
+    kinds = {}
+    for site, offered in column.items():
+        if has_words(offered):
+            kinds[site] = Kind.CATEGORY
+        elif offered.kind is None or offered.kind is Kind.EMPTY:
+            continue
+        elif categories & spellings(offered.categories).keys():
+            kinds[site] = Kind.CATEGORY  # yes and no are numbers at a site that has no third answer
+        else:
+            kinds[site] = offered.kind
+    return kinds
+
+
+def _value_mismatches(column: ColumnBySite) -> Iterator[_ValueMismatch]:
+    listed = {site: frozenset(spellings(offered.categories)) for site, offered in column.items()}
+    keys_by_site = {site: keys for site, keys in listed.items() if len(keys) > 1}
+    if not keys_by_site:
+        return
+    usual, _ = Counter(keys_by_site.values()).most_common(1)[0]
+    usual_sites = [site for site, keys in keys_by_site.items() if keys == usual]
+    usual_values = shortened(column[usual_sites[0]].categories or (), 8)
+    for site, keys in keys_by_site.items():
+        if keys == usual or len(keys) != len(usual):
+            continue
+        values = shortened(column[site].categories or (), 8)
+        description = f"column {name_of(column)!r} has {values}, but {usual_values} at {shortened(usual_sites, 5)}"
+        has_other_words = has_words(column[site]) and keys.isdisjoint(usual)
+        is_outvoted = len(usual_sites) > 1
+        is_abbreviated = all(_matches_by_prefix(key, usual) for key in keys)
+        yield _ValueMismatch(site, description, is_other_coding=has_other_words and (is_outvoted or is_abbreviated))
+
+
+def _matches_by_prefix(key: str, others: frozenset[str]) -> bool:
+    return any(key.startswith(other) or other.startswith(key) for other in others)
+
+
+def _other_codings(column: ColumnBySite) -> Findings:
+    remedy = f"{_RECODE}, or list the column in categorical if all these values differ"
+    for mismatch in _value_mismatches(column):
+        if mismatch.is_other_coding:
+            yield mismatch.site, f"{mismatch.description}; {remedy}"
+
+
+def _undeclared_values(config: ClientConfig, key: str, column: ColumnBySite) -> Findings:
+    """Yield the sites with values that ``privacy.columns`` or ``classes`` lacks."""
+    classes = config.data.parameters.get("classes")
+    categories = declared_categories(config)
+    if key in listed_keys(config, "label") and isinstance(classes, list) and not config.data.parameters.get("positive"):
+        field = "data.parameters.classes"
+        declared = spellings(map(str, classes))
+    elif key in categories:
+        field = "privacy.columns"
+        declared = spellings(categories[key])
+    else:
+        return
+    for site, offered in column.items():
+        names = spellings(offered.categories)
+        if not declared:  # the column is declared as numeric, so only words are wrong
+            names = {value: name for value, name in names.items() if not is_number(value)}
+        unknown = [value for value in names if key_among(value, declared) not in declared]
+        if not unknown:
+            continue
+        if similar := near_names(unknown[0], declared.keys() - names.keys()):
+            remedy = f"is {declared[similar[0]]!r} there misspelt?"
+        else:
+            remedy = f"add to its categories there, or {_RECODE}"
+        values = shortened([repr(names[value]) for value in unknown], 8)
+        yield site, f"column {offered.name!r} has {values}, which {field} lacks; {remedy}"

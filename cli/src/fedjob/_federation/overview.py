@@ -1,8 +1,14 @@
-"""The sites, data and jobs of a federation as rows of tables, and their changes as lines. Pure."""
+"""Describe a federation for its coordinator, as rows of tables and lines of text.
 
-from collections.abc import Iterable, Iterator
+``fedjob federation show`` and ``serve``, the federation's page and the class `Federation` present these. The inputs
+come from the federation's server: a *view* has the states of sites and jobs, and the *catalogue* has each site's
+*offer*, which describes its data and what its policy allows. Nothing here does I/O.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from fedjob._federation.findings import MAX_NAMED, by_finding, finding_lines
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.admin_api import FederationView, SiteState
 from fedjob_protocol._federation.catalogue import Catalogue, OfferedColumn, OfferedDataSet, SiteOffer
@@ -11,7 +17,6 @@ from fedjob_protocol._federation.obstacles import obstacle_of
 from fedjob_protocol._federation.units import offered_columns
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 
-MAX_NAMED: Final = 12
 _STATES: Final = {
     SiteState.LISTED: "needs an invitation",
     SiteState.INVITED: "is invited",
@@ -21,17 +26,17 @@ _STATES: Final = {
 }
 
 
-def by_finding(findings: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Return the names of the sites that share each finding, given pairs of site and finding."""
-    found: dict[str, list[str]] = {}
-    for site, finding in dict.fromkeys(findings):
-        found.setdefault(finding, []).append(site)
-    return {finding: shortened(sites, MAX_NAMED) for finding, sites in found.items()}
-
-
-def data_names(catalogue: Catalogue) -> list[str]:
+def data_names(offers: Mapping[str, SiteOffer | None]) -> list[str]:
     """Return the names of the data sets that any site offers."""
-    return sorted({name for offer in catalogue.sites.values() if offer for name in offer.data})
+    return sorted(_data_formats(offers))
+
+
+def _data_formats(offers: Mapping[str, SiteOffer | None]) -> dict[str, str | None]:
+    formats: dict[str, str | None] = {}
+    for offer in offers.values():
+        if offer:
+            formats.update({name: data.format for name, data in offer.data.items()})
+    return formats
 
 
 def site_rows(view: FederationView, catalogue: Catalogue) -> list[dict[str, Any]]:
@@ -42,15 +47,20 @@ def site_rows(view: FederationView, catalogue: Catalogue) -> list[dict[str, Any]
             "state": str(site.state),
             "confirmed": site.has_confirmed,
             "version": site.version,
-            "last contact": site.last_contact and site.last_contact.replace(microsecond=0),
-            "data": ", ".join(_sized(*item) for item in offer.data.items()) if offer else None,
+            "last contact": site.last_contact.replace(microsecond=0) if site.last_contact else None,
+            "data": _offered_data(catalogue.sites.get(site.name)),
         }
         for site in view.sites
-        for offer in [catalogue.sites.get(site.name)]
     ]
 
 
-def _sized(name: str, data: OfferedDataSet) -> str:
+def _offered_data(offer: SiteOffer | None) -> str | None:
+    if offer is None:
+        return None
+    return ", ".join(_name_with_size(name, data) for name, data in offer.data.items())
+
+
+def _name_with_size(name: str, data: OfferedDataSet) -> str:
     if data.is_unavailable:
         return f"{name} (unavailable)"
     if data.format in (IMAGES, TEXTS):
@@ -61,87 +71,100 @@ def _sized(name: str, data: OfferedDataSet) -> str:
 def column_rows(catalogue: Catalogue) -> list[dict[str, Any]]:
     """Return a row for each column, or several if its sites describe it differently."""
     rows = []
-    for data in data_names(catalogue):
-        for parts in offered_columns(catalogue.sites, data).values():
-            alike: dict[OfferedColumn, list[str]] = {}
-            for site, part in parts.items():
-                alike.setdefault(part, []).append(site)
-            rows += [
-                {"data": data, "column": part.name, **part.model_dump(mode="json", exclude={"name"}), "sites": sites}
-                for part, sites in alike.items()
-            ]
+    for data in data_names(catalogue.sites):
+        for column in offered_columns(catalogue.sites, data).values():
+            sites_by_description: dict[OfferedColumn, list[str]] = {}
+            for site, offered in column.items():
+                sites_by_description.setdefault(offered, []).append(site)
+            for offered, sites in sites_by_description.items():
+                details = offered.model_dump(mode="json", exclude={"name"})
+                rows.append({"data": data, "column": offered.name, **details, "sites": sites})
     return rows
 
 
 def term_lines(catalogue: Catalogue) -> list[str]:
-    """Say what the sites allow and demand."""
+    """Return a line for each thing that sites allow or demand, with the names of these sites."""
     terms = by_finding((site, term) for site, offer in catalogue.sites.items() for term in _terms(offer))
     return [f"{term} ({sites})" for term, sites in sorted(terms.items())]
 
 
-def _terms(offer: SiteOffer | None) -> Iterator[str]:
+def _terms(offer: SiteOffer | None) -> list[str]:
     if offer is None:
-        yield "no offer yet"
-        return
-    demands = ["secure aggregation"] * offer.requires_secure_aggregation
-    demands += [f"differential privacy for {name}" for name, data in offer.data.items() if data.requires_record_privacy]
-    lists = {
+        return ["no offer yet"]
+    code = ["code"] if offer.accepts_code else []
+    demands = ["secure aggregation"] if offer.requires_secure_aggregation else []
+    lists: dict[str, Sequence[str] | None] = {
         "trainers": offer.trainers,
-        "bases": offer.bases or (),
-        **{f"classes of {name}": data.classes or () for name, data in offer.data.items()},
-        **{f"label of {name}": [data.label] for name, data in offer.data.items() if data.label},
+        "bases": offer.bases,
         "algorithms": offer.algorithms,
         "approval": [offer.approval],
-        "allows": [*["code"] * offer.accepts_code, *offer.allow, *offer.consents],
-        "demands": demands,
+        "allows": [*code, *offer.allow, *offer.consents],
     }
-    yield from (f"{title}: {shortened(names, 30)}" for title, names in lists.items() if names)
+    for name, data in offer.data.items():
+        lists[f"classes of {name}"] = data.classes
+        if data.label:
+            lists[f"label of {name}"] = [data.label]
+        if data.requires_record_privacy:
+            demands.append(f"differential privacy for {name}")
+    lists["demands"] = demands
+    return [f"{title}: {shortened(names, 30)}" for title, names in lists.items() if names]
 
 
 def job_lines(view: FederationView) -> Iterator[str]:
-    """Yield each job, with the verdicts of its sites; of one that has ended, only those against it."""
+    """Yield each job with the verdicts of its sites. A job that has ended shows only the verdicts against it."""
     for job in view.jobs:
         yield f"{job.name} ({job.uid[:8]}): {job.state}, announced {job.announced_at:%Y-%m-%d %H:%M} UTC"
         is_open = job.state in (JobState.ACTIVE, JobState.PAUSED)
-        told = [site for site in job.sites if is_open or site.verdict in (Verdict.REJECTED, Verdict.REFUSED)]
-        verdicts = by_finding((site.name, obstacle_of(site) or "approved") for site in told)
-        yield from (f"  {sites}: {verdict}" for verdict, sites in verdicts.items())
+        shown = [site for site in job.sites if is_open or site.verdict in (Verdict.REJECTED, Verdict.REFUSED)]
+        verdicts = [(site.name, obstacle_of(site) or "approved") for site in shown]
+        for line in finding_lines(verdicts):
+            yield f"  {line}"
 
 
 def changes(before: FederationView, now: FederationView) -> Iterator[str]:
     """Yield the joins, departures and other news between two views."""
-    known = {site.name: site for site in before.sites}
+    earlier_keys = {site.name: site.key for site in before.sites}
+    earlier_states = {site.name: site.state for site in before.sites}
+    had_confirmed = {site.name for site in before.sites if site.has_confirmed}
     for site in now.sites:
-        earlier = known.pop(site.name, None)
-        if site.state is not SiteState.LEFT and site.key and site.key != (earlier and earlier.key):
-            yield f"{site.name} {'has a new key' if earlier and earlier.key else 'has joined'}"
-        elif site.state is not (earlier and earlier.state):
+        earlier_key = earlier_keys.get(site.name)
+        if site.state is not SiteState.LEFT and site.key and site.key != earlier_key:
+            yield f"{site.name} has a new key" if earlier_key else f"{site.name} has joined"
+        elif site.state is not earlier_states.get(site.name):
             yield f"{site.name} {_STATES[site.state]}"
-        if site.has_confirmed and not (earlier and earlier.has_confirmed):
+        if site.has_confirmed and site.name not in had_confirmed:
             yield f"{site.name} has confirmed the keys"
-    yield from (f"{name} is removed" for name in known)
-    states = {job.uid: job.state for job in before.jobs}
-    yield from (f"job {job.name} ({job.uid[:8]}): {job.state}" for job in now.jobs if states.get(job.uid) != job.state)
+    remaining = {site.name for site in now.sites}
+    for site in before.sites:
+        if site.name not in remaining:
+            yield f"{site.name} is removed"
+    earlier_job_states = {job.uid: job.state for job in before.jobs}
+    for job in now.jobs:
+        if job.state != earlier_job_states.get(job.uid):
+            yield f"job {job.name} ({job.uid[:8]}): {job.state}"
 
 
 def next_steps(view: FederationView, where: str = "", catalogue: Catalogue | None = None) -> Iterator[str]:
-    """Yield what the coordinator can do now; ``where`` has the options that select a cluster."""
-
-    def names(*states: SiteState) -> list[str]:
-        return [site.name for site in view.sites if site.state in states]
-
-    joined = names(SiteState.CONNECTED, SiteState.ABSENT)
-    if (listed := names(SiteState.LISTED)) or not (joined or names(SiteState.INVITED)):
+    """Yield the coordinator's possible next steps; ``where`` has the options that select a cluster."""
+    listed = _sites_in(view, SiteState.LISTED)
+    invited = _sites_in(view, SiteState.INVITED)
+    joined = _sites_in(view, SiteState.CONNECTED, SiteState.ABSENT)
+    unconfirmed = [site.name for site in view.sites if site.name in joined and not site.has_confirmed]
+    if listed or not (joined or invited):
         yield f"invite sites: fedjob federation invite {view.name} {' '.join(listed) or 'SITE…'}{where}"
-    if invited := names(SiteState.INVITED):
+    if invited:
         yield f"wait for {shortened(invited, MAX_NAMED)} to join"
-    elif doubting := [site.name for site in view.sites if site.name in joined and not site.has_confirmed]:
+    elif unconfirmed:
         steps = "compare `fedjob-client keys` with the other sites, and to run `fedjob-client confirm CODE`"
-        yield f"for secure aggregation, ask {shortened(doubting, MAX_NAMED)} to {steps}"
-    offers = filter(None, catalogue.sites.values()) if catalogue else ()
-    formats = {name: data.format for offer in offers for name, data in offer.data.items()}
-    examples = [name for name, reader in formats.items() if reader in (IMAGES, TEXTS)]
-    if joined and (not examples or len(examples) < len(formats)):
+        yield f"for secure aggregation, ask {shortened(unconfirmed, MAX_NAMED)} to {steps}"
+    formats = _data_formats(catalogue.sites) if catalogue else {}
+    examples = [name for name, data_format in formats.items() if data_format in (IMAGES, TEXTS)]
+    may_have_tables = not examples or len(examples) < len(formats)
+    if joined and may_have_tables:
         yield f"draft a job: fedjob init --federation {view.name} --formula 'OUTCOME ~ COLUMN + …'{where}"
     if examples:
         yield f"fine-tune a model: fedjob init --federation {view.name} --data {examples[0]} --base NAME{where}"
+
+
+def _sites_in(view: FederationView, *states: SiteState) -> list[str]:
+    return [site.name for site in view.sites if site.state in states]

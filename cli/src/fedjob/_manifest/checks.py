@@ -1,8 +1,7 @@
 """Check whether a job can run on this machine."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from importlib.metadata import entry_points
-from importlib.util import find_spec
 from pathlib import Path
 
 from pydantic.alias_generators import to_camel
@@ -10,7 +9,7 @@ from pydantic.alias_generators import to_camel
 from fedjob._errors import EXIT_USAGE, ManifestError, StorageError
 from fedjob._local.locations import remote
 from fedjob._manifest.flower import FLOWER_TRAINER
-from fedjob_operator._api.examples import job_traits
+from fedjob._manifest.workload import drafting_of
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import needs_evaluator
@@ -89,17 +88,7 @@ def _missing_files(job: FederatedJob, folder: Path) -> list[Problem]:
         )
     if spec.data and spec.data.path is None and spec.data.name in DATA_SETS_WITH_PATH and needs_path:
         problems.append(Problem("spec.data.path", f"missing; {spec.data.name} needs the path of a file or folder"))
-    return [*problems, *_missing_for_base(job, folder)]
-
-
-def _missing_for_base(job: FederatedJob, folder: Path) -> Iterator[Problem]:
-    model = job.spec.model
-    if not job_traits(job).data_set or all(group.external for group in job.spec.client_groups):
-        return
-    if (base := str(model.parameters.get("base"))).startswith((".", "/")) and not (folder / base).is_dir():
-        yield Problem("spec.model.parameters.base", f"there is no folder {folder / base}")
-    if find_spec("transformers") is None:
-        yield Problem("spec.model.name", f"{model.name} needs transformers; install fedjob with the extra `pretrained`")
+    return [*problems, *drafting_of(spec).missing_here(job, folder)]
 
 
 def flower_notes(job: FederatedJob) -> list[Problem]:

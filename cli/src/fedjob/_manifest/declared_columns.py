@@ -1,78 +1,98 @@
-"""Draft ``privacy.columns`` from tables that are all on this machine."""
+"""Write the columns and classes of tables on this machine into a drafted manifest with secure aggregation.
 
+In such a job no site tells its columns or their values, so ``privacy.columns`` has to *declare* them. A draft takes
+them from a rehearsal, which has surveyed the files of all sites. Sites match values by their *key*, which ignores
+differences of spelling.
+"""
+
+from collections.abc import Sequence
 from typing import Any, Final
 
-from fedjob._errors import DataError
-from fedjob._manifest.rehearsal import Rehearsal
+from fedjob._manifest.reading import check_document
+from fedjob._manifest.rehearsal_result import Rehearsal
+from fedjob_operator._api.resolve import client_privacy
 from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows
-from fedjob_protocol._tables.keys import name_key, short_answers, value_key
-from fedjob_protocol._tables.summary import MIN_CELL, UNUSABLE, Kind, Outcome, Sign
+from fedjob_protocol._tables.keys import short_answers, value_key
+from fedjob_protocol._tables.summary import MIN_CELL, Kind, Outcome, SurveyedSite
 
-_LISTED: Final = "privacy.columns lists the columns and values of these files, since no site will tell its own"
-
-
-def declare(spec: dict[str, Any], found: Rehearsal) -> list[str]:
-    """Add columns and classes to a spec with secure sums, and return the notes for its author."""
-    sites, notes = found.survey.sites, []
-    columns, declared = by_column(sites), list[dict[str, Any]]()
-    for part in sites[0].summary.columns:
-        if is_left_out(column := columns[part.key]):
-            continue
-        if all(each.kind is not Kind.CATEGORY for each in column.values()):
-            declared.append({"name": part.name})
-        elif len(values := _values(column)) > 1:
-            declared.append({"name": part.name, "categories": values})
-            if any(each.has_unknown for each in column.values()):
-                notes.append(f"column {part.name!r} has rare values; add them to its categories in privacy.columns")
-            if found.preparation and found.preparation.is_raw:  # only for trees do sites name all their values
-                notes += _rare_values(part.name, column)
-    spec["privacy"]["columns"] = declared
-    design, parameters = sites[0].summary.design, spec["data"]["parameters"]
-    if design.outcome is Outcome.CLASSES and not (design.positive or design.classes):
-        parameters["classes"] = _values({site.name: site.summary.label for site in sites})
-    for name in parameters.keys() & {"label", "time", "event"}:
-        named = sites[0].summary.time if name == "time" else sites[0].summary.label
-        parameters[name] = named.name if named else parameters[name]
-    return [_LISTED, *notes]
+DECLARED_NOTE: Final = "privacy.columns lists the columns and values of these files, since no site will tell its own"
 
 
-def declare_classes(spec: dict[str, Any], found: Rehearsal) -> list[str]:
-    """Add the classes of pictures or texts to a spec with secure sums, and return the notes for its author."""
-    labels = {site.name: site.summary.label for site in found.survey.sites}
-    if not (found.preparation and found.preparation.classes) or found.preparation.design.classes:
+def needs_declarations(document: dict[str, Any], rehearsal: Rehearsal) -> bool:
+    """Return whether a job is private, and its files agree well enough to be described in its manifest."""
+    privacy = client_privacy(check_document(document).spec)
+    return privacy is not None and not rehearsal.survey.errors
+
+
+def declare_inputs(document: dict[str, Any], rehearsal: Rehearsal) -> list[str]:
+    """Add columns and classes to a private job that predicts a label, unless it has them; return notes."""
+    privacy = client_privacy(check_document(document).spec)
+    # Figures from the data would escape the accounting of differential privacy.
+    if privacy is None or privacy.columns or privacy.differential:
         return []
-    spec["data"].setdefault("parameters", {})["classes"] = _values(labels)
-    return ["data.parameters.classes lists the classes of these examples, since no site will tell its own"]
-
-
-def declare_for_formula(spec: dict[str, Any], found: Rehearsal) -> list[str]:
-    """Add each column that a study uses with all its values, and return the notes for its author."""
-    notes, declared = [_LISTED], list[dict[str, Any]]()
-    for key, column in by_column(found.survey.sites).items():
-        kinds = {part.kind for part in column.values()}
-        if kinds & UNUSABLE or all(Sign.UNUSED in (part.signs or ()) for part in column.values()):
+    sites = rehearsal.survey.sites
+    columns = by_column(sites)
+    declared: list[dict[str, Any]] = []
+    notes = [DECLARED_NOTE]
+    for first in sites[0].summary.columns:
+        column = columns[first.key]
+        if is_left_out(column):
             continue
-        name = next((part.name for part in column.values() if name_key(part.name) == key), key)
-        if Kind.CATEGORY not in kinds:
-            declared.append({"name": name})
+        if all(summary.kind is not Kind.CATEGORY for summary in column.values()):
+            declared.append({"name": first.name})
             continue
-        if not level_rows(column.values()):
-            raise DataError(f"column {name!r} has no value in the rows that are analysed; leave it out of the study")
-        declared.append({"name": name, "categories": _values(column)})
-        notes += _rare_values(name, column)
-    spec["privacy"]["columns"] = declared
+        values = surveyed_values(column)
+        if len(values) < 2:
+            continue
+        declared.append({"name": first.name, "categories": values})
+        if any(summary.has_unknown for summary in column.values()):
+            notes.append(f"column {first.name!r} has rare values; add them to its categories in privacy.columns")
+        if rehearsal.preparation and rehearsal.preparation.is_raw:  # only then do sites name their rare values
+            notes += rare_value_notes(first.name, column)
+    document["spec"]["privacy"]["columns"] = declared
+    _declare_outcome(document["spec"]["data"]["parameters"], sites)
     return notes
 
 
-def _rare_values(name: str, column: BySite) -> list[str]:
-    rare = f"privacy.columns names values of {name!r} that fewer than {MIN_CELL} rows have"
-    note = f"{rare}, and every site gets that list; to hide them, join them with recode"
-    return [note] if min(level_rows(column.values()).values()) < MIN_CELL else []
+def _declare_outcome(parameters: dict[str, Any], sites: Sequence[SurveyedSite]) -> None:
+    """List the classes, and name the columns of the outcome as the first site does."""
+    summary = sites[0].summary
+    design = summary.design
+    if design.outcome is Outcome.CLASSES and not design.positive and not design.classes:
+        parameters["classes"] = surveyed_classes(sites)
+    for role in parameters.keys() & {"label", "time", "event"}:
+        column = summary.time if role == "time" else summary.label
+        if column:
+            parameters[role] = column.name
 
 
-def _values(column: BySite) -> list[str]:
-    names = {level.key: level.name for part in reversed([*column.values()]) for level in part.levels}
-    answers = short_answers({*map(value_key, names.values())})
-    # A spelling must lead back to its key, which a y without an n does not.
-    spelled = {answers.get(value_key(name), value_key(name)): name for name in names.values()}
-    return [spelled.get(key, key) for key in in_order(level_rows(column.values()))]
+def rare_value_notes(name: str, column: BySite) -> list[str]:
+    """Return a note if the declaration of a column reveals a value that only a few rows have."""
+    rows_by_value = level_rows(column.values())
+    if min(rows_by_value.values()) >= MIN_CELL:
+        return []
+    problem = f"privacy.columns names values of {name!r} that fewer than {MIN_CELL} rows have"
+    return [f"{problem}, and every site gets that list; to hide them, join them with recode"]
+
+
+def surveyed_classes(sites: Sequence[SurveyedSite]) -> list[str]:
+    """Return the values of the label at all sites."""
+    return surveyed_values({site.name: site.summary.label for site in sites})
+
+
+def surveyed_values(column: BySite) -> list[str]:
+    """Return the values of a column at all sites, in the order of their keys, as the first site spells each."""
+    names = level_names(column).values()
+    # A spelling must lead back to its key. "y" means yes only beside an "n", so otherwise the key itself is listed.
+    answers = short_answers({value_key(name) for name in names})
+    spellings = {}
+    for name in names:
+        key = value_key(name)
+        spellings[answers.get(key, key)] = name
+    return [spellings.get(key, key) for key in in_order(level_rows(column.values()))]
+
+
+def level_names(column: BySite) -> dict[str, str]:
+    """Return each value of a column by its key, as the first site that has it spells it."""
+    last_site_first = reversed(list(column.values()))
+    return {level.key: level.name for summary in last_site_first for level in summary.levels}

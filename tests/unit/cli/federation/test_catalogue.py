@@ -12,11 +12,11 @@ from fedjob.__main__ import cli
 from fedjob._cli import init_tables
 from fedjob._cluster.code import packing
 from fedjob._cluster.code.images import Image
-from fedjob._federation.checks import Fit, check_offers
+from fedjob._federation.checks import CatalogueComparison, check_offers
 from fedjob._federation.draft import draft_for
 from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.tables import Request
+from fedjob._manifest.request import TablesRequest
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.units import unit_conflicts, unit_key
@@ -52,7 +52,7 @@ OFFERS = dict.fromkeys(("north", "south", "east"), offer())
 
 def drafted(offers=OFFERS, formula=None, *, data=None, secure=None, model=None, study=None, **parameters):
     study = {"formula": formula, **(study or {})} if formula else {}
-    request = Request(tables=(), parameters=parameters, folder=Path(), model=model, study=study)
+    request = TablesRequest(tables=(), parameters=parameters, folder=Path(), model=model, study=study)
     return draft_for("heart", offers, request, data=data, secure=secure)
 
 
@@ -135,8 +135,8 @@ def test_a_site_without_the_data_is_no_member_and_the_others_must_allow_that():
     assert "secure aggregation without west is refused" in found.warnings[0]
     job = check_document(found.document)
     with pytest.raises(fedjob.ManifestError, match="ChangingRoster"):
-        Fit(job, offers).check()
-    assert Fit(job, offers | dict.fromkeys(OFFERS, offer(allow=["ChangingRoster"]))).check() == []
+        CatalogueComparison(job, offers).check()
+    assert CatalogueComparison(job, offers | dict.fromkeys(OFFERS, offer(allow=["ChangingRoster"]))).check() == []
 
 
 @pytest.mark.parametrize(
@@ -185,29 +185,29 @@ def test_a_draft_that_could_not_run_is_refused(given, message):
 )
 def test_a_check_names_the_site(south, message):
     with pytest.raises(fedjob.ManifestError) as caught:
-        Fit(a_job(), OFFERS | {"south": south}).check()
+        CatalogueComparison(a_job(), OFFERS | {"south": south}).check()
     (problem,) = caught.value.problems
     assert problem.message.startswith(f"south: {message}")
 
 
 def test_harmless_differences_pass_and_an_unstated_unit_is_a_warning():
     south = offer({"sex": words("MALE"), "age": {"categories": ["0"]}, "stage": words("i"), "weight": {}}, trainers=[])
-    (warning,) = Fit(a_job(), OFFERS | {"south": south}).check()
+    (warning,) = CatalogueComparison(a_job(), OFFERS | {"south": south}).check()
     assert warning.startswith("south: column 'weight' states no unit")
 
 
 def test_an_edited_formula_is_told_the_entry_that_it_needs():
     with pytest.raises(fedjob.ManifestError, match=r'add {"name": "stage", "categories": \["1", "2", "3"\]}$'):
-        Fit(a_job("spec.strategy.parameters.formula=ill ~ age + factor(stage)"), OFFERS).check()
+        CatalogueComparison(a_job("spec.strategy.parameters.formula=ill ~ age + factor(stage)"), OFFERS).check()
 
 
 def test_an_unknown_member_is_named():
     with pytest.raises(fedjob.ManifestError, match="heart has no site nort, only north"):
-        Fit(a_job("spec.clientGroups[0].external.members=[nort, south, east]"), OFFERS)
+        CatalogueComparison(a_job("spec.clientGroups[0].external.members=[nort, south, east]"), OFFERS)
 
 
 def test_latecomers_cannot_outvote_the_unit_that_a_job_began_with():
-    analysis = JobScope.model_construct(config=Fit(a_job(), OFFERS).config, sites=(*OFFERS, "west"))
+    analysis = JobScope.model_construct(config=CatalogueComparison(a_job(), OFFERS).config, sites=(*OFFERS, "west"))
     offers = dict.fromkeys(OFFERS, offer({"weight": {"unit": "lb"}})) | {"north": offer()}
     assert unit_conflicts(analysis, offers).keys() == {"north"}
     assert unit_conflicts(analysis, offers, settled=["north"]).keys() == {"south", "east"}

@@ -11,7 +11,7 @@ from fedjob.__main__ import cli
 from fedjob._cli import federation
 from fedjob._engine.submitted import SubmittedJobs, Ticket
 from fedjob._federation import hub_process
-from fedjob._federation.checks import Fit
+from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.folder import PARENT_VARIABLE, FederationFolder, find_folder
 from fedjob._federation.hub import Hub
 from fedjob._federation.invitations import write_invitations
@@ -178,4 +178,4 @@ def test_the_coordinator_sees_which_data_are_unavailable():
     catalogue = Catalogue(federation="heart", sites=offers)
     assert site_rows(view, catalogue)[0]["data"] == "patients (unavailable)"
     assert page_of(view, catalogue).count("unavailable") == 1
-    assert Fit(a_job(), offers).check()[0].startswith("north: the data 'patients' are unavailable")
+    assert CatalogueComparison(a_job(), offers).check()[0].startswith("north: the data 'patients' are unavailable")

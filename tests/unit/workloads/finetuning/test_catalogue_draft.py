@@ -7,14 +7,13 @@ import pytest
 
 from fedjob._api import federation
 from fedjob._errors import DataError, ManifestError, UsageError
-from fedjob._federation.checks import Fit
+from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.draft import draft_for
 from fedjob._federation.overview import term_lines
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.tables import Request
+from fedjob._manifest.request import OfferedExamplesRequest, TablesRequest
 from fedjob_protocol._federation.catalogue import Catalogue, SiteOffer
-from fedjob_workloads._finetuning import catalogue_draft as examples
-from fedjob_workloads._finetuning.catalogue_draft import TuningRequest, draft_examples
+from fedjob_workloads._finetuning.drafting import catalogue
 
 BASE, COMMIT, NEWEST, DIGEST = "lab/tiny", "c" * 40, "d" * 40, f"sha256:{'1' * 64}"
 MODELS = [f"builtin:{name}" for name in ("image-classifier", "text-classifier", "language-model")]
@@ -40,12 +39,12 @@ def pinned(monkeypatch):
         parameters = found | {"digest": DIGEST} | ({"lora": {}} if lora else {})
         return {"rounds": 2, "model": {"name": model, "parameters": parameters}}, ["it is pinned"]
 
-    monkeypatch.setattr(examples, "pinned_spec", pinned_spec)
+    monkeypatch.setattr(catalogue, "pinned_spec", pinned_spec)
     return asked
 
 
 def drafted(offers=OFFERS, base=BASE, **options):
-    return draft_examples("heart", offers, TuningRequest(base=base, **options))
+    return draft_for("heart", offers, OfferedExamplesRequest(base=base, **options), data=None, secure=None)
 
 
 def test_the_draft_has_the_classes_of_all_sites_and_secure_sums():
@@ -89,7 +88,7 @@ def test_a_base_that_a_site_lacks_is_not_downloaded(pinned):
 )
 def test_a_check_names_the_site_that_does_not_fit(east, problem):
     with pytest.raises(ManifestError, match=problem):
-        Fit(check_document(drafted().document), OFFERS | {"east": east}).check()
+        CatalogueComparison(check_document(drafted().document), OFFERS | {"east": east}).check()
 
 
 def test_doubtful_labels_are_named():
@@ -107,7 +106,9 @@ def test_other_kinds_of_data_are_refused():
     with pytest.raises(UsageError, match="needs pictures or texts"):
         drafted(dict.fromkeys(OFFERS, offer(format="table")))
     with pytest.raises(UsageError, match="to fine-tune a model on them"):
-        draft_for("heart", OFFERS, Request(tables=(), parameters={"label": "y"}, folder=Path()), data=None, secure=None)
+        draft_for(
+            "heart", OFFERS, TablesRequest(tables=(), parameters={"label": "y"}, folder=Path()), data=None, secure=None
+        )
 
 
 def test_python_drafts_the_same_job(monkeypatch):

@@ -7,13 +7,14 @@ from types import SimpleNamespace
 import pytest
 
 from fedjob import FedjobError, UsageError
-from fedjob._cluster import submission
 from fedjob._manifest import checks
 from fedjob._manifest.reading import check_document, with_layout
+from fedjob._manifest.workload import drafting_of
 from fedjob._results.inputs import Inputs, picture_files
 from fedjob._results.requests import example_requests, picture_requests
 from fedjob_operator._api.examples import spelt_classes
 from fedjob_protocol._tables.summary import Level
+from fedjob_workloads._finetuning import draft
 from fedjob_workloads._finetuning import export as pretrained
 from tests.support.runs import manifest
 
@@ -30,7 +31,7 @@ def inputs(**given):
 
 
 def test_a_job_whose_base_or_libraries_are_absent_cannot_run_here(tmp_path, monkeypatch):
-    monkeypatch.setattr(checks, "find_spec", lambda _name: None)
+    monkeypatch.setattr(draft, "find_spec", lambda _name: None)
     (tmp_path / "north").mkdir()
     base, extra = checks.missing_paths(a_job(parameters={"base": "./base"}), tmp_path)
     assert str(base) == f"spec.model.parameters.base: there is no folder {tmp_path / 'base'}"
@@ -38,13 +39,13 @@ def test_a_job_whose_base_or_libraries_are_absent_cannot_run_here(tmp_path, monk
     assert checks.missing_paths(a_job(trainer="own:Trainer", parameters={"base": "./base"}), tmp_path) == []
 
 
-def test_a_local_base_is_said_to_stay_behind(tmp_path, monkeypatch):
+def test_a_local_base_is_said_to_stay_behind(tmp_path):
     warnings = []
-    monkeypatch.setattr(submission, "warn", warnings.append)
     for base in ("a/b", "./base"):
-        submission._warn_of_local_base(a_job(parameters={"base": base}), tmp_path)
+        job = a_job(parameters={"base": base})
+        warnings += drafting_of(job.spec).submission_warnings(job, tmp_path)
     assert [line.partition(";")[0] for line in warnings] == [
-        "warning: the base ./base is a folder, which is not sent to the cluster"
+        "the base ./base is a folder, which is not sent to the cluster"
     ]
 
 

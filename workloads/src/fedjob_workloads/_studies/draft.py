@@ -1,65 +1,113 @@
-"""The choices that drafting makes for a formula, and what its census has found."""
+"""The part ``draft`` of studies: the command line's questions about a job with a formula, before it starts.
 
-from collections.abc import Iterator
+`DRAFT` takes every ``fedjob init`` with ``--formula``, for files on this machine or for a federation's catalogue of
+offered columns. It also adds to the checks of any study's manifest. A study's *selection* has the columns that its
+formula, its subset and its Table 1 read, each by its *key*: the name without differences of spelling.
+"""
 
-from fedjob._manifest.rehearsal import Rehearsal
+import shlex
+from collections.abc import Collection
+from typing import Final
+
+from typing_extensions import override
+
+from fedjob._errors import UsageError
+from fedjob._manifest.rehearsal_result import Rehearsal
+from fedjob._manifest.request import (
+    CatalogueSource,
+    Draft,
+    ExamplesRequest,
+    FederationDraft,
+    OfferedExamplesRequest,
+    TablesRequest,
+)
+from fedjob._manifest.workload import Drafting
 from fedjob._observer import option
-from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._schemas.study_parameters import COX, ORDINAL, StudyParameters
-from fedjob_protocol._schemas.study_result import StudyResult
-from fedjob_protocol._tables.columns import by_column
-from fedjob_protocol._tables.summary import NO, YES, Kind
-from fedjob_workloads._studies.regression.heterogeneity import is_plain
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_protocol._federation.units import Columns
+from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._schemas.study_parameters import ORDINAL, StudyParameters
+from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._studies.drafting.declarations import missing_declarations
 
 
-def has_single_effect(study: StudyParameters) -> bool:
-    """Return whether ``by`` is a main effect and in no other term, so that sites can be compared by its effect."""
-    if (by := study.selection().by) is None:
-        return False
-    terms = [term for term in study.selection(by.columns).formula.terms if any(by.columns & at.columns for at in term)]
-    variables = [variable for term in terms for variable in term]
-    return len(variables) == 1 and (variables[0].key == by.key or (is_plain(by) and is_plain(variables[0])))
+class StudyDrafting(Drafting):
+    """Drafts and checks the manifests of studies."""
+
+    @override
+    def check_request(self, request: TablesRequest) -> None:
+        if request.model == ORDINAL and not request.study:
+            remedy = f"write one such as {option('--formula')} 'grade ~ arm + age', without {option('--label')}"
+            raise UsageError(f"the model ordinal needs a formula; {remedy}")
+
+    @override
+    def from_files(self, request: TablesRequest | ExamplesRequest) -> Draft | None:
+        if not isinstance(request, TablesRequest) or not request.study:
+            return None
+        from fedjob_workloads._studies.drafting import files  # noqa: PLC0415 - imports NumPy
+
+        return files.draft_study(request)
+
+    @override
+    def from_catalogue(
+        self, request: TablesRequest | OfferedExamplesRequest, source: CatalogueSource
+    ) -> FederationDraft | None:
+        if not isinstance(request, TablesRequest) or not request.study:
+            return None
+        from fedjob_workloads._studies.drafting import catalogue  # noqa: PLC0415 - imports NumPy
+
+        return catalogue.draft_study(request, source)
+
+    @override
+    def survey_errors(self, spec: FederatedJobSpec, rehearsal: Rehearsal) -> list[str]:
+        secure = secure_aggregation(spec.privacy)
+        sites_with_rows = sum(site.summary.rows > 0 for site in rehearsal.survey.sites)
+        if rehearsal.census is None or secure is None or sites_with_rows >= secure.min_parties:
+            return []
+        need = f"secure aggregation needs {secure.min_parties} sites with complete rows in the subset"
+        return [f"{need}, but there are {sites_with_rows}; widen the subset, or add sites"]
+
+    @override
+    def compared_columns(self, config: ClientConfig, used: set[str]) -> set[str]:
+        return set(_study_at_site(config).selection(used).read)
+
+    @override
+    def missing_column_remedy(self, config: ClientConfig, used: set[str], key: str) -> str | None:
+        cluster = _study_at_site(config).selection(used).formula.cluster
+        if cluster is None or cluster.kind != "Column" or key not in cluster.columns:
+            return None
+        setting = shlex.quote(f"data.{config.data.name}.offer.{cluster.name}.kind=Identifier")
+        return f"to offer it for cluster(), the site runs `fedjob-client set {setting}`"
+
+    @override
+    def catalogue_problems(self, config: ClientConfig, columns: Columns) -> list[Problem]:
+        if config.privacy is None:
+            return []
+        if entries := ", ".join(missing_declarations(_study_at_site(config), config, columns)):
+            return [Problem("spec.privacy.columns", f"must list all that the study uses; add {entries}")]
+        return []
+
+    @override
+    def title(self, spec: FederatedJobSpec, clients: int | str) -> str:
+        study = StudyParameters.model_validate(spec.strategy.parameters)
+        return f"{study.formula.text}, {clients} sites"
+
+    @override
+    def noted_settings(self, spec: FederatedJobSpec) -> StudyParameters:
+        return StudyParameters.model_validate(spec.strategy.parameters)
+
+    @override
+    def site_instructions(self, data_names: Collection[str]) -> list[str]:
+        files = ", ".join(f"{name}: {{name: table, path: FILE}}" for name in sorted(data_names))
+        return [
+            f"a site.yaml for this study: {{strict: true, statistics: {{}}, data: {{{files}}}}}",
+            "`fedjob-client check` with the manifest and that policy shows what a site sends, or what it has to allow",
+        ]
 
 
-def has_ordered_outcome(study: StudyParameters) -> bool:
-    """Return whether the formula itself asks for an ordinal model."""
-    formula = study.selection().formula
-    return formula.time is None and formula.outcome.is_call("ordered")
+def _study_at_site(config: ClientConfig) -> StudyParameters:
+    return StudyParameters.model_validate(config.site_algorithm.parameters)
 
 
-def census_notes(study: StudyParameters, found: Rehearsal) -> Iterator[str]:
-    """Yield the model, the coding of its outcome, and the flow of rows."""
-    if (census := found.census) is None:
-        return
-    outcome = census.outcome.variable
-    if study.model or census.model == COX:
-        yield f"the model is {census.model}"
-    else:
-        reason = "is an event" if census.events else "has an order" if census.model == ORDINAL else "has numbers"
-        yield f"the model is {census.model}, as {outcome} {reason}; {option('--model')} sets another"
-    parts = by_column(found.survey.sites).get(census.outcome.column or "", {}).values()
-    names = {level.key: level.name for part in reversed([*parts]) for level in part.levels}
-    if parts and all(part.kind is not Kind.CATEGORY for part in parts) and {*census.other_levels} == {NO}:
-        names = {NO: "0 (no)", YES: "1 (yes)"}  # the reader takes these words as numbers
-    events, others = ([names.get(key, key) for key in keys] for keys in (census.events, census.other_levels))
-    if census.model == ORDINAL:
-        yield f"the order of {outcome} is {shortened(others, 12, ' < ')}"
-    elif events == ["TRUE"] and census.outcome.column is None:
-        yield f"the event is {outcome}"
-    elif events:
-        against = f", against {shortened(others, 8)}" if others else ""
-        is_guessed = not study.positive and study.selection().formula.outcome.kind == "Column"
-        remedy = f"; {option('--positive')} sets another" if is_guessed else ""
-        yield f"the event is {outcome} = {shortened(events, 8)}{against}{remedy}"
-    yield _rows(census)
-
-
-def _rows(census: StudyResult) -> str:
-    flow = census.flow
-    lost = {
-        "outside the subset": flow.offered - flow.eligible,
-        f"with a gap in {shortened([*flow.missing], 5)}": flow.eligible - flow.analysed,
-    }
-    if causes := ", and ".join(f"{rows} {cause}" for cause, rows in lost.items() if rows):
-        return f"{flow.analysed} of {flow.offered} rows are analysed; left out: {causes}"
-    return f"all {flow.analysed} rows are analysed"
+DRAFT: Final = StudyDrafting()

@@ -1,63 +1,151 @@
-"""The parts of a drafted manifest that only boosted trees have."""
+"""The part ``draft`` of boosted trees: the manifest that ``fedjob init --model trees --label COLUMN`` writes.
 
-from collections.abc import Iterator
+The command line drafts every job that predicts a label, from files or from a federation's catalogue, and asks `DRAFT`
+for what is special about trees. They need no strategy, they stop early when the held-out loss stops falling, and the
+label's values decide whether they predict classes or a number. *Notes* explain such choices to the user.
+"""
+
+from collections.abc import Sequence
 from typing import Any, Final
 
-from fedjob._manifest.rehearsal import Rehearsal
-from fedjob_operator._api.types import as_object
-from fedjob_protocol._codes.errors import shortened
-from fedjob_workloads._trees.parameters import TreeParameters
+from typing_extensions import override
 
-TREES: Final = 100
-PATIENCE: Final = 20
-MAX_NAMED: Final = 10
+from fedjob._errors import UsageError
+from fedjob._federation.offered_values import ColumnBySite, all_values, is_textual, spellings
+from fedjob._manifest.declared_columns import declare_inputs, needs_declarations
+from fedjob._manifest.document import check_privacy, table_document
+from fedjob._manifest.rehearsal_result import Rehearsal
+from fedjob._manifest.request import TablesRequest
+from fedjob._manifest.workload import Drafting
+from fedjob._observer import option
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.types import as_object
+from fedjob_operator._validation.rules import builtin_problems
+from fedjob_operator._validation.tables import table_problems
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._federation.units import Columns, listed_keys
+from fedjob_protocol._survey.open_label import UNSTATED, are_classes
+from fedjob_protocol._tables.keys import is_number, name_key
+from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._trees.parameters import TREES, TreeParameters
+
+ROUNDS: Final = 100
+EARLY_STOPPING: Final = {"objective": {"metric": "loss", "mode": "Min"}, "stop": {"patienceRounds": 20}}
+MAX_NAMED_CLASSES: Final = 10
 LEAST_HELD_OUT: Final = 30
 """With fewer held-out rows, chance would decide where boosting stops."""
 
 
-def tree_fields(model: str) -> dict[str, Any]:
-    """Return the fields that begin the spec. The settings that people tune first are written out."""
-    shown = TreeParameters().model_dump(by_alias=True, include={"depth", "learning_rate"})
-    return {"rounds": TREES, "model": {"name": model, "parameters": shown}}
+class TreeDrafting(Drafting):
+    """The fields and notes of a drafted manifest that only trees have."""
+
+    @override
+    def check_request(self, request: TablesRequest) -> None:
+        if request.model != TREES or "label" in request.parameters:
+            return
+        problem = "have no formula" if request.study else "predict no time until an event"
+        remedy = f"name the column to predict with {option('--label')} COLUMN, or remove {option('--model')}"
+        raise UsageError(f"{request.model} {problem}; {remedy}")
+
+    @override
+    def label_document(self, request: TablesRequest, model: str, strategy: dict[str, Any]) -> dict[str, Any]:
+        # The settings that people tune first are written out, although they are the defaults.
+        parameters = TreeParameters().model_dump(by_alias=True, include={"depth", "learning_rate"})
+        head = {"rounds": ROUNDS, "model": {"name": model, "parameters": parameters}}
+        tail = {"evaluation": {"modes": ["Clients"]}, **EARLY_STOPPING}
+        document = table_document(request, head, tail)
+        evaluation = as_object(document["spec"].get("evaluation"))
+        if evaluation.get("modes") == []:  # turned off by --set
+            _remove_early_stopping(document["spec"])
+        return document
+
+    @override
+    def early_problems(self, spec: FederatedJobSpec) -> list[Problem]:
+        return [*builtin_problems(spec), *table_problems(spec)]
+
+    @override
+    def adapt_to_files(self, document: dict[str, Any], rehearsal: Rehearsal) -> list[str]:
+        spec = document["spec"]
+        preparation = rehearsal.preparation
+        notes = []
+        if preparation:
+            notes.append(_outcome_note(preparation.classes))
+            held_out = sum(site.summary.held_out for site in rehearsal.survey.sites)
+            if held_out < LEAST_HELD_OUT and _remove_early_stopping(spec):
+                notes.append(f"early stopping is off, as it needs at least {LEAST_HELD_OUT} held-out rows")
+            notes += _stopping_notes(spec)
+        if needs_declarations(document, rehearsal):
+            notes += declare_inputs(document, rehearsal)
+            if preparation and not preparation.classes:
+                _declare_numeric_label(spec)
+            check_privacy(document)
+        return notes
+
+    @override
+    def catalogue_notes(self, document: dict[str, Any]) -> list[str]:
+        return _stopping_notes(document["spec"])
+
+    @override
+    def declare_label(self, document: dict[str, Any], config: ClientConfig, columns: Columns) -> str | None:
+        parameters = document["spec"]["data"].get("parameters", {})
+        key = name_key(parameters.get("label", ""))
+        if not _is_numeric_label(config, key, columns.get(key, {})):
+            return None
+        _declare_numeric_label(document["spec"])
+        return (
+            "the label is listed in numeric, so the trees predict a number; for classes, list them in classes instead"
+        )
 
 
-def early_stopping() -> dict[str, Any]:
-    """Return the fields that stop a job whose held-out loss no longer falls."""
-    return {"objective": {"metric": "loss", "mode": "Min"}, "stop": {"patienceRounds": PATIENCE}}
-
-
-def without_early_stopping(spec: dict[str, Any]) -> bool:
-    """Remove `early_stopping` from a spec, unless the user has changed it; return whether it was there."""
-    is_drafted = all(spec.get(name) == value for name, value in early_stopping().items())
-    for name in early_stopping() if is_drafted else ():
+def _remove_early_stopping(spec: dict[str, Any]) -> bool:
+    """Remove `EARLY_STOPPING` from a spec, unless the user has changed it; return whether it was removed."""
+    if any(spec.get(name) != value for name, value in EARLY_STOPPING.items()):
+        return False
+    for name in EARLY_STOPPING:
         del spec[name]
-    return is_drafted
+    return True
 
 
-def fitted_to_tables(spec: dict[str, Any], found: Rehearsal) -> Iterator[str]:
-    """Adapt a spec to its survey, and yield the notes for its author."""
-    if found.preparation is None:
-        return
-    classes = len(found.preparation.classes)
-    each = ", so each round adds a tree for each" * (classes > 2)
-    names = shortened(found.preparation.classes, MAX_NAMED)
-    yield f"the trees predict {f'{classes} classes ({names})' if classes else 'a number'}{each}"
-    held_out = sum(site.summary.held_out for site in found.survey.sites)
-    if held_out < LEAST_HELD_OUT and without_early_stopping(spec):
-        yield f"early stopping is off, as it needs at least {LEAST_HELD_OUT} held-out rows"
-    yield from stopping_notes(spec)
+def _outcome_note(classes: Sequence[str]) -> str:
+    if not classes:
+        return "the trees predict a number"
+    note = f"the trees predict {len(classes)} classes ({shortened(classes, MAX_NAMED_CLASSES)})"
+    if len(classes) > 2:
+        note += ", so each round adds a tree for each"
+    return note
 
 
-def stopping_notes(spec: dict[str, Any]) -> Iterator[str]:
-    """Say how many trees a job builds."""
-    if patience := as_object(spec.get("stop")).get("patienceRounds"):
-        metric = as_object(spec.get("objective")).get("metric")
-        when = f"when the held-out {metric} has not improved for {patience} rounds"
-        yield f"spec.rounds is the most trees: boosting stops {when}; to build all, remove stop and objective"
+def _stopping_notes(spec: dict[str, Any]) -> list[str]:
+    patience = as_object(spec.get("stop")).get("patienceRounds")
+    if not patience:
+        return []
+    metric = as_object(spec.get("objective")).get("metric")
+    when = f"when the held-out {metric} has not improved for {patience} rounds"
+    return [f"spec.rounds is the most trees: boosting stops {when}; to build all, remove stop and objective"]
 
 
-def state_values(spec: dict[str, Any]) -> None:
-    """Write into a spec that its label is a number. With secure sums, no site tells."""
+def _declare_numeric_label(spec: dict[str, Any]) -> None:
+    """Write into a spec that its label is a number, which no site tells under secure aggregation."""
     parameters = spec["data"]["parameters"]
-    if parameters["label"] not in (listed := parameters.get("numeric") or []):
-        parameters["numeric"] = [*listed, parameters["label"]]
+    numeric = parameters.get("numeric") or []
+    if parameters["label"] not in numeric:
+        parameters["numeric"] = [*numeric, parameters["label"]]
+
+
+def _is_numeric_label(config: ClientConfig, key: str, label: ColumnBySite) -> bool:
+    """Decide from a catalogue between a number and classes, as the job would if the sites told their labels."""
+    if key in listed_keys(config, "numeric"):
+        return True
+    if key in listed_keys(config, "categorical") or is_textual(label):
+        return False
+    if not any(offered.kind for offered in label.values()):
+        raise UsageError(f"the catalogue does not tell the kind of the label; {UNSTATED}")
+    sites_that_list_values = [site for site, offered in label.items() if offered.categories]
+    if 2 * len(sites_that_list_values) < len(label):
+        return True
+    numbers = [float(value) for value in spellings(all_values(label)) if is_number(value)]
+    return not are_classes(numbers)
+
+
+DRAFT: Final = TreeDrafting()

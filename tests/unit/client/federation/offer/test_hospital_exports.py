@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 
 from fedjob import Job
-from fedjob._manifest.tables import Request, _with_proposals
+from fedjob._manifest.proposals import with_proposals
+from fedjob._manifest.request import TablesRequest
 from fedjob_client._federation.offer.catalogue import site_offer
 from fedjob_client._federation.offer.editing import _check_fit
 from fedjob_client._federation.offer.profiles import read_profiles
@@ -113,7 +114,7 @@ def test_a_site_without_a_group_is_named(tmp_path, group):
 
 def test_the_note_on_a_group_names_the_sites(tmp_path):
     proposals = {"a": {"group": "mrn"}, "b": {"group": "chart"}, "c": {}}
-    _, (note,) = _with_proposals(Request(tables=[], parameters={}, folder=tmp_path), proposals)
+    _, (note,) = with_proposals(TablesRequest(tables=[], parameters={}, folder=tmp_path), proposals)
     assert "'mrn' at a and 'chart' at b (none was chosen for c)" in note
 
 

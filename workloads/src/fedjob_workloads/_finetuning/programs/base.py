@@ -1,6 +1,7 @@
-"""Pin a base and draft the settings for it, for `fedjob init`.
+"""The child process in which ``fedjob init --base`` pins a pretrained model, and chooses training settings for it.
 
-The program takes the model, the base and optionally ``lora`` as arguments, and prints JSON.
+To *pin* the base is to find its revision and the digest of its files, which may need a download. The arguments are the
+name of our model, the base, and optionally ``lora``. The result is printed as JSON.
 """
 
 import json
@@ -17,8 +18,11 @@ from fedjob_workloads._finetuning.trainers.defaults import drafted
 def draft(model: str, base: str, *, lora: bool) -> dict[str, Any]:
     """Return fields of the spec, and the number of the base's weights; ``base`` may end in ``@REVISION``."""
     libraries.require(libraries.TRAINING, "fine-tuning")
-    name, _, revision = (base, "", "") if is_folder(base) else base.partition("@")
-    pinned = pin(name, revision or None)
+    if is_folder(base):
+        pinned = pin(base, None)
+    else:
+        name, _, revision = base.partition("@")
+        pinned = pin(name, revision or None)
     return {"spec": drafted(model, pinned, lora), "weights": pinned.num_weights}
 
 
@@ -26,10 +30,10 @@ def main() -> None:
     """Run the program."""
     try:
         with redirect_stdout(sys.stderr):
-            found = draft(sys.argv[1], sys.argv[2], lora="lora" in sys.argv[3:])
+            answer = draft(sys.argv[1], sys.argv[2], lora="lora" in sys.argv[3:])
     except ClientError as error:
         sys.exit(str(error))
-    json.dump(found, sys.stdout)
+    json.dump(answer, sys.stdout)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,110 @@
+"""The inputs and results of drafting a manifest.
+
+A *request* holds the options of ``fedjob init``, or the arguments of `Job.from_tables` and its kin. A *draft* is the
+resulting manifest, with notes that explain each choice to its author. A draft is based either on files on this machine,
+or on a federation's *catalogue*, in which each site describes the data that it offers.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from fedjob._local.locations import Location
+from fedjob._manifest.rehearsal_result import Rehearsal
+from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._tables.summary import TABLE
+
+Offers: TypeAlias = Mapping[str, SiteOffer | None]
+"""The offer of each site of a federation; ``None`` for a site that has yet to join."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TablesRequest:
+    """The options for a job on tables."""
+
+    tables: Sequence[Location]
+    """One file for each site; none for a federation."""
+    parameters: Mapping[str, Any]
+    """The parameters of the data set, such as ``label``."""
+    folder: Path
+    """The absolute folder of the manifest."""
+    model: str | None = None
+    clients: int | None = None
+    """The number of clients among which a single table is divided."""
+    privacy: Mapping[str, Any] | None = None
+    overrides: Sequence[str] = ()
+    study: Mapping[str, Any] = field(default_factory=dict)
+    """The value of ``--formula``, and those of the options that need it."""
+    sites: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    """Further parameters of the data set, by the name of a client group or of its file."""
+    data: str = TABLE
+    """The name of the data set."""
+    external: Mapping[str, Any] | None = None
+    """For a federation: the field ``external`` of the only client group."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExamplesRequest:
+    """The options for a job on images or texts that this machine can read."""
+
+    data: str
+    """The name of the data set: ``images`` or ``texts``."""
+    paths: Sequence[Location]
+    """One file or folder for each site."""
+    base: str
+    """The pretrained model: a folder, ``NAME`` or ``NAME@REVISION``."""
+    folder: Path
+    """The absolute folder of the manifest."""
+    name: str = "job"
+    parameters: Mapping[str, Any] = field(default_factory=dict)
+    """The parameters of the data set, such as ``label``."""
+    lora: bool = False
+    clients: int | None = None
+    """The number of clients among which a single path is divided."""
+    privacy: Mapping[str, Any] | None = None
+    overrides: Sequence[str] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OfferedExamplesRequest:
+    """The options for a job on the images or texts that a federation's sites offer."""
+
+    base: str
+    """The pretrained model: ``NAME`` or ``NAME@REVISION``. With ``=FOLDER``, that copy replaces a download."""
+    name: str = "study"
+    lora: bool = False
+    privacy: Mapping[str, Any] | None = None
+    overrides: Sequence[str] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CatalogueSource:
+    """A federation's catalogue, with the options that apply to every draft from it."""
+
+    federation: str
+    offers: Offers
+    data: str | None
+    """The name of the offered data set; ``None`` if the sites offer only one."""
+    secure: bool | None
+    """Whether to use secure aggregation; with ``None``, the number of sites decides."""
+
+
+@dataclass(frozen=True, slots=True)
+class Draft:
+    """A manifest that was drafted from files. It runs unless the survey in `rehearsal` has errors."""
+
+    document: dict[str, Any]
+    rehearsal: Rehearsal
+    notes: tuple[str, ...]
+    is_private: bool
+    """True with secure aggregation or differential privacy."""
+
+
+@dataclass(frozen=True, slots=True)
+class FederationDraft:
+    """A manifest that was drafted from a catalogue."""
+
+    document: dict[str, Any]
+    notes: tuple[str, ...]
+    warnings: tuple[str, ...]

@@ -1,0 +1,114 @@
+"""Draft a study for a federation, for ``fedjob init --federation --formula`` and `Federation.job`.
+
+No file can be read. The draft relies on the *catalogue*, in which each site lists its columns with their common values;
+a *comparison* has the job so far beside it. Notes tell the user which model and event the study will choose, where the
+catalogue shows that.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from fedjob._errors import DataError
+from fedjob._federation.checks import CatalogueComparison
+from fedjob._federation.findings import MAX_NAMED
+from fedjob._federation.offered_values import all_values, is_textual, is_usable, name_of, spellings
+from fedjob._federation.policy_checks import withholds_curves
+from fedjob._federation.site_group import set_secure_weighting
+from fedjob._federation.table_draft import (
+    declare_columns,
+    finished_draft,
+    ignore_partial_columns,
+    unknown_values_error,
+    with_sites,
+)
+from fedjob._manifest.reading import check_document
+from fedjob._manifest.request import CatalogueSource, FederationDraft, TablesRequest
+from fedjob._observer import option
+from fedjob_operator._api.resolve import is_secure
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._federation.units import OUTCOME, listed_keys, used_columns
+from fedjob_protocol._formula.tree import FormulaError
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.keys import name_key
+from fedjob_workloads._studies.design.outcome import outcome_of
+from fedjob_workloads._studies.drafting.declarations import factor_keys
+from fedjob_workloads._studies.drafting.document import formula_document
+
+
+def draft_study(request: TablesRequest, source: CatalogueSource) -> FederationDraft:
+    """Draft the study; raise `FedjobError` if the sites would not run it."""
+    request, group = with_sites(request, source)
+    document, formula_notes, _ = formula_document(request, group.size)
+    notes = [*group.notes, *formula_notes]
+    job = check_document(document)
+    study = StudyParameters.model_validate(job.spec.strategy.parameters)
+
+    comparison = CatalogueComparison(job, source.offers)
+    selection = study.selection()
+    notes += ignore_partial_columns(document["spec"], comparison, named=selection.read | selection.grouping)
+
+    comparison = CatalogueComparison(check_document(document), source.offers)
+    comparison.check_columns()
+    notes += _outcome_notes(study, comparison)
+    if is_secure(job.spec):
+        notes += set_secure_weighting(document["spec"], comparison)
+        notes += declare_columns(document["spec"], _declarations(study, comparison))
+    draft = finished_draft(document, source.offers, notes)
+    return replace(draft, warnings=(*draft.warnings, *_curve_warnings(study, comparison)))
+
+
+def _outcome_notes(study: StudyParameters, comparison: CatalogueComparison) -> list[str]:
+    """Choose model and event as the study's first round will, if the catalogue has the values of the outcome."""
+    selection = study.selection()
+    variable = selection.formula.outcome
+    if variable.kind != "Column" or "reference" in comparison.config.data.parameters:
+        return []
+    key = name_key(variable.name)
+    column = comparison.columns.get(key, {})
+    values = spellings(all_values(column))
+    if len(values) < 2 or not all(offered.categories for offered in column.values()):
+        return []
+    if study.subset and len(values) > 2:  # the subset may leave only two of them
+        return []
+    is_factor = is_textual(column) or key in listed_keys(comparison.config, "categorical") or key not in selection.plain
+    levels = tuple(values) if is_factor else None
+    # Among numbers, only 0, 1 and 2 can code an event.
+    codes = list(values) if set(values) <= {"0", "1", "2"} else ["other"]
+    try:
+        outcome = outcome_of(selection, levels, codes)
+    except FormulaError as error:
+        raise DataError(str(error)) from None
+    events = shortened([values[level] for level in outcome.events], 8)
+    if not events:
+        return []
+    choice = f"the model is {outcome.model}, and the event is {variable.text} = {events}"
+    return [f"{choice}; {option('--positive')} sets another"]
+
+
+def _declarations(study: StudyParameters, comparison: CatalogueComparison) -> Iterator[dict[str, Any]]:
+    """Yield the entry of ``privacy.columns`` for each column that the study uses."""
+    config = comparison.config
+    columns = comparison.columns
+    selection = study.selection(used_columns(config, columns) - listed_keys(config, *OUTCOME))
+    factors = factor_keys(selection, config, columns)
+    for key in in_order(selection.surveyed & columns.keys()):
+        column = columns[key]
+        if not is_usable(column):
+            continue
+        if key not in factors:
+            yield {"name": name_of(column)}
+        elif values := all_values(column):
+            yield {"name": name_of(column), "categories": values}
+        else:
+            raise unknown_values_error(name_of(column))
+
+
+def _curve_warnings(study: StudyParameters, comparison: CatalogueComparison) -> list[str]:
+    sites = [site for site, offer in comparison.offers.items() if withholds_curves(study, offer)]
+    if not sites:
+        return []
+    problem = f"{shortened(sites, MAX_NAMED)}: exact event times are not allowed, so there will be no survival curves"
+    remedy = f"set {option('--time-grid')} so wide that each site has five events in an average step"
+    return [f"{problem}; {remedy}, or ask for statistics.allowEventTimes"]

@@ -1,0 +1,47 @@
+"""Find the columns that a federation's study has to declare in ``privacy.columns``.
+
+Under secure aggregation no site tells its columns, so the manifest lists them, and for each *factor* (a categorical
+column) also its values. Drafts and the check of a manifest take both from the federation's catalogue. A column's *key*
+is its name without differences of spelling.
+"""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+from fedjob._federation.column_checks import declared_categories
+from fedjob._federation.offered_values import all_values, is_textual, is_usable, name_of
+from fedjob_protocol._federation.units import Columns, listed_keys
+from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
+from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol.config import ClientConfig
+
+
+def factor_keys(selection: Selection, config: ClientConfig, columns: Columns) -> set[str]:
+    """Return the keys of the factors: the columns with words, and those that the job makes categorical."""
+    keys = {key for key in selection.surveyed & columns.keys() if is_textual(columns[key])}
+    keys |= listed_keys(config, "categorical")
+    keys |= selection.categorical
+    reference_levels = config.data.parameters.get("reference")
+    if isinstance(reference_levels, dict):
+        keys |= {name_key(name) for name in reference_levels}
+    return keys
+
+
+def missing_declarations(study: StudyParameters, config: ClientConfig, columns: Columns) -> Iterator[str]:
+    """Yield the entries that a job's ``privacy.columns`` lacks, as they would be written there."""
+    declared = declared_categories(config)
+    selection = study.selection(declared)
+    factors = factor_keys(selection, config, columns)
+    for key in sorted(selection.surveyed & columns.keys()):
+        column = columns[key]
+        if not is_usable(column):
+            continue
+        entry: dict[str, Any] = {"name": name_of(column)}
+        if key in factors:
+            entry["categories"] = all_values(column) or ["…"]
+            is_declared = bool(declared.get(key))
+        else:
+            is_declared = key in declared
+        if not is_declared:
+            yield json.dumps(entry, ensure_ascii=False)

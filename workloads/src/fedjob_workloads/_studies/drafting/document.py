@@ -1,0 +1,80 @@
+"""Turn the options of ``fedjob init --formula`` into a study's manifest, as far as that needs no data.
+
+Drafts from files and from a federation's catalogue both begin here. Two settings are chosen for the user: the ordinal
+model for an outcome in ``ordered()``, and estimates for each site if the treatment, ``by``, has a single effect.
+"""
+
+from dataclasses import replace
+from typing import Any, Final
+
+from fedjob._errors import ManifestError, UsageError
+from fedjob._manifest.document import table_document
+from fedjob._manifest.reading import check_document
+from fedjob._manifest.request import TablesRequest
+from fedjob._observer import option
+from fedjob_operator._api.resolve import client_privacy
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._validation.rules import builtin_problems
+from fedjob_operator._validation.tables import table_problems
+from fedjob_protocol._schemas.study_parameters import ORDINAL, STUDY, StudyParameters
+from fedjob_workloads._studies.regression.heterogeneity import is_plain
+
+ROUNDS: Final = 1000
+"""A study ends when it has its results, so this limit only has to be enough for any."""
+
+
+def formula_document(request: TablesRequest, sites: int) -> tuple[dict[str, Any], list[str], StudyParameters]:
+    """Return the manifest for so many sites, notes on its choices, and the study as the user has stated it."""
+    document = _stated_document(request)
+    spec = check_document(document).spec
+    _check(spec)
+    study = StudyParameters.model_validate(spec.strategy.parameters)
+    parameters = document["spec"]["strategy"]["parameters"]
+    notes = []
+    if study.model is None and _has_ordered_outcome(study):
+        parameters["model"] = ORDINAL
+    can_compare_sites = sites > 1 and not client_privacy(spec)
+    if "site_estimates" not in study.model_fields_set and can_compare_sites and has_single_effect(study):
+        parameters["siteEstimates"] = True
+        notes.append(f"siteEstimates is set, so the report also has the effect of {study.by} at each site")
+    return document, notes, study
+
+
+def _stated_document(request: TablesRequest) -> dict[str, Any]:
+    data_parameters = dict(request.parameters)
+    positive = data_parameters.pop("positive", None)
+    options = {**request.study, "model": request.model, "positive": positive}
+    parameters = {name: value for name, value in options.items() if value is not None}
+    head = {"rounds": ROUNDS, "model": {"name": "none"}, "strategy": {"name": STUDY, "parameters": parameters}}
+    return table_document(replace(request, parameters=data_parameters), head, {})
+
+
+def _check(spec: FederatedJobSpec) -> None:
+    """Refuse a spec in which the user's other options rule out a study."""
+    need = f"a formula needs the exact sums of {STUDY}"
+    remedy = f"remove that, or use {option('--label')}"
+    if spec.strategy.name != STUDY:
+        raise UsageError(f"{need}, but the strategy is {spec.strategy.name}; {remedy}")
+    privacy = client_privacy(spec)
+    if privacy and privacy.differential:
+        raise UsageError(f"{need}, but differential privacy rules them out; {remedy}")
+    if problems := [*builtin_problems(spec), *table_problems(spec)]:
+        raise ManifestError(problems)
+
+
+def has_single_effect(study: StudyParameters) -> bool:
+    """Return whether ``by`` is a main effect and in no other term: ``arm`` in ``arm + age``, not in ``arm * age``."""
+    by = study.selection().by
+    if by is None:
+        return False
+    terms = study.selection(by.columns).formula.terms
+    terms_with_by = [term for term in terms if any(by.columns & variable.columns for variable in term)]
+    variables = [variable for term in terms_with_by for variable in term]
+    if len(variables) != 1:
+        return False
+    return variables[0].key == by.key or (is_plain(by) and is_plain(variables[0]))
+
+
+def _has_ordered_outcome(study: StudyParameters) -> bool:
+    formula = study.selection().formula
+    return formula.time is None and formula.outcome.is_call("ordered")

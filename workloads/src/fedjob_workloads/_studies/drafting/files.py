@@ -1,0 +1,118 @@
+"""Draft a study from tables on this machine, for ``fedjob init --table --formula`` and `Job.from_tables`.
+
+A *rehearsal* reads the files as the job would. It includes the *census*, a study's first round, which counts the rows
+and chooses the model and the event. The draft's notes tell the user these results before the job runs.
+"""
+
+from typing import Any
+
+from fedjob._errors import DataError
+from fedjob._manifest.declared_columns import DECLARED_NOTE, level_names, rare_value_notes, surveyed_values
+from fedjob._manifest.document import check_privacy
+from fedjob._manifest.reading import check_document
+from fedjob._manifest.rehearsal import rehearse, with_workload_errors, without_privacy
+from fedjob._manifest.request import Draft, TablesRequest
+from fedjob._observer import option
+from fedjob_operator._api.resolve import client_privacy
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._schemas.study_parameters import COX, ORDINAL, StudyParameters
+from fedjob_protocol._schemas.study_result import StudyResult
+from fedjob_protocol._tables.columns import by_column, level_rows
+from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Sign, TableSurvey
+from fedjob_workloads._studies.drafting.document import formula_document
+
+
+def draft_study(request: TablesRequest) -> Draft:
+    """Draft the study; raise `FedjobError` if its options are wrong, or a table cannot be read."""
+    document, notes, study = formula_document(request, len(request.tables))
+    job = check_document(document)
+    privacy = client_privacy(job.spec)
+    has_declared_columns = privacy is not None and bool(privacy.columns)
+    rehearsal = rehearse(job if has_declared_columns else without_privacy(job), request.folder)
+    if privacy and not rehearsal.survey.errors:
+        if not has_declared_columns:
+            notes += _declare_columns(document["spec"], rehearsal.survey)
+        check_privacy(document)
+        rehearsal = with_workload_errors(job, rehearsal)
+    if census := rehearsal.census:
+        outcome_notes = _outcome_notes(study, census, rehearsal.survey)
+        notes = [_model_note(study, census), *outcome_notes, _rows_note(census), *notes]
+    return Draft(document, rehearsal, tuple(notes), is_private=privacy is not None)
+
+
+def _declare_columns(spec: dict[str, Any], survey: TableSurvey) -> list[str]:
+    """List in ``privacy.columns`` each column that the study uses, with all its values; return notes."""
+    notes = [DECLARED_NOTE]
+    declared: list[dict[str, Any]] = []
+    for key, column in by_column(survey.sites).items():
+        summaries = column.values()
+        kinds = {summary.kind for summary in summaries}
+        is_unused = all(Sign.UNUSED in (summary.signs or ()) for summary in summaries)
+        if kinds & UNUSABLE or is_unused:
+            continue
+        name = next((summary.name for summary in summaries if name_key(summary.name) == key), key)
+        if Kind.CATEGORY not in kinds:
+            declared.append({"name": name})
+            continue
+        if not level_rows(summaries):
+            raise DataError(f"column {name!r} has no value in the rows that are analysed; leave it out of the study")
+        declared.append({"name": name, "categories": surveyed_values(column)})
+        notes += rare_value_notes(name, column)
+    spec["privacy"]["columns"] = declared
+    return notes
+
+
+def _model_note(study: StudyParameters, census: StudyResult) -> str:
+    if study.model or census.model == COX:
+        return f"the model is {census.model}"
+    if census.events:
+        reason = "is an event"
+    elif census.model == ORDINAL:
+        reason = "has an order"
+    else:
+        reason = "has numbers"
+    return f"the model is {census.model}, as {census.outcome.variable} {reason}; {option('--model')} sets another"
+
+
+def _outcome_notes(study: StudyParameters, census: StudyResult, survey: TableSurvey) -> list[str]:
+    """Say how the outcome is coded: the order of its values, or those that count as the event."""
+    outcome = census.outcome.variable
+    names = _outcome_level_names(census, survey)
+    events = [names.get(key, key) for key in census.events]
+    others = [names.get(key, key) for key in census.other_levels]
+    if census.model == ORDINAL:
+        return [f"the order of {outcome} is {shortened(others, 12, ' < ')}"]
+    if not events:
+        return []
+    if events == ["TRUE"] and census.outcome.column is None:  # a condition, such as I(crp > 5)
+        return [f"the event is {outcome}"]
+    note = f"the event is {outcome} = {shortened(events, 8)}"
+    if others:
+        note += f", against {shortened(others, 8)}"
+    is_guessed = not study.positive and study.selection().formula.outcome.kind == "Column"
+    if is_guessed:
+        note += f"; {option('--positive')} sets another"
+    return [note]
+
+
+def _outcome_level_names(census: StudyResult, survey: TableSurvey) -> dict[str, str]:
+    column = by_column(survey.sites).get(census.outcome.column or "")
+    if not column:
+        return {}
+    is_numeric = all(summary.kind is not Kind.CATEGORY for summary in column.values())
+    if is_numeric and set(census.other_levels) == {NO}:
+        return {NO: "0 (no)", YES: "1 (yes)"}  # a site reads these words as numbers, so the file may have either
+    return level_names(column)
+
+
+def _rows_note(census: StudyResult) -> str:
+    flow = census.flow
+    losses = []
+    if outside := flow.offered - flow.eligible:
+        losses.append(f"{outside} outside the subset")
+    if incomplete := flow.eligible - flow.analysed:
+        losses.append(f"{incomplete} with a gap in {shortened(list(flow.missing), 5)}")
+    if not losses:
+        return f"all {flow.analysed} rows are analysed"
+    return f"{flow.analysed} of {flow.offered} rows are analysed; left out: {', and '.join(losses)}"
