@@ -9,11 +9,12 @@ A process that forks programs calls `build_models` first, so that its children s
 
 import inspect
 import os
+import re
 import threading
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final, get_args
 
-from pydantic import BaseModel, ConfigDict, GetJsonSchemaHandler
+from pydantic import VERSION, BaseModel, ConfigDict, GetJsonSchemaHandler
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
 from typing_extensions import override
@@ -21,8 +22,13 @@ from typing_extensions import override
 from fedjob_protocol._codes.packages import is_our_module
 from fedjob_protocol._field_descriptions import field_descriptions
 
+_PYDANTIC_VERSION: Final = tuple(int(number) for number in re.findall(r"\d+", VERSION)[:3])
+DEFERS_BUILDS: Final = _PYDANTIC_VERSION >= (2, 14, 3)
+"""False with older versions, which build at import. In 2.13, builds are not thread-safe, and an instance of an unbuilt
+model, as from a pickle, cannot be serialized inside another value."""
+
 _BUILD_LOCK: Final = threading.RLock()
-"""Before pydantic 2.14, a thread that builds a model can delete the validator that another one has just built."""
+"""Makes one build, with those of its nested models, exclude other threads and forks."""
 _being_built: Final[set[type]] = set()
 """The models that wait for their nested ones. This ends the recursion for a model that contains itself."""
 
@@ -35,7 +41,7 @@ if hasattr(os, "register_at_fork"):  # a child must not inherit a build that no 
 class LazyModel(BaseModel):
     """A model that is built on first use, and whose fields are described by their docstrings."""
 
-    model_config = ConfigDict(defer_build=True)
+    model_config = ConfigDict(defer_build=DEFERS_BUILDS)
 
     @classmethod
     @override

@@ -1,4 +1,9 @@
-"""The aggregator's interface: messages of its ``/v1`` API, and names of the files in its folder."""
+"""The aggregator's interface: messages of its ``/v1`` API, and names of the files in its folder.
+
+The operator opens a round with a `RoundSpec`, and watches its `RoundView`. A committed round has a `RoundRecord` in the
+round log. An *attempt* is one try at a round, and the *term* rises when another operator or leading aggregator takes
+over.
+"""
 
 from datetime import datetime
 from enum import StrEnum
@@ -193,7 +198,7 @@ class StrategySettings(Message):
     """Rule that computes the next model from the updates."""
 
     name: Name = "FedAvg"
-    """A member of `fedjob_protocol._registry.builtin.STRATEGIES`, or a strategy installed in the aggregator."""
+    """The name of a built-in strategy, or of one that is installed in the aggregator."""
     parameters: dict[str, Any] = Field(default_factory=dict)
     traits: Traits | None = Field(default=None, exclude_if=is_absent)
     """Of an algorithm that is not built in, as the manifest declares them."""
@@ -348,7 +353,7 @@ class RefusedUpdate(Answer):
 
     client: ClientIndex
     code: Line
-    """A member of `fedjob_protocol._codes.errors.ErrorCode`."""
+    """An error code, such as `bad-request`."""
     detail: Line
     bytes: int
     attempt: int
@@ -382,7 +387,7 @@ class FailedClient(Answer):
 
     client: ClientIndex
     reason: Line
-    """A member of `fedjob_protocol._codes.reasons.Reason`."""
+    """A reason as in the status of a job, such as `DeadlineExceeded`."""
     message: Line
 
 
@@ -417,7 +422,7 @@ class FailureReport(Message):
     attempt: int = Field(ge=1)
     boot_id: Name
     reason: Annotated[Line, Field(max_length=128)]
-    """A member of `fedjob_protocol._codes.reasons.Reason`."""
+    """A reason as in the status of a job, such as `DeadlineExceeded`."""
     message: ShortText
     traceback: Annotated[Lines, Field(max_length=MAX_TRACEBACK)] = ""
     """The end of the traceback, if the client's own code raised an exception."""
@@ -465,7 +470,7 @@ class EvaluationReport(Message):
     spread: dict[Annotated[str, Field(max_length=MAX_METRIC_NAME)], Spread] = Field(default={}, max_length=MAX_METRICS)
     """Distribution over the clients, by metric."""
     sums: NamedSums | None = Field(default=None, exclude_if=is_absent)
-    """In a job on tables: the sums behind the metrics, see `fedjob_protocol._numerics.scores`."""
+    """In a job on tables: the sums behind the metrics, such as `rows`, `loss` and `correct`."""
 
 
 class RoundRecord(Answer):
@@ -536,7 +541,7 @@ class RoundRecord(Answer):
     seal: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
     """With secure sums: digest of the parties and their inputs. Sites have it in their audit logs."""
     sums: NamedSums | None = Field(default=None, exclude_if=is_absent)
-    """In a job on tables: the sums behind the metrics, see `fedjob_protocol._numerics.scores`."""
+    """In a job on tables: the sums behind the metrics, such as `rows`, `loss` and `correct`."""
 
 
 class RoundView(Answer):
@@ -625,8 +630,8 @@ class Leadership(Message):
     def _consistent(self) -> "Leadership":
         if len(set(self.replicas)) != len(self.replicas):
             raise ValueError("replicas: a name is listed twice")
-        given = {self.leader is None, self.leader_boot_id is None, self.leader_url is None}
-        if len(given) > 1:
+        absences = {self.leader is None, self.leader_boot_id is None, self.leader_url is None}
+        if len(absences) > 1:
             raise ValueError("leader, leaderBootId and leaderUrl must be set together")
         if self.leader is not None and self.leader not in self.replicas:
             raise ValueError("leader is not one of the replicas")

@@ -240,7 +240,8 @@ class ClientConfig(Message):
 
     def of_client(self, index: int) -> "ClientConfig":
         """Return the configuration that one of a host's clients would have in a process of its own."""
-        data, part = self.data, self.data.partition
+        data = self.data
+        part = self.data.partition
         if part is not None:
             part = part.model_copy(update={"index": part.index + index - self.index})
             data = data.model_copy(update={"partition": part})
@@ -251,5 +252,5 @@ class Termination(Message):
     """Cause of a program's end, written to its termination log: Kubernetes and the local engine read it."""
 
     reason: Annotated[str, Field(max_length=128)]
-    """A member of `fedjob_protocol._codes.reasons.Reason`."""
+    """A reason as in the status of a job, such as `DeadlineExceeded`."""
     message: Annotated[str, Field(max_length=MAX_TERMINATION_MESSAGE)]

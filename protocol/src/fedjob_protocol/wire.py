@@ -1,4 +1,8 @@
-"""Base classes and scalar types of messages."""
+"""Base classes and scalar types of messages.
+
+Every request, answer and stored record is a frozen pydantic model, with names in camelCase in JSON. The docstring below
+a field is its description in the CRD and in the OpenAPI documents.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

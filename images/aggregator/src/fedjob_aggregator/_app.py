@@ -1,4 +1,8 @@
-"""Create the service and the HTTP application."""
+"""Create the service and the HTTP application.
+
+The command calls both functions at the start. The service holds the rounds of one job and its folder; the application
+adds the routes and the checks of credentials.
+"""
 
 import os
 from collections.abc import Callable
@@ -93,11 +97,13 @@ def create_service(
         FolderError: The folder cannot be used.
     """
     own_class = import_own_class(settings.algorithm, settings.algorithm_path, os.environ)
-    kernels, name = KernelChoice(), settings.replica
+    kernels = KernelChoice()
+    name = settings.replica
     open_folder = CheckpointStore if name is None else open_replica
     store = open_folder(settings.folder, job_uid=settings.job_uid)
     writer = Writer(store, kernels, wall_clock=wall_clock, own_class=own_class)
-    key, replica = settings.key, None
+    key = settings.key
+    replica = None
     members_folder = settings.members_folder or settings.folder
     registrations = Registrations(
         members_folder,

@@ -108,18 +108,18 @@ def _give_up(reason: Reason, problem: str, code: int) -> NoReturn:
 def _pod_tls(settings: Settings) -> tuple[str | None, ssl.SSLContext | None]:
     """Return the job's authority and the context to serve with, if this is a pod with TLS; exit if they are invalid."""
     try:
-        found = PodTls.read(os.environ)
-        context = None if found is None else found.serving()
+        pod_tls = PodTls.read(os.environ)
+        context = None if pod_tls is None else pod_tls.serving()
     except TlsError as error:
         _refuse(str(error))
-    if found is None:
+    if pod_tls is None:
         if settings.require_tls and settings.tls_cert is None:
             problem = f"spec.privacy demands TLS, but there is no certificate to listen on {settings.host} with"
             _refuse(f"{problem}; give one with --tls-cert, or listen on 127.0.0.1 behind a proxy that adds TLS")
         return None, None
     if settings.tls_cert is not None:
         _refuse("--tls-cert cannot be used in a pod with privacy.tls, which has its own certificate; remove it")
-    return found.authority, context
+    return pod_tls.authority, context
 
 
 def _refuse(problem: str) -> NoReturn:
@@ -146,8 +146,8 @@ def _groups(max_clients: int, *, is_job: bool) -> tuple[Group, ...]:
     try:
         groups = ExternalGroups.model_validate_json(long_variable(os.environ, EXTERNAL_GROUPS_VARIABLE)).groups
     except ValueError as error:
-        found = describe(error) if isinstance(error, ValidationError) else error
-        sys.stderr.write(f"{PROGRAM}: {EXTERNAL_GROUPS_VARIABLE}: {found}\n")
+        problem = describe(error) if isinstance(error, ValidationError) else error
+        sys.stderr.write(f"{PROGRAM}: {EXTERNAL_GROUPS_VARIABLE}: {problem}\n")
         exit_now(EXIT_USAGE)
     accepted = []
     for position, group in enumerate(groups):
@@ -169,7 +169,8 @@ def serve(
         leave_termination(os.environ, error.reason, str(error))
         exit_now(EXIT_FATAL)
 
-    encrypted, plain = None, listening
+    encrypted = None
+    plain = listening
     if settings.tls_cert is not None:  # the operator's requests do not leave the machine
         encrypted = Encrypted(listening, settings.tls_cert, settings.tls_key or settings.tls_cert)
         plain = listen(loopback_for(settings.host), 0)

@@ -1,4 +1,8 @@
-"""Pass requests for training sessions to the program that runs them, `fedjob server`."""
+"""Pass requests for training sessions to the program that runs them, `fedjob server`.
+
+A *session* is a job that a person starts from the aggregator's page, on the clients that have registered. The
+aggregator cannot run a job itself, so it holds the request until ``fedjob server`` fetches it and reports its progress.
+"""
 
 import asyncio
 import math
@@ -23,7 +27,8 @@ class TrainingDesk:
 
     def __init__(self, registrations: Registrations, *, least_clients: int = 1, places: int = 0) -> None:
         self._registrations = registrations
-        self._least, self._places = least_clients, places
+        self._least = least_clients
+        self._places = places
         self.report = SessionReport(state=SessionState.IDLE, session=0)
         """The last report of `fedjob server`."""
         self._reported = -math.inf
@@ -109,7 +114,8 @@ class TrainingDesk:
 
     async def exchange(self, report: SessionReport, wait_seconds: float) -> SessionInstruction:
         """Store the report of `fedjob server` and return the next instruction, as soon as there is one."""
-        self.report, self._reported = report, time.monotonic()
+        self.report = report
+        self._reported = time.monotonic()
         if report.is_waiting and report.history:
             await self._registrations.replace_lost(report.history[-1].clients)
         declined = self._instruction if report.refused is not None else None

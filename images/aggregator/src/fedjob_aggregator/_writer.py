@@ -2,6 +2,9 @@
 
 Steps run in a thread, except those on the sums of a small model, which take less time than the switch to it. Called on
 the event loop only.
+
+The service hands it the commands of the round state machine: start an attempt, add an upload, commit. The *spool* is
+the file in which updates wait for a strategy that compares them.
 """
 
 import asyncio
@@ -210,7 +213,8 @@ class Writer:
         self._step = step
         if step is None:
             return
-        layout, sums = step.layout, self._totals.updates if self._totals else None
+        layout = step.layout
+        sums = self._totals.updates if self._totals else None
         if layout.keeps_updates:
             self._drop()
             self._totals = AttemptTotals(layout, Spool(self._store.staging_folder, layout.weighted))
@@ -239,14 +243,15 @@ class Writer:
         """Return the checkpoint, and the fields of the record that tell doubts about it."""
         assert self._step is not None
         assert self._totals is not None
-        spec, traits = attempt.spec, self._step.algorithm.traits
+        spec = attempt.spec
+        traits = self._step.algorithm.traits
         weights = {client: weight(spec, update.examples) for client, update in sorted(attempt.folded.items())}
         seeds = attempt.parties.seeds if attempt.parties else None
         self._totals.finalise(seeds, weight=sum(weights.values()), clients_per_round=spec.clients_per_round)
         discrepancies = self._provenance.discrepancies(self._store.log, attempt.folded.values())
         if traits.needs_all_sites and not traits.trains:
             changed = discrepancies.get(Discrepancy.DATA_CHANGED, ())
-            sites = [each.name for each in spec.participants if each.client in changed]
+            sites = [participant.name for participant in spec.participants if participant.client in changed]
             self._check_rows(sum(update.examples for update in attempt.folded.values()), sites)
         totals = self._totals.read(weights, spec.num_clients or len(spec.participants))
         checkpoint = self._step.finish(totals)
@@ -291,9 +296,12 @@ class Writer:
 
         if checkpoint is None:
             assert self._initial is not None
-            data, extra = initial_data(self._initial), inheritable(self._initial.header.metadata)
+            data = initial_data(self._initial)
+            extra = inheritable(self._initial.header.metadata)
             return self._store.commit(attempt.round, self._initial.header.schema, data, record, term=term, extra=extra)
-        (data, state), tensors, base = files_of(checkpoint), checkpoint.model.schema, attempt.spec.base
+        (data, state) = files_of(checkpoint)
+        tensors = checkpoint.model.schema
+        base = attempt.spec.base
         return self._store.commit(
             attempt.round, tensors, data, record, term=term, state=state, base=base, extra=checkpoint.metadata
         )

@@ -1,4 +1,4 @@
-"""Judge metrics by their names."""
+"""Rules for the metrics of users' trainers, of which only the names are known: which to keep, and which are losses."""
 
 import re
 from collections import Counter
@@ -9,16 +9,16 @@ from fedjob_protocol.wire import MAX_METRICS
 
 def foremost(names: Iterable[str], first: str | None = None) -> list[str]:
     """Return the names that fit into a message. Numbered series, such as the cells of a matrix, give way to others."""
-    given = list(names)
-    if len(given) <= MAX_METRICS:
-        return given
-    series = {name: re.sub(r"\d+", "#", name) for name in given}
+    all_names = list(names)
+    if len(all_names) <= MAX_METRICS:
+        return all_names
+    series = {name: re.sub(r"\d+", "#", name) for name in all_names}
     sizes = Counter(series.values())
 
     def rank(name: str) -> tuple[bool, int, bool]:
         return name != first, sizes[series[name]], not (is_loss(name) or name == "accuracy")
 
-    return sorted(given, key=rank)[:MAX_METRICS]
+    return sorted(all_names, key=rank)[:MAX_METRICS]
 
 
 def is_loss(name: str) -> bool:

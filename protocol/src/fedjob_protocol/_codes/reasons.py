@@ -32,7 +32,8 @@ class Trait(Flag):
     """A program may report it as the reason why it ended."""
 
 
-_PERMANENT, _FIX = Trait.PERMANENT, Trait.ACTIONABLE
+_PERMANENT = Trait.PERMANENT
+_FIX = Trait.ACTIONABLE
 
 
 class Reason(StrEnum):

@@ -1,0 +1,5 @@
+"""The HTTP servers that the programs share.
+
+Start with `application`, which turns routes into an application with uniform errors; `server` runs it in uvicorn.
+`threaded_server` and `metrics` need no event loop. This folder may import `_runtime` and the folders below it.
+"""

@@ -64,7 +64,8 @@ async def read_body(request: Request, limit: int = routes.MAX_JSON_BODY_BYTES) -
     Raises:
         Refusal: ``too-large``; ``truncated``: it did not arrive in time.
     """
-    body, announced = bytearray(), request.headers.get("Content-Length", "")
+    body = bytearray()
+    announced = request.headers.get("Content-Length", "")
     if announced.isdigit() and int(announced) > limit:
         raise Refusal(ErrorCode.TOO_LARGE, f"the body has {announced} bytes, the limit is {limit}")
     with suppress(TimeoutError):
@@ -270,7 +271,8 @@ class Application:
         lifespan: Callable[["Application"], AbstractAsyncContextManager[None]] | None = None,
     ) -> None:
         self.state = State()
-        self._title, self._check = title, check
+        self._title = title
+        self._check = check
         self._described = [copy(route) for router in routers for route in router.routes if isinstance(route, APIRoute)]
         served = [Route(route.path, _served(route.endpoint), methods=route.methods) for route in self._described]
         if is_documented:
@@ -331,7 +333,8 @@ class Application:
 
 def _no_route(scope: Scope, error: HTTPException) -> Response:
     """Answer a request for an unknown path or method."""
-    path, allowed = repr(scope["path"][:200]), (error.headers or {}).get("Allow")
+    path = repr(scope["path"][:200])
+    allowed = (error.headers or {}).get("Allow")
     if allowed is None:
         return problem(Refusal(ErrorCode.NOT_FOUND, f"{path} does not exist"))
     detail = f"{path} does not support {scope['method'][:20]!r}, only {allowed}"

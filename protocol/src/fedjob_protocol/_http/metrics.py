@@ -38,7 +38,8 @@ class ModelMetrics(Collector):
     """
 
     def __init__(self, name: str, documentation: str, registry: CollectorRegistry) -> None:
-        self._name, self._documentation = name, documentation
+        self._name = name
+        self._documentation = documentation
         self.values: Mapping[str, float] = {}
         """Replaced as a whole; the first `MAX_SHOWN` names are shown."""
         registry.register(self)

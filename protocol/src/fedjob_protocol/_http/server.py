@@ -45,17 +45,20 @@ class _JoiningTransport:
     """Sends the head of a response together with a small body. uvicorn sends each alone, and wakes the peer twice."""
 
     def __init__(self, transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
-        self._transport, self._loop = transport, loop
+        self._transport = transport
+        self._loop = loop
         self._head: bytes | None = None
         self._is_begun = False
         self.is_closing = transport.is_closing
 
     def write(self, data: bytes) -> None:
         if not self._is_begun:
-            self._head, self._is_begun = data, True
+            self._head = data
+            self._is_begun = True
             self._loop.call_soon(self._flush)  # a stream may take its time
         elif self._head is not None and len(data) <= JOINED_BYTES:
-            head, self._head = self._head, None
+            head = self._head
+            self._head = None
             self._transport.write(head + data)
         else:
             self._flush()
@@ -66,7 +69,8 @@ class _JoiningTransport:
         self._transport.close()
 
     def _flush(self) -> None:
-        head, self._head = self._head, None
+        head = self._head
+        self._head = None
         if head is not None and not self._transport.is_closing():
             self._transport.write(head)
 

@@ -77,7 +77,8 @@ class Handler(BaseHTTPRequestHandler):
 
     @override
     def parse_request(self) -> bool:
-        stream, head = self.rfile, bytearray()
+        stream = self.rfile
+        head = bytearray()
         while line := stream.readline(MAX_HEAD_BYTES - len(head)).lstrip(b"\r\n"):
             head += line
         self.rfile = io.BytesIO(head)

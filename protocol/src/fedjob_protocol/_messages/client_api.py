@@ -1,4 +1,9 @@
-"""Messages of the client's ``/v1`` API."""
+"""Messages of the client's ``/v1`` API.
+
+The operator posts a *task*, and polls its *view* by posting it again. A task is identified by job, round, base model
+and settings, and not by its *destination*, the attempt to which the result goes. So after a failed attempt, a client
+uploads again without training again.
+"""
 
 from enum import StrEnum
 from typing import Annotated, Any, Literal
@@ -201,7 +206,7 @@ class EvaluationView(Answer):
     message: Line | None = None
     """Error, or the names of metrics that are not finite."""
     sums: NamedSums | None = Field(default=None, exclude_if=is_absent)
-    """For metrics over the examples of all clients, see `fedjob_protocol._numerics.scores`."""
+    """Sums for metrics over the examples of all clients, such as `rows`, `loss` and `correct`."""
     meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
     """The classes of the held-out examples, and the base."""
     baseline: Baseline | None = Field(default=None, exclude_if=is_absent)

@@ -40,7 +40,7 @@ class CountRequest(Message):
 
 
 class ClientCount(Answer):
-    """The fields of `fedjob_protocol._messages.client_api.ClientInfo` that differ between the clients of a host."""
+    """The fields of `ClientInfo` that differ between the clients of a host."""
 
     examples: int | None = None
     labels: LabelCounts | None = None

@@ -1,4 +1,8 @@
-"""The request and the response with which a local run measures a client's memory."""
+"""The request and the response with which a local run measures a client's memory.
+
+The command line starts one client process to measure it. From the result, it decides how many clients have to share a
+process. *Ranks* are the further processes of a client with several GPUs.
+"""
 
 from typing import Final
 

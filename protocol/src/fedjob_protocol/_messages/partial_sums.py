@@ -1,4 +1,4 @@
-"""The partial sum: the updates of several clients of one host in one upload.
+"""The partial sum: the updates of several clients of one host, a process with many clients, in one upload.
 
 The body has one little-endian int64 for each element of the model, with the tensors in order of their names, and then
 `SumEntries` as JSON. Each integer is the sum of weight * rint(value * 2^scaleBits) over the entries, so the model is
@@ -12,13 +12,13 @@ from typing import Final
 from pydantic import Field
 
 from fedjob_protocol._codes.routes import MAX_REPORT_BYTES
+from fedjob_protocol._numerics.fixed_point import SUM_BYTES as SUM_BYTES  # noqa: PLC0414 - a part of this format
 from fedjob_protocol._numerics.fixed_point import SUM_LIMIT, factor
+from fedjob_protocol._numerics.fixed_point import SUM_TYPE as SUM_TYPE  # noqa: PLC0414 - a part of this format
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, MAX_PARTICIPANTS, SumRule, TrainingReport
 from fedjob_protocol.wire import Answer, ClientIndex, Xxh3Digest, is_absent
 
 SUM_MEDIA_TYPE: Final = "application/vnd.fedjob.sum"
-SUM_TYPE: Final = "<i8"
-SUM_BYTES: Final = 8
 MAX_ENTRY_BYTES: Final = MAX_REPORT_BYTES + 512
 ROUNDING: Final = 1.000001
 """Factor by which rounding to float32 may lift a clipped value above the norm."""

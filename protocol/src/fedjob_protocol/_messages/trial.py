@@ -1,4 +1,9 @@
-"""What ``fedjob try`` tells the client program about the rest of the job."""
+"""The options that ``fedjob try`` passes to the client program.
+
+A *trial* trains one client once, without a job, to find mistakes in the user's trainer early. That client knows only
+its own configuration, so these messages tell it what the rest of the job would demand. A *host* is a process that runs
+several clients. A *leak* is state that passes from one of them to the next, for example through a global variable.
+"""
 
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
@@ -6,12 +11,14 @@ from fedjob_protocol.wire import Message
 
 
 class LeakCheck(Message):
-    """Two neighbouring clients to train in both orders."""
+    """A test for leaks: two neighbouring clients train in both orders, and their updates must not change."""
 
     host: ClientConfig
+    """The configuration of a host with both clients."""
     trainings: tuple[TrainingConfig, TrainingConfig]
+    """The training settings of each of the two clients."""
     libraries: tuple[str, ...] = ()
-    """Large libraries to import ahead."""
+    """The large libraries, such as PyTorch, to import before the trainings start."""
     packing: str | None = None
     """Why the clients would share a process, which makes a leak an error; ``None`` if they would not."""
 
@@ -20,13 +27,17 @@ class TrialOptions(Message):
     """The checks of a trial."""
 
     clients_evaluate: bool = False
-    """Each client needs held-out examples."""
+    """True if the job evaluates at the clients, so that each needs held-out examples."""
     evaluates: bool = True
-    """The job calls ``evaluate`` at all."""
+    """True if the job calls the trainer's ``evaluate`` anywhere."""
     evaluator_has_data: bool = False
-    """The evaluator reads other data than the client."""
+    """True if the job's evaluator reads other data than the client."""
     evaluator: ClientConfig | None = None
-    """Evaluates instead of a client that has no held-out examples."""
+    """The configuration of the evaluator, which is tried if the client has no held-out examples."""
     leaks: LeakCheck | None = None
+    """The test for leaks, or ``None`` to skip it."""
     host: ClientConfig | None = None
-    """With ``training``, and as many clients as one has in a round, if they could train together."""
+    """The configuration of a host for trying vectorized training, or ``None`` if the clients cannot train together.
+
+    It includes the training settings, and has as many clients as a host of the job trains in one round.
+    """

@@ -1,4 +1,10 @@
-"""Exact sums of updates, for the aggregator and for hosts. `_numerics.fixed_point` defines the arithmetic."""
+"""Exact sums of updates, for the aggregator and for hosts, the processes with many clients.
+
+To *fold* an update is to round each value to a multiple of 2^-scaleBits, multiply it by the client's weight, and add it
+to a 64-bit integer. Integer sums do not depend on the order of arrival, so neither does the model. All tensors share
+one flat array of shape (elements,). `Accumulator.quotients` divides it into the weighted mean when the round is
+committed.
+"""
 
 import math
 from bisect import bisect_left
@@ -27,14 +33,12 @@ class NumpyKernels:
 
     def scan(self, values: Values) -> int:
         """Return the bits of the largest absolute value; at least `INFINITY_BITS` if a value is not finite."""
-        bits = values.view(np.uint32)
-        return max(
-            (
-                int((bits[begin : begin + BLOCK_ELEMENTS] & _SIGNLESS).max())
-                for begin in range(0, bits.size, BLOCK_ELEMENTS)
-            ),
-            default=0,
-        )
+        bits = values.view(np.uint32)  # without their signs, floats have the order of their bits
+        largest = 0
+        for begin in range(0, bits.size, BLOCK_ELEMENTS):
+            magnitudes = bits[begin : begin + BLOCK_ELEMENTS] & _SIGNLESS
+            largest = max(largest, int(magnitudes.max()))
+        return largest
 
     def fold(self, sums: Sums, values: Values, scale_bits: int, weight: int) -> None:
         """Add weight * rint(value * 2^scaleBits) to every sum, in place."""
@@ -85,7 +89,8 @@ class Accumulator:
             large = np.flatnonzero(np.abs(values) > limit)
             self._indices = None
             for index, value in zip(large.tolist(), values[large].tolist(), strict=True):
-                self._large[begin + index] = self._large.get(begin + index, 0) + weight * quantized(value, scale_bits)
+                earlier_sum = self._large.get(begin + index, 0)
+                self._large[begin + index] = earlier_sum + weight * quantized(value, scale_bits)
             values = values.copy()
             values[large] = 0
         kernels.fold(self._sums[begin : begin + values.size], values, scale_bits, weight)
@@ -99,7 +104,9 @@ class Accumulator:
         quotients = self._sums[begin : begin + count].astype(np.float64)
         if self._indices is None:
             self._indices = sorted(self._large)
-        for index in self._indices[bisect_left(self._indices, begin) : bisect_left(self._indices, begin + count)]:
+        first = bisect_left(self._indices, begin)
+        end = bisect_left(self._indices, begin + count)
+        for index in self._indices[first:end]:
             quotients[index - begin] = float(int(self._sums[index]) + self._large[index])
         quotients /= divisor(total_weight, scale_bits)
         return quotients
@@ -108,4 +115,6 @@ class Accumulator:
 def largest_value(kernels: Kernels, values: Values) -> float:
     """Return the largest absolute value; infinity if one is not finite."""
     bits = kernels.scan(values)
-    return math.inf if bits >= INFINITY_BITS else float(np.array(bits, dtype=np.uint32).view(np.float32))
+    if bits >= INFINITY_BITS:
+        return math.inf
+    return float(np.array(bits, dtype=np.uint32).view(np.float32))

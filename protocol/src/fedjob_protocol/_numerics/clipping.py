@@ -1,4 +1,8 @@
-"""Measure the norm of an update, and fold it scaled down."""
+"""Limit the L2 norm of an update before it is added to a round's sums, or *folded*.
+
+With the limit 1, the update (3, 4) has the norm 5, and is added as (0.6, 0.8). The aggregator clips single uploads, and
+a process with many clients clips those that it adds itself. Both use these functions, so the model has the same bits.
+"""
 
 import math
 from collections.abc import Callable, Iterable
@@ -30,11 +34,13 @@ def clipping(values: Iterable[Values], limit: float | None) -> tuple[float, floa
     if limit is None:
         return 1.0, None
     norm = math.sqrt(sum_of_squares(values))
-    return (1.0, None) if norm <= limit else (limit / norm, norm)
+    if norm <= limit:
+        return 1.0, None
+    return limit / norm, norm
 
 
 def fold_scaled(fold: Callable[[int, Values], None], begin: int, values: Values, factor: float) -> None:
     """Fold values that are scaled and rounded to float32 first."""
-    for at in range(0, values.size, PIECE_ELEMENTS):
-        scaled = values[at : at + PIECE_ELEMENTS].astype(np.float64) * factor
-        fold(begin + at, scaled.astype(np.float32))
+    for offset in range(0, values.size, PIECE_ELEMENTS):
+        scaled = values[offset : offset + PIECE_ELEMENTS].astype(np.float64) * factor
+        fold(begin + offset, scaled.astype(np.float32))

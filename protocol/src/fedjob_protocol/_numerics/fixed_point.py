@@ -6,13 +6,19 @@ that does not depend on the other updates. The few values beyond it, such as var
 are summed in unbounded integers.
 
 Federated averaging (McMahan et al., "Communication-Efficient Learning of Deep Networks from Decentralized Data", 2017,
-algorithm 1, last line) with deltas instead of models: w_{t+1} = w_t + sum_k (n_k / n) * delta_k. The sum, the
-divisor n * 2^scaleBits, their quotient and w_{t+1} are each rounded to float64, and w_{t+1} then to the model's type.
+algorithm 1, last line) with deltas instead of models: w_{t+1} = w_t + sum_k (n_k / n) * delta_k. The sum, the divisor
+n * 2^scaleBits, their quotient and w_{t+1} are each rounded to float64, and w_{t+1} then to the model's type.
+
+For example, with scaleBits = 2, the deltas 0.3 and 1.0 become 1 and 4. With the weights 3 and 1 their sum is 7, in any
+order, and the mean is 7 / (4 * 2^2). Clients send deltas because small numbers keep their precision in float32.
 """
 
 import math
 from typing import Final
 
+SUM_TYPE: Final = "<i8"
+"""The NumPy type of a sum in an upload."""
+SUM_BYTES: Final = 8
 SUM_LIMIT: Final = 1 << 62
 """Largest sum of a round: half of int64's range, so that one more addition is always safe."""
 LARGEST: Final = 2.0**64
@@ -41,9 +47,11 @@ def fitting(weight: int, participants: int, scale_bits: int) -> float:
     """
     if weight == 0:
         return math.inf
-    most = SUM_LIMIT // participants // weight
-    nearest = float(most)
-    return (math.nextafter(nearest, 0) if nearest > most else nearest) / factor(scale_bits)
+    largest_integer = SUM_LIMIT // participants // weight
+    largest_float = float(largest_integer)
+    if largest_float > largest_integer:  # the conversion has rounded up
+        largest_float = math.nextafter(largest_float, 0)
+    return largest_float / factor(scale_bits)
 
 
 def divisor(total_weight: int, scale_bits: int) -> float:

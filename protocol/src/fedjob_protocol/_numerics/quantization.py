@@ -2,11 +2,15 @@
 
 The file is safetensors. A narrow tensor is ``F16`` or ``I8`` instead of ``F32``. The ``F32`` tensor `SCALES` has one
 factor for each `BLOCK` values of each narrow tensor, in the order of their names. A value stands for its product with
-its factor in float32. Only the client rounds; aggregator, hosts and parties all add these products.
+its factor in float32. Only the client rounds; aggregator, hosts and parties all add these products. So single uploads,
+partial sums and masked sums give the same model.
 
 ``I8`` is rounded up or down at random, with the probabilities that make it unbiased (Alistarh et al., "QSGD", 2017,
 section 3.1, with the largest value of a block as its norm). Rounding to the nearest integer would lose the small steps
 beside a large one in every round.
+
+For example, a block whose largest value is 1.27 has the factor 0.01. Its value 0.123 is sent as 13 with probability
+0.3, and otherwise as 12.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -41,7 +45,8 @@ def is_narrow(spec: TensorSpec) -> bool:
 
 def scales_spec(specs: Iterable[TensorSpec]) -> TensorSpec:
     """Return the tensor with the factors of some tensors."""
-    return TensorSpec(name=SCALES, dtype=DType.F32, shape=(sum(map(_num_blocks, filter(is_narrow, specs))),))
+    num_factors = sum(_num_blocks(spec) for spec in specs if is_narrow(spec))
+    return TensorSpec(name=SCALES, dtype=DType.F32, shape=(num_factors,))
 
 
 def _num_blocks(spec: TensorSpec) -> int:
@@ -50,11 +55,15 @@ def _num_blocks(spec: TensorSpec) -> int:
 
 def rounded(values: Values, dtype: DType, bits: np.random.BitGenerator) -> tuple[npt.NDArray[Any], Values]:
     """Return the narrow values and the factors of consecutive blocks. If a value is not finite, neither is a factor."""
-    blocks = (np.pad(values, (0, -values.size % BLOCK)) if values.size % BLOCK else values).reshape(-1, BLOCK)
+    padding = -values.size % BLOCK
+    padded = np.pad(values, (0, padding)) if padding else values
+    blocks = padded.reshape(-1, BLOCK)
     largest = np.maximum(blocks.max(axis=1), -blocks.min(axis=1))
     with np.errstate(all="ignore"):
         if dtype is DType.F16:  # a power of two keeps every value that has 11 significant bits
-            scales = np.where(np.isfinite(largest), np.ldexp(np.ones_like(largest), np.frexp(largest)[1] - 15), largest)
+            _, exponents = np.frexp(largest)
+            powers_of_two = np.ldexp(np.ones_like(largest), exponents - 15)
+            scales = np.where(np.isfinite(largest), powers_of_two, largest)
         else:
             scales = largest / np.float32(127)
         scales = np.maximum(scales, _SMALLEST_SCALE)
@@ -77,7 +86,8 @@ def wide_schema(schema: TensorSchema) -> TensorSchema:
     """Return the tensors that an upload stands for; refuse one without the right number of factors."""
     if not any(map(is_narrow, schema.tensors)):
         return schema
-    if (scales := scales_spec(schema.tensors)) not in schema.tensors:
+    scales = scales_spec(schema.tensors)
+    if scales not in schema.tensors:
         detail = f"F16 and I8 tensors need the F32 tensor {SCALES}, here of shape {list(scales.shape)}"
         raise Refusal(ErrorCode.MALFORMED_WEIGHTS, detail)
     specs = (spec for spec in schema.tensors if spec != scales)
@@ -86,21 +96,26 @@ def wide_schema(schema: TensorSchema) -> TensorSchema:
 
 def scales_by_tensor(schema: TensorSchema, data: bytes | bytearray) -> dict[str, Values]:
     """Divide the data of `SCALES` among the narrow tensors."""
-    rest, scales = np.frombuffer(data, dtype="<f4"), {}
+    factors = np.frombuffer(data, dtype="<f4")
+    scales = {}
+    begin = 0
     for spec in filter(is_narrow, schema.tensors):
-        scales[spec.name], rest = rest[: _num_blocks(spec)], rest[_num_blocks(spec) :]
+        end = begin + _num_blocks(spec)
+        scales[spec.name] = factors[begin:end]
+        begin = end
     return scales
 
 
 def widened(data: memoryview, dtype: DType, scales: Values, begin: int) -> Values:
     """Return consecutive values of a narrow tensor, from its element ``begin`` on. They may not be finite."""
-    narrow, (first, offset) = np.frombuffer(data, dtype=dtype.numpy), divmod(begin, BLOCK)
-    count = -(-(offset + narrow.size) // BLOCK)
-    blocks = np.zeros((count, BLOCK), np.float32)
+    narrow = np.frombuffer(data, dtype=dtype.numpy)
+    first_block, offset = divmod(begin, BLOCK)
+    num_blocks = -(-(offset + narrow.size) // BLOCK)
+    blocks = np.zeros((num_blocks, BLOCK), np.float32)
     values = blocks.reshape(-1)[offset : offset + narrow.size]
     with np.errstate(all="ignore"):
         values[:] = narrow
-        blocks *= scales[first : first + count, None]
+        blocks *= scales[first_block : first_block + num_blocks, None]
     return values
 
 
@@ -110,31 +125,42 @@ def weighted_pieces(header: Header, read: Read) -> Iterator[tuple[int, Values]]:
     Each piece comes with the index of its first element, and is valid until the next one. All but the last have `PIECE`
     values whatever the tensors are, so that an update's norm has the same bits wherever it is computed.
     """
-    piece, begin, filled = np.empty(min(PIECE, header.schema.elements), np.float32), 0, 0
+    piece = np.empty(min(PIECE, header.schema.elements), np.float32)
+    begin = 0
+    filled = 0
     for values in _weighted_values(header, read):
         rest = values
         while rest.size:
             count = min(rest.size, piece.size - filled)
             piece[filled : filled + count] = rest[:count]
-            rest, filled = rest[count:], filled + count
+            rest = rest[count:]
+            filled = filled + count
             if filled == piece.size:
                 yield begin, piece
-                begin, filled = begin + filled, 0
+                begin = begin + filled
+                filled = 0
     if filled:
         yield begin, piece[:filled]
 
 
 def _weighted_values(header: Header, read: Read) -> Iterator[Values]:
-    at, scales = header.data_begin, {}
-    places = {place.spec.name: (at + place.begin, at + place.end) for place in header.placements}
+    """Yield the values of all tensors but the float64 ones and `SCALES`, as float32, in pieces of any length."""
+    data_begin = header.data_begin
+    places = {place.spec.name: (data_begin + place.begin, data_begin + place.end) for place in header.placements}
+    scales = {}
     if any(map(is_narrow, header.schema.tensors)):
-        scales = scales_by_tensor(header.schema, b"".join(map(bytes, read(*places.pop(SCALES)))))
+        scale_blocks = read(*places.pop(SCALES))
+        scales = scales_by_tensor(header.schema, b"".join(map(bytes, scale_blocks)))
     for spec in header.schema.tensors:
         if spec.dtype is DType.F64 or spec.name not in places:
             continue
-        begin, step = 0, PIECE * spec.dtype.bytes
+        begin = 0
+        piece_bytes = PIECE * spec.dtype.bytes
         for block in read(*places[spec.name]):
-            for data in (block[first : first + step] for first in range(0, len(block), step)):
-                is_wide = spec.dtype is DType.F32
-                yield np.frombuffer(data, "<f4") if is_wide else widened(data, spec.dtype, scales[spec.name], begin)
+            for offset in range(0, len(block), piece_bytes):
+                data = block[offset : offset + piece_bytes]
+                if spec.dtype is DType.F32:
+                    yield np.frombuffer(data, "<f4")
+                else:
+                    yield widened(data, spec.dtype, scales[spec.name], begin)
                 begin += len(data) // spec.dtype.bytes

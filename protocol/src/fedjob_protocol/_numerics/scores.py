@@ -1,4 +1,7 @@
-"""Metrics over the held-out examples of all clients, from their sums (`fedjob_protocol._numerics.sums`).
+"""Metrics over the held-out examples of all clients, from their sums.
+
+A mean of the clients' AUCs is not the AUC of their pooled examples. So each client sends the sums below, as integers in
+units of 2^-128, and `pooled_metrics` derives the metrics from their totals.
 
 | name | sum of |
 | --- | --- |
@@ -46,31 +49,40 @@ def bins(sums: Mapping[str, int]) -> list[Bin]:
 
 
 def ordered_pairs(ascending: Sequence[Bin]) -> float:
-    """Count the pairs in which the yes has the higher bin; pairs within a bin count half."""
-    pairs = lower = 0.0
-    for item in ascending:
-        pairs += item.yes * (lower + (item.rows - item.yes) / 2)
-        lower += item.rows - item.yes
+    """Count the pairs of a yes and a no in which the yes has the higher bin; pairs within a bin count half.
+
+    With 2 no in the lower bin, and 1 no and 1 yes in the higher one, that is 2.5 of 3 pairs. This share is the AUC.
+    """
+    pairs = 0.0
+    negatives_below = 0.0
+    for group in ascending:
+        negatives = group.rows - group.yes
+        pairs += group.yes * (negatives_below + negatives / 2)
+        negatives_below += negatives
     return pairs
 
 
 def pooled_metrics(sums: Mapping[str, int]) -> dict[str, float]:
     """Return the metrics that follow from the sums."""
-    of = {name: from_fixed(total) for name, total in sums.items() if "/" not in name}
-    shares = {
+    totals = {name: from_fixed(total) for name, total in sums.items() if "/" not in name}
+    ratios = {
         "loss": ("loss", "rows"),
         "accuracy": ("correct", "rows"),
         "sensitivity": ("trueYes", "yes"),
         "specificity": ("trueNo", "no"),
         "concordance": ("concordant", "pairs"),
     }
-    found = {
-        name: of[part] / of[whole] for name, (part, whole) in shares.items() if part in of and of.get(whole, 0) >= 1
-    }
-    if of.get("yes", 0) >= 1 and of.get("no", 0) >= 1:
-        found["auc"] = (ordered_pairs(bins(sums)) + of.get("unbinned", 0)) / (of["yes"] * of["no"])
-    if found.get("loss", -1) >= 0 and {"y", "yy"} <= of.keys():
-        found["rmse"] = math.sqrt(found["loss"])
-        if spread := centred(round(of["rows"]), sums["y"], sums["yy"])[1]:
-            found["r2"] = 1 - of["loss"] / spread
-    return found
+    metrics = {}
+    for name, (numerator, denominator) in ratios.items():
+        if numerator in totals and totals.get(denominator, 0) >= 1:
+            metrics[name] = totals[numerator] / totals[denominator]
+    if totals.get("yes", 0) >= 1 and totals.get("no", 0) >= 1:
+        rightly_ordered = ordered_pairs(bins(sums)) + totals.get("unbinned", 0)
+        metrics["auc"] = rightly_ordered / (totals["yes"] * totals["no"])
+    predicts_values = "y" in totals and "yy" in totals
+    if predicts_values and metrics.get("loss", -1) >= 0:
+        metrics["rmse"] = math.sqrt(metrics["loss"])
+        _, squared_deviations = centred(round(totals["rows"]), sums["y"], sums["yy"])
+        if squared_deviations:
+            metrics["r2"] = 1 - totals["loss"] / squared_deviations
+    return metrics

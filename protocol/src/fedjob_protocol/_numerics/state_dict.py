@@ -1,4 +1,8 @@
-"""Convert between the floating-point arrays of a checkpoint and the tensors of any type that a module has."""
+"""Convert between the floating-point arrays of a checkpoint and the tensors of any type that a module has.
+
+A PyTorch module may have integer, boolean or complex tensors, but only floats are averaged. *Constants* are tensors
+that no training changes, such as masks. They are stored once, compressed, so that an exported model is complete.
+"""
 
 import zlib
 from base64 import b64decode, b64encode
@@ -36,18 +40,19 @@ def as_type(array: AnyArray, dtype: str | None) -> AnyArray:
 
 def packed(arrays: Mapping[str, AnyArray]) -> tuple[Constant, ...]:
     """Compress constants, the smallest first; leave out those that exceed the limits."""
-    found: dict[tuple[str, tuple[int, ...], str], list[str]] = {}
-    room, unpacked_room = MAX_PACKED, MAX_CONSTANT_BYTES
+    names_by_content: dict[tuple[str, tuple[int, ...], str], list[str]] = {}
+    room = MAX_PACKED
+    unpacked_room = MAX_CONSTANT_BYTES
     for name, array in sorted(arrays.items(), key=lambda item: item[1].nbytes):
         if (unpacked_room := unpacked_room - array.nbytes) < 0:
             break
         key = array.dtype.name, array.shape, b64encode(zlib.compress(array.tobytes())).decode()
-        if (size := len(name) + (0 if key in found else len(key[2]))) <= room:
+        if (size := len(name) + (0 if key in names_by_content else len(key[2]))) <= room:
             room -= size
-            found.setdefault(key, []).append(name)
+            names_by_content.setdefault(key, []).append(name)
     return tuple(
         Constant(names=tuple(names), dtype=dtype, shape=shape, data=data)
-        for (dtype, shape, data), names in found.items()
+        for (dtype, shape, data), names in names_by_content.items()
     )
 
 

@@ -2,6 +2,8 @@
 
 Each client rounds its numbers once to multiples of 2^-128. They are added as integers, without weights or limits, so
 the total depends on neither order nor grouping, and 256 bits hold it.
+
+For example, `to_fixed` turns 1.5 into 3 * 2^127, which a message carries as the text ``3p-1``.
 """
 
 from collections import Counter
@@ -31,11 +33,15 @@ def from_fixed(total: int) -> float:
 
 def _text(total: int) -> str:
     """Write a sum as ``MANTISSApEXPONENT``, in decimal: JSON readers round large integers."""
-    zeros = (total & -total).bit_length() - 1 if total else 128
-    return f"{total >> zeros}p{zeros - 128}"
+    if total == 0:
+        return "0p0"
+    lowest_bit = total & -total
+    trailing_zeros = lowest_bit.bit_length() - 1
+    return f"{total >> trailing_zeros}p{trailing_zeros - 128}"
 
 
 def _parsed(value: object) -> int:
+    """Read a sum from an integer, or from the text that `_text` writes."""
     if isinstance(value, str):
         mantissa, exponent = map(int, value[:100].split("p"))
         value = mantissa << (exponent + 128) if abs(exponent) <= 128 else None
@@ -66,5 +72,10 @@ def power_sums(count: int, mean: float, squared_deviations: float) -> tuple[int,
 
 
 def centred(count: int, total: int, squares: int) -> tuple[float, float]:
-    """Return the mean, and the sum of the squared deviations from it; the reverse of `power_sums`."""
-    return total / (ONE * count), max((squares * ONE * count - total**2) / (ONE * ONE * count), 0.0)
+    """Return the mean, and the sum of the squared deviations from it; the reverse of `power_sums`.
+
+    The latter is Σx² - (Σx)² / n: for 1, 2 and 3, 14 - 36 / 3 = 2. The subtraction is in integers, so it is exact.
+    """
+    mean = total / (ONE * count)
+    squared_deviations = (squares * ONE * count - total**2) / (ONE * ONE * count)
+    return mean, max(squared_deviations, 0.0)

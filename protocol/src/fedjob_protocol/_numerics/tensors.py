@@ -149,7 +149,8 @@ class TensorSchema:
     @cached_property
     def placements(self) -> tuple[Placement, ...]:
         """Canonical positions of the data: wide types first, so that all are aligned, then by name."""
-        placements, begin = [], 0
+        placements = []
+        begin = 0
         for spec in sorted(self.tensors, key=lambda tensor: (-tensor.dtype.bytes, tensor.name)):
             placements.append(Placement(spec=spec, begin=begin, end=begin + spec.nbytes))
             begin += spec.nbytes
@@ -250,7 +251,8 @@ def parse_header(header: Block, total_bytes: int, *, narrow: Collection[DType] =
 
 
 def _parse(text: bytes, total_bytes: int, narrow: tuple[DType, ...]) -> Header:
-    entries, data_begin = _load_json(text), LENGTH_BYTES + len(text)
+    entries = _load_json(text)
+    data_begin = LENGTH_BYTES + len(text)
     metadata = _metadata(entries.pop(METADATA_KEY, {}))
     if len(entries) > MAX_TENSORS:
         raise Refusal(ErrorCode.TOO_LARGE, f"the file has {len(entries)} tensors, the limit is {MAX_TENSORS}")

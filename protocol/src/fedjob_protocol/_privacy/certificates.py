@@ -1,4 +1,4 @@
-"""The authority of a job and the certificates of its pods, all derived from the job's key.
+"""The certificate authority of a job with TLS, and the certificates of its pods, all derived from the job's key.
 
 The keys are on the curve P-256, since BoringSSL, and with it Envoy, does not offer Ed25519 by default. Signatures need
 no random numbers (RFC 6979), and nothing here depends on the time. So each operator derives the same bytes, and nothing
@@ -22,7 +22,7 @@ from fedjob_protocol._privacy.credentials import AGGREGATOR, certified_name, pod
 
 VALID_FROM: Final = datetime(1970, 1, 1, tzinfo=UTC)
 VALID_UNTIL: Final = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
-"""Means no expiry (RFC 5280, section 4.1.2.5)."""
+"""The date that stands for no expiry (RFC 5280, section 4.1.2.5)."""
 _P256_ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 _P256_HEADER: Final = bytes.fromhex("3041 020100 3013 06072a8648ce3d0201 06082a8648ce3d030107 0427 3025 020101 0420")
 """PKCS #8 without the optional public key (RFC 5915), which cryptography always adds: a Secret has no room for it."""
@@ -44,7 +44,8 @@ class Authority:
     """The authority of the job with this key; with ``is_ed25519``, the one that release 0.2.0 derives."""
 
     def __init__(self, job_key: str, *, is_ed25519: bool = False) -> None:
-        self._job_key, self._is_ed25519 = job_key, is_ed25519
+        self._job_key = job_key
+        self._is_ed25519 = is_ed25519
         self._key = self._derived_key("authority")
         self._identifier = x509.SubjectKeyIdentifier.from_public_key(self._key.public_key())
         # The name differs between jobs, since a proxy may trust several.
@@ -65,8 +66,12 @@ class Authority:
 
         Both are DER in base64, with a space between them: as PEM, those of a thousand pods would fill a Secret.
         """
-        key, pod = self._derived_key(pod_holder(role, index)), f"{role}-{index}"
-        names = [certified_name(pod), *([certified_name(AGGREGATOR)] if role == AGGREGATOR else []), *hosts]
+        key = self._derived_key(pod_holder(role, index))
+        pod = f"{role}-{index}"
+        names = [certified_name(pod)]
+        if role == AGGREGATOR:
+            names.append(certified_name(AGGREGATOR))  # for callers that take any replica
+        names.extend(hosts)
         issuer = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(self._identifier)
         builder = (
             self._builder(key, _name(pod))
@@ -74,7 +79,8 @@ class Authority:
             .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
             .add_extension(issuer, critical=False)  # Python demands it from 3.13 on
         )
-        return b" ".join(map(b64encode, [_pkcs8(key), self._signed(builder).public_bytes(Encoding.DER)])).decode()
+        certificate = self._signed(builder).public_bytes(Encoding.DER)
+        return (b64encode(_pkcs8(key)) + b" " + b64encode(certificate)).decode()
 
     def _derived_key(self, holder: str) -> _Key:
         if self._is_ed25519:

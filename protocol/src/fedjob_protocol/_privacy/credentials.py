@@ -6,6 +6,9 @@ verify clients but cannot command them.
 
 A credential names its holder, as in ``client/3:5f2a…``: an HMAC-SHA256 (RFC 2104) of the holder under the key. The
 aggregator's table of permissions is in `fedjob_aggregator._http.access`.
+
+With one token per job, a client could act as another; derived credentials prevent that, and need no storage. A job that
+starts from another job's model gets a credential that opens only that model.
 """
 
 import hmac
@@ -27,7 +30,7 @@ TLS_AUTHORITY_VARIABLE: Final = "FEDJOB_TLS_AUTHORITY"
 TLS_POD_VARIABLE: Final = "FEDJOB_TLS_POD"
 """Environment variable with the key and the certificate with which a pod serves."""
 REQUIRE_TLS_OPTION: Final = "--require-tls"
-"""Option of these pods' programs. Those that would ignore the variables do not know it, and so do not start."""
+"""The option of programs with TLS. An older one, which would ignore the variables, refuses it and does not start."""
 
 AGGREGATOR: Final = "aggregator"
 """Role of aggregators, and holder of the credential that a standby presents to its leader."""
@@ -82,7 +85,11 @@ def range_name(clients: range) -> str:
 def named_range(name: str) -> range | None:
     """Return the clients of a `range_name`; ``None`` if it is not one."""
     match = re.fullmatch("([0-9]{1,7})-([0-9]{1,7})", name)
-    return (range(int(match[1]), int(match[2]) + 1) or None) if match else None
+    if match is None:
+        return None
+    first = int(match[1])
+    last = int(match[2])
+    return range(first, last + 1) if first <= last else None
 
 
 def model_holder(round_number: int) -> str:
@@ -107,10 +114,15 @@ def member_boot_id(holder: str) -> str | None:
 
 def pod_environment(job_key: str, role: str, index: int, hosted: range | None = None) -> dict[str, str]:
     """Return the environment variables with the credentials of one pod. That of a host is valid for all its clients."""
-    holder, shared = pod_holder(role, index), aggregator_key(job_key)
-    shown = f"{role}/{range_name(hosted)}" if hosted else holder
-    own = {AGGREGATOR_KEY_VARIABLE: shared} if role == AGGREGATOR else {SHOWN_VARIABLE: credential(shared, shown)}
-    return {TOKEN_VARIABLE: credential(job_key, holder), **own}
+    holder = pod_holder(role, index)
+    verifying_key = aggregator_key(job_key)
+    environment = {TOKEN_VARIABLE: credential(job_key, holder)}
+    if role == AGGREGATOR:
+        environment[AGGREGATOR_KEY_VARIABLE] = verifying_key
+    else:
+        presented_holder = f"{role}/{range_name(hosted)}" if hosted else holder
+        environment[SHOWN_VARIABLE] = credential(verifying_key, presented_holder)
+    return environment
 
 
 @lru_cache(4096)

@@ -1,4 +1,9 @@
-"""The lasting keys of a party in secure sums."""
+"""The lasting keys of a party in secure sums: a pod or a site that contributes a masked input.
+
+A party's *identity* is its public Ed25519 key. With it, the party signs the statement (`Ready`) that announces its
+input and its fresh key for one attempt, so the coordinator cannot exchange that key. A *tag* is a keyed hash of the
+input: it shows that two attempts have the same input, and tells nothing else about it.
+"""
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, hmac

@@ -1,4 +1,10 @@
-"""The masks of `fedjob_protocol._privacy.masks` on updates: arrays of integers modulo 2^64."""
+"""Mask and unmask the updates of a secure sum, which are arrays of integers modulo 2^64.
+
+A *mask* is a stream of random integers that follows from a key. Each party calls `masked_array` before its upload. The
+masks that pairs of parties share cancel in the total. The aggregator removes the rest, each party's *self mask*, with
+`unmask_array` once the parties have revealed its seed. Every input ends with a zero, whose total shows whether all
+masks are gone.
+"""
 
 from collections.abc import Iterable
 from typing import Final
@@ -6,8 +12,8 @@ from typing import Final
 import numpy as np
 from cryptography.hazmat.primitives.ciphers import CipherContext
 
-from fedjob_protocol._messages.partial_sums import SUM_BYTES, SUM_TYPE
 from fedjob_protocol._numerics.accumulator import Sums
+from fedjob_protocol._numerics.fixed_point import SUM_BYTES, SUM_TYPE
 from fedjob_protocol._privacy.masks import Masks, MasksError, keystream, removal
 
 BLOCK_ELEMENTS: Final = 1 << 14

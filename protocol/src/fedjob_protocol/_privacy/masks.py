@@ -2,6 +2,17 @@
 
 A party adds a mask of its own, and one for each peer, which that peer subtracts. A mask is the AES-256-CTR stream of
 its key, as little-endian integers. Every input ends with a zero, which shows whether the masks have cancelled.
+
+For example, modulo 100, let the pairs AB, AC and BC share the masks 40, 75 and 12:
+
+    party   input   self mask   pair masks   sends
+    A       3       + 20        + 40 + 75    38
+    B       5       + 61        - 40 + 12    38
+    C       1       + 33        - 75 - 12    47
+
+The total is 23. Once all inputs have arrived, the parties reveal the *seeds* of their self masks, and 23 - (20 + 61 +
+33) is 9, the sum of the inputs. The *roster* lists the parties with their public keys. *Wide* vectors have 256 bits for
+each value, while updates of a model have 64.
 """
 
 from collections.abc import Iterable, Sequence
@@ -20,7 +31,7 @@ _MODULUS: Final = 1 << 8 * WIDE_BYTES
 
 
 class MasksError(FedJobError):
-    """The total is garbage."""
+    """The masks have not cancelled, so the total is meaningless."""
 
     def __init__(self) -> None:
         super().__init__("the masks do not cancel: a party has sent a wrong input or seed, or had another roster")
@@ -28,7 +39,7 @@ class MasksError(FedJobError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Masks:
-    """Keys of masks."""
+    """The keys of the masks to add to a vector, and of those to subtract from it."""
 
     added: tuple[bytes, ...] = field(default=(), repr=False)
     subtracted: tuple[bytes, ...] = field(default=(), repr=False)
@@ -40,7 +51,8 @@ def party_masks(party: int, key: X25519PrivateKey, seed: bytes, roster: Sequence
 
     def shared(peer: Ready) -> bytes:
         secret = key.exchange(X25519PublicKey.from_public_bytes(bytes.fromhex(peer.key)))
-        return derived(secret, f"mask/{digest}/{min(party, peer.party)}/{max(party, peer.party)}")
+        lower, higher = sorted((party, peer.party))
+        return derived(secret, f"mask/{digest}/{lower}/{higher}")
 
     return Masks(
         added=(seed, *(shared(peer) for peer in roster if peer.party > party)),
@@ -70,7 +82,8 @@ def wide_bytes(values: Iterable[int]) -> bytes:
 
 def wide_values(data: bytes) -> list[int]:
     """Decode `wide_bytes` to signed integers."""
-    return [int.from_bytes(data[at : at + WIDE_BYTES], "little", signed=True) for at in range(0, len(data), WIDE_BYTES)]
+    begins = range(0, len(data), WIDE_BYTES)
+    return [int.from_bytes(data[begin : begin + WIDE_BYTES], "little", signed=True) for begin in begins]
 
 
 def wide_sum(first: bytes, second: bytes, sign: int = 1) -> bytes:
@@ -80,8 +93,10 @@ def wide_sum(first: bytes, second: bytes, sign: int = 1) -> bytes:
 
 def with_wide_masks(data: bytes, masks: Masks) -> bytes:
     """Apply masks to an encoded vector."""
-    zeros, signed = bytes(len(data)), ((1, masks.added), (-1, masks.subtracted))
-    return _wide_total(data, ((sign, keystream(key).update(zeros)) for sign, keys in signed for key in keys))
+    zeros = bytes(len(data))
+    signed_keys = [(1, key) for key in masks.added] + [(-1, key) for key in masks.subtracted]
+    signed_masks = ((sign, keystream(key).update(zeros)) for sign, key in signed_keys)  # one in memory at a time
+    return _wide_total(data, signed_masks)
 
 
 def _wide_total(first: bytes, others: Iterable[tuple[int, bytes]]) -> bytes:
@@ -96,11 +111,17 @@ def _wide_total(first: bytes, others: Iterable[tuple[int, bytes]]) -> bytes:
         if len(data) != len(first):
             raise ValueError(f"vectors of {len(first)} and {len(data)} bytes cannot be added")
         other = int.from_bytes(data, "little")
-        own_tops, other_tops = total & tops, other & tops
+        total_tops = total & tops
+        other_tops = other & tops
+        other ^= other_tops
         if sign > 0:
-            total = ((total ^ own_tops) + (other ^ other_tops)) ^ own_tops ^ other_tops
+            total ^= total_tops  # a cleared top bit takes the carry
+            total += other
         else:
-            total = ((total | tops) - (other ^ other_tops)) ^ own_tops ^ other_tops ^ tops
+            total |= tops  # a set top bit covers the borrow
+            total -= other
+            total ^= tops
+        total ^= total_tops ^ other_tops  # for single bits, both addition and subtraction are XOR
     return total.to_bytes(count * WIDE_BYTES, "little")
 
 

@@ -1,6 +1,10 @@
 """Secret random numbers, and discrete Gaussian noise on the grid of the fixed-point sums.
 
 Noise in floating point would leak the value through its low bits; a sum of integers does not.
+
+For differential privacy, a client adds this noise to its clipped gradients, or the aggregator to the sum of the clipped
+updates. The *grid* is the multiples of 2^-scaleBits, in which those sums count. So sigma is in steps of the grid: the
+job's noise multiplier times `grid_sensitivity`.
 """
 
 import math
@@ -65,10 +69,12 @@ def discrete_gaussian(sigma: float, count: int, source: SecretRandom | None = No
     if not 2.0**-64 <= sigma <= MAX_SIGMA:
         raise ValueError(f"sigma is {sigma}, but must be from 2^-64 to 2^56")
     source = source or SecretRandom()
-    noise, filled = np.empty(count, dtype=np.int64), 0
+    noise = np.empty(count, dtype=np.int64)
+    filled = 0
     while filled < count:
         missing = count - filled
-        accepted = _draw(sigma, min(missing * 9 // 4 + 32, _BLOCK), source)[:missing]
+        candidates = min(missing * 9 // 4 + 32, _BLOCK)  # about half are accepted
+        accepted = _draw(sigma, candidates, source)[:missing]
         noise[filled : filled + accepted.size] = accepted
         filled += accepted.size
     return noise
@@ -78,7 +84,8 @@ def _draw(sigma: float, candidates: int, source: SecretRandom) -> npt.NDArray[np
     """Return the accepted ones of some candidates.
 
     Magnitudes are cut into bands whose width is a power of two near sigma. A candidate is in band b with probability
-    2^-(b + 1), and uniform within it. So it is accepted in proportion to 2^b exp(-x² / 2 sigma²).
+    2^-(b + 1), and uniform within it. So it is accepted in proportion to 2^b exp(-x² / 2 sigma²). With sigma = 5,
+    half of the candidates have the magnitudes 0 to 3, a quarter 4 to 7, and so on.
     """
     bits = max(math.frexp(sigma)[1] - 1, 0)
     # The width is above sigma / 2, so that proportion is largest at the start of one of the first four bands.
@@ -86,8 +93,11 @@ def _draw(sigma: float, candidates: int, source: SecretRandom) -> npt.NDArray[np
     coins, offsets = source.words(2 * candidates).reshape(2, candidates)
     bands = (np.bitwise_count(coins ^ (coins - 1)) - 1).astype(np.int64)  # the number of trailing zeros
     signed = offsets.view(np.int64)
-    magnitudes, signs = (bands << bits) | (signed & ((1 << bits) - 1)), (signed >> 63) | 1
-    kept = _survivors(np.square(magnitudes / sigma) / 2 - bands * _LOG_2 + log_peak, source)
+    within_band = signed & ((1 << bits) - 1)
+    magnitudes = (bands << bits) | within_band
+    signs = (signed >> 63) | 1  # -1 or 1, from the top bit
+    exponents = np.square(magnitudes / sigma) / 2 - bands * _LOG_2 + log_peak
+    kept = _survivors(exponents, source)
     # With both signs, zero would come twice as often as it should.
     kept &= (magnitudes != 0) | (signs > 0)
     return np.compress(kept, magnitudes * signs)

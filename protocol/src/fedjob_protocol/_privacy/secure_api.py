@@ -1,4 +1,14 @@
-"""Messages of secure sums, and the digests that bind them. protocol/README.md has the steps."""
+"""Messages of secure sums, and the digests that bind them.
+
+A secure sum gives the total of several *parties*, pods or sites, and hides each one's input:
+
+1. Each party signs `Ready`, with a fresh public key. The list of these statements is the *roster*.
+2. Each party derives masks from the roster, and sends its masked input.
+3. The operator stores the *seal*, a digest of the parties and their inputs.
+4. Each party reveals the seed of its own mask, and these `Seeds` unmask the total.
+
+A party reveals under only one seal for each job, purpose and round. Otherwise two totals could differ by one input.
+"""
 
 import hashlib
 import json
@@ -110,6 +120,7 @@ def digest_of(label: str, *parts: object) -> str:
 
 
 def _plain(value: object) -> object:
+    """Convert a message or a mapping for JSON. Defaults are left out, so a new optional field changes no digest."""
     if isinstance(value, Message):
         return value.model_dump(mode="json", by_alias=True, exclude_defaults=True)
     if isinstance(value, Mapping):
@@ -129,4 +140,4 @@ def roster_digest(roster: Iterable[Ready]) -> str:
 
 def seal_of(roster: Iterable[Ready]) -> str:
     """Return the digest of a sum's parties and inputs. It is the same in every attempt that gives the same total."""
-    return digest_of("seal", *((each.context, each.party, each.identity, each.tag) for each in roster))
+    return digest_of("seal", *((ready.context, ready.party, ready.identity, ready.tag) for ready in roster))

@@ -1,4 +1,9 @@
-"""``spec.privacy``, as the manifest has it and as clients and aggregator get it."""
+"""``spec.privacy``, as the manifest has it and as clients and aggregator get it.
+
+`Privacy` switches on TLS, secure aggregation and differential privacy. The docstrings of its fields are the
+descriptions in the CRD. `Spending` travels the other way: it tells the operator how much of the budget for epsilon is
+used.
+"""
 
 from collections.abc import Iterable
 from enum import StrEnum
@@ -28,6 +33,7 @@ def _value_text(value: object) -> object:
 
 
 def _name_text(name: object) -> object:
+    """Return the name of a column as text. YAML reads the common name ``y`` as true."""
     return "y" if name is True else _value_text(name)
 
 
@@ -96,7 +102,7 @@ class Privacy(Message):
 
     @property
     def hides_clients(self) -> bool:
-        """True if the clients have a part in it, and report nothing about their training but the update."""
+        """True with secure aggregation or differential privacy, where clients report nothing but their update."""
         return self.secure_aggregation is not None or self.differential is not None
 
     @property
@@ -106,7 +112,9 @@ class Privacy(Message):
 
     def of_unit(self, unit: PrivacyUnit) -> Differential | None:
         """Return the settings of differential privacy if it has this unit."""
-        return self.differential if self.differential and self.differential.unit is unit else None
+        if self.differential is not None and self.differential.unit is unit:
+            return self.differential
+        return None
 
 
 def secure_aggregation(privacy: Privacy | None) -> SecureAggregation | None:
@@ -129,7 +137,9 @@ class Spending(Answer):
 
 def most_spent(spendings: Iterable[Spending | None]) -> Spending | None:
     """Return the spending of several clients: the largest epsilon, exhausted if any is."""
-    known = [each for each in spendings if each is not None]
+    known = [spending for spending in spendings if spending is not None]
     if not known:
         return None
-    return Spending(epsilon=max(each.epsilon for each in known), is_exhausted=any(each.is_exhausted for each in known))
+    epsilon = max(spending.epsilon for spending in known)
+    is_exhausted = any(spending.is_exhausted for spending in known)
+    return Spending(epsilon=epsilon, is_exhausted=is_exhausted)

@@ -2,6 +2,8 @@
 
 Pods are called at addresses, which no certificate knows in advance. So a URL also names the pod that has to answer, as
 in ``https://aggregator-1@10.0.0.7:9000``. That name is verified in the certificate, and not sent as a user.
+
+A server uses `PodTls.serving`, and a caller `verified`. The *authority* is the job's own certificate authority.
 """
 
 import re
@@ -41,14 +43,15 @@ class PodTls:
         Raises:
             TlsError: They are required or given in part, and the authority is missing or invalid.
         """
-        authority, own = environment.get(TLS_AUTHORITY_VARIABLE, ""), environment.get(TLS_POD_VARIABLE, "")
-        if not (authority or own or is_required):
+        authority = environment.get(TLS_AUTHORITY_VARIABLE, "")
+        key_and_certificate = environment.get(TLS_POD_VARIABLE, "")
+        if not (authority or key_and_certificate or is_required):
             return None
         try:
             trusting(authority)
         except TlsError as error:
             raise TlsError(f"{TLS_AUTHORITY_VARIABLE}: {error}; {_REMEDY}") from error
-        return cls(authority, own)
+        return cls(authority, key_and_certificate)
 
     def serving(self) -> ssl.SSLContext:
         """Return the context with which the pod serves.
@@ -64,7 +67,8 @@ class PodTls:
         try:
             with tempfile.TemporaryDirectory() as folder:  # `ssl` only reads keys from files
                 file = Path(folder) / "pod.pem"
-                file.write_bytes((_pem("PRIVATE KEY", key) + _pem("CERTIFICATE", certificate)).encode(errors="replace"))
+                chain = _pem("PRIVATE KEY", key) + _pem("CERTIFICATE", certificate)
+                file.write_bytes(chain.encode(errors="replace"))
                 context.load_cert_chain(file)
         except ssl.SSLError as error:
             raise TlsError(f"{TLS_POD_VARIABLE}: not a key with its certificate: {error}; {_REMEDY}") from error
@@ -97,7 +101,10 @@ def trusting(authority: str) -> ssl.SSLContext:
 def split_name(url: str) -> tuple[str, str | None]:
     """Return a URL without the name of a pod, and the name that the certificate must have; ``None``: its host."""
     named = _NAMED.fullmatch(url)
-    return (f"https://{named[2]}", certified_name(named[1])) if named else (url, None)
+    if named is None:
+        return url, None
+    pod, address = named.groups()
+    return f"https://{address}", certified_name(pod)
 
 
 def verified(url: str, authority: str | None = None) -> dict[str, Any]:
@@ -113,8 +120,12 @@ def verified(url: str, authority: str | None = None) -> dict[str, Any]:
     if authority is not None:
         require_https(url)
     url, name = split_name(url)
-    trust = {} if authority is None else {"ssl": trusting(authority)}
-    return {"url": url, **trust, **({"server_hostname": name} if name else {})}
+    arguments: dict[str, Any] = {"url": url}
+    if authority is not None:
+        arguments["ssl"] = trusting(authority)
+    if name:
+        arguments["server_hostname"] = name
+    return arguments
 
 
 def require_https(url: str) -> None:

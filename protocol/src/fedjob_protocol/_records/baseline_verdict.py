@@ -1,4 +1,9 @@
-"""Judge a site's comparison of the federated model with the one it trained alone: in the report, or at the site."""
+"""Judge a site's comparison of the federated model with the one it trained alone: in the report, or at the site.
+
+With ``training.localBaseline``, a site measures both models on its held-out examples. For each metric it may have a 95
+% interval of the difference, federated less alone. An AUC with the interval (0.01, 0.05) makes the federated model
+better, unless another deciding metric clearly says the opposite. With (-0.01, 0.05) there is no clear difference.
+"""
 
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
@@ -38,7 +43,8 @@ def verdict(baseline: Baseline | None, goal: Goal | None, *, generates_text: boo
     leads = {name: _lead(baseline.metrics[name], sign) for name, sign in signs.items()}
     tested = {name: lead for name, lead in leads.items() if lead is not None}
     if not tested:
-        return Judged(Finding.UNTESTED, next(iter([*signs, *baseline.metrics])))
+        by_preference = [*signs, *baseline.metrics]
+        return Judged(Finding.UNTESTED, by_preference[0])
     metric, lead = next(iter(tested.items()))
     if lead == 0:
         return Judged(Finding.UNCLEAR, metric)
@@ -48,8 +54,10 @@ def verdict(baseline: Baseline | None, goal: Goal | None, *, generates_text: boo
 
 
 def _signs(metrics: Mapping[str, ComparedMetric], goal: Goal | None, *, generates_text: bool) -> dict[str, int]:
-    """Return the metrics that can decide, the first one first: with 1 if higher is better, otherwise -1."""
-    signs = {goal.metric: 1 if goal.is_higher_better else -1} if goal and goal.metric in metrics else {}
+    """Return the metrics that can decide, in the order of preference: with 1 if higher is better, otherwise -1."""
+    signs: dict[str, int] = {}
+    if goal and goal.metric in metrics:
+        signs[goal.metric] = 1 if goal.is_higher_better else -1
     known = ("loss",) if generates_text else _MAIN
     for name in (*known, *sorted(filter(is_loss, metrics))):
         if name in metrics:
@@ -62,11 +70,13 @@ def _lead(metric: ComparedMetric, sign: int) -> int | None:
     if metric.difference_interval is None:
         return None
     low, high = metric.difference_interval
-    return sign * ((low > 0) - (high < 0))
+    is_higher = low > 0
+    is_lower = high < 0
+    return sign * (int(is_higher) - int(is_lower))
 
 
 def caveats(unit: str, *, has_examples: bool, trains: bool) -> Iterator[str]:
-    """Yield the limits of a verdict, the gravest first. ``has_examples`` is true for pictures and texts."""
+    """Yield the limits of a verdict, the gravest first. ``has_examples`` is true for images and texts."""
     yield (
         f"Each site is measured on its own held-out {unit}, which are like those that it trains on. If the sites "
         "differ, for example in their classes, that favours the model trained alone: it is never tested on what its "

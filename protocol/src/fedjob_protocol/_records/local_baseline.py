@@ -1,4 +1,9 @@
-"""Messages of ``training.localBaseline``: a site's comparison of the federated model with the one it trained alone."""
+"""Messages of ``training.localBaseline``: a site's comparison of the federated model with the one it trained alone.
+
+The operator sends `BaselineConfig` to the clients. Each returns a `Baseline` with its evaluation, which the round's
+record keeps for the report. The figures describe a site's own patients, so `coarsened` hides small counts before they
+leave.
+"""
 
 from collections.abc import Sequence
 from typing import Annotated, Final, Generic, Self, TypeAlias, TypeVar
@@ -9,7 +14,7 @@ from fedjob_protocol.wire import MAX_METRIC_NAME, Answer, Line, Message, RoundNu
 
 MAX_COMPARED_METRICS: Final = 8
 MAX_CLASSES: Final = 20
-"""Of a confusion matrix."""
+"""The most classes in a confusion matrix."""
 MAX_ROC_STEPS: Final = 25
 MAX_DETAILED_CLIENTS: Final = 32
 """Only the clients with a lower index have confusion matrices and ROC curves, which every round's record holds."""
@@ -74,7 +79,10 @@ class Confusions(OfBoth[Confusion]):
 
     @model_validator(mode="after")
     def _square(self) -> Self:
-        if {len(self.federated)} != {len(self.alone), *map(len, (*self.federated, *self.alone))}:
+        size = len(self.federated)
+        rows = (*self.federated, *self.alone)
+        is_square = all(len(row) == size for row in rows)
+        if len(self.alone) != size or not is_square:
             raise ValueError("the confusion matrices must be square, and of one size")
         return self
 
@@ -107,11 +115,15 @@ class Baseline(Answer):
 def coarsened(counts: Sequence[Sequence[int | None]], least: int) -> tuple[tuple[int | None, ...], ...]:
     """Hide the counts below ``least``, with the zeros, and round the others to its multiples.
 
-    Exact large counts would give the small ones away beside a total or an accuracy.
+    Exact large counts would give the small ones away beside a total or an accuracy. With ``least=5``, the row
+    (23, 2) becomes (25, None).
     """
     if least == 1:
         return tuple(map(tuple, counts))
-    return tuple(
-        tuple(None if count is None or count < least else (count + least // 2) // least * least for count in row)
-        for row in counts
-    )
+
+    def coarsen(count: int | None) -> int | None:
+        if count is None or count < least:
+            return None
+        return (count + least // 2) // least * least
+
+    return tuple(tuple(map(coarsen, row)) for row in counts)

@@ -1,6 +1,12 @@
-"""A client's assumptions about the shared tensors: the numbers of its classes, and the base that they belong to.
+"""Detect clients that mean different things by the tensors which they share.
 
-Updates of clients that disagree about either can be averaged, but the mean is wrong for all of them.
+One site may number its classes cat = 0 and dog = 1, and another the other way round. Or two sites fine-tune adapters on
+different frozen *base* models. Their updates can be averaged, but the mean is wrong for all of them.
+
+So each client sends a signature, `Meaning`, with hashes of its classes and of its base. Aggregator and operator compare
+the signatures: `disagreement` words an error, and `doubt` a warning where the classes were only inferred. In their
+arguments, ``told`` has pairs of a client's index and its signature, and ``name`` words an index for the user. The
+`witnesses` are the distinct signatures that are kept for comparison with later clients.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Mapping
@@ -90,49 +96,63 @@ def numbering_of(classes: Mapping[str, int], *, hides_names: bool) -> Numbering:
     With ``hides_names`` it has only checksums of 16 bits, each of at least two classes unless there is only one.
     """
     pairs = sorted((number, name) for name, number in classes.items())
-    lengths = range(len(pairs), min(len(pairs), 2) - 1, -1)[:MAX_PREFIXES]
-    has_tags = not hides_names and len(pairs) <= MAX_TAGS
-    return Numbering(
-        count=len(pairs),
-        checks=tuple(hashed(ascii(pairs[:length]), 4 if hides_names else 16) for length in lengths),
-        tags=tuple((number, hashed(name, 8)) for number, name in pairs) if has_tags else None,
-    )
+    # Checksums of the list's prefixes let a site that lacks the last classes agree with the others.
+    shortest_prefix = min(len(pairs), 2)
+    lengths = range(len(pairs), shortest_prefix - 1, -1)[:MAX_PREFIXES]
+    digits = 4 if hides_names else 16
+    checks = tuple(hashed(ascii(pairs[:length]), digits) for length in lengths)
+    tags = None
+    if not hides_names and len(pairs) <= MAX_TAGS:
+        tags = tuple((number, hashed(name, 8)) for number, name in pairs)
+    return Numbering(count=len(pairs), checks=checks, tags=tags)
 
 
 def clash(first: Iterable[tuple[int, Hashable]], second: Iterable[tuple[int, Hashable]]) -> int | None:
     """Return a number at which two lists of numbers and names contradict each other. Names may share a number."""
     numbers = {name: number for number, name in first}
     others = {name: number for number, name in second}
-    common = numbers.keys() & others.keys()
-    moved = {min(numbers[name], others[name]) for name in common if numbers[name] != others[name]}
-    taken = set(numbers.values()).intersection(others.values()) - {numbers[name] for name in common}
-    return min(moved | taken, default=None)
+    common_names = numbers.keys() & others.keys()
+    renumbered = {min(numbers[name], others[name]) for name in common_names if numbers[name] != others[name]}
+    common_numbers = set(numbers.values()) & set(others.values())
+    named_differently = common_numbers - {numbers[name] for name in common_names}
+    return min(renumbered | named_differently, default=None)
 
 
 def disagreement(told: Iterable[tuple[int, Meaning]], name: Callable[[int], str]) -> str | None:
     """Return the message about clients that contradict an earlier one in ``told``; ``None`` if all agree."""
-    holders: dict[Meaning, list[int]] = {}
+    clients_by_meaning: dict[Meaning, list[int]] = {}
     for client, meaning in told:
-        holders.setdefault(_plain(meaning), []).append(client)
-    distinct = list(holders)
+        clients_by_meaning.setdefault(_plain(meaning), []).append(client)
+
+    def sites_with(meaning: Meaning) -> str:
+        clients = dict.fromkeys(clients_by_meaning[meaning])
+        return shortened([name(client) for client in clients], MAX_NAMED)
+
+    distinct = list(clients_by_meaning)
     for position, earlier in enumerate(distinct[:MAX_WITNESSES]):
         for later in distinct[position + 1 :]:
-            if found := _difference(earlier, later):
-                sites = [shortened([*map(name, dict.fromkeys(holders[each]))], MAX_NAMED) for each in (later, earlier)]
-                subject, detail = found
-                when = "" if set(holders[earlier]).isdisjoint(holders[later]) else " earlier"
-                return f"{subject} at {sites[0]} and{when} at {sites[1]}{detail}"[:MAX_MESSAGE]
+            difference = _difference(earlier, later)
+            if difference is None:
+                continue
+            subject, detail = difference
+            changed_clients = set(clients_by_meaning[earlier]) & set(clients_by_meaning[later])
+            when = " earlier" if changed_clients else ""
+            return f"{subject} at {sites_with(later)} and{when} at {sites_with(earlier)}{detail}"[:MAX_MESSAGE]
     return None
 
 
 def doubt(told: Iterable[tuple[int, Meaning]], name: Callable[[int], str]) -> str | None:
     """Return the warning about inferred classes that differ, given clients without a `disagreement`."""
     told = list(told)
-    found = disagreement(((client, Meaning(classes=meaning.classes)) for client, meaning in told), name)
-    if not found and (torn := dict.fromkeys(name(client) for client, meaning in told if meaning.has_conflict)):
-        sites = shortened([*torn], MAX_NAMED)
-        found = f"the data sets at {sites} number their classes differently, as its log shows; {CLASSES_REMEDY}"
-    return found and f"unless the trainer renumbers or ignores the labels, the result is wrong: {found}"[:MAX_MESSAGE]
+    as_if_declared = [(client, Meaning(classes=meaning.classes)) for client, meaning in told]
+    problem = disagreement(as_if_declared, name)
+    if problem is None:
+        inconsistent_sites = dict.fromkeys(name(client) for client, meaning in told if meaning.has_conflict)
+        if not inconsistent_sites:
+            return None
+        sites = shortened([*inconsistent_sites], MAX_NAMED)
+        problem = f"the data sets at {sites} number their classes differently, as its log shows; {CLASSES_REMEDY}"
+    return f"unless the trainer renumbers or ignores the labels, the result is wrong: {problem}"[:MAX_MESSAGE]
 
 
 def witnesses(told: Iterable[tuple[int, Meaning]]) -> tuple[Witness, ...]:
@@ -144,34 +164,46 @@ def witnesses(told: Iterable[tuple[int, Meaning]]) -> tuple[Witness, ...]:
 
 
 def _plain(meaning: Meaning) -> Meaning:
+    """Drop the client of a `Witness`, so that equal signatures compare equal."""
     return Meaning(**{name: getattr(meaning, name) for name in Meaning.model_fields})
 
 
 def _difference(first: Meaning, second: Meaning) -> tuple[str, str] | None:
     """Return the parts of a message before and after the sites."""
     is_certain = not (first.is_inferred or second.is_inferred)
-    if is_certain and first.classes and second.classes and (how := _other_classes(first.classes, second.classes)):
-        return "the classes are numbered differently", f": {how}, and each client's log lists its own; {CLASSES_REMEDY}"
+    if is_certain and first.classes and second.classes:
+        how = _other_classes(first.classes, second.classes)
+        if how:
+            detail = f": {how}, and each client's log lists its own; {CLASSES_REMEDY}"
+            return "the classes are numbered differently", detail
     if first.base and second.base and first.base != second.base:
         return "the base model differs", f": their trainers have another base_digest; {BASE_REMEDY}"
-    if first.frozen and second.frozen and (how := _other_frozen(first.frozen, second.frozen)):
-        return "the base model differs", f": their frozen parameters have other {how}; {BASE_REMEDY}"
+    if first.frozen and second.frozen:
+        how = _other_frozen(first.frozen, second.frozen)
+        if how:
+            return "the base model differs", f": their frozen parameters have other {how}; {BASE_REMEDY}"
     return None
 
 
 def _other_classes(first: Numbering, second: Numbering) -> str | None:
+    """Say how two numberings contradict each other; return ``None`` if they do not."""
     counts = f"they have {second.count} and {first.count} classes"
     if first.tags is not None and second.tags is not None:
         number = clash(first.tags, second.tags)
         return None if number is None else f"{counts}, and disagree about the number {number}"
-    shorter, longer = sorted((first, second), key=lambda each: each.count)
-    if (lacking := longer.count - shorter.count) >= len(longer.checks):
+    shorter, longer = sorted((first, second), key=lambda numbering: numbering.count)
+    lacking = longer.count - shorter.count
+    if lacking >= len(longer.checks):
         return f"{counts}, too different for the checksums by which their lists are compared"
-    own, other = shorter.checks[0], longer.checks[lacking]
-    return None if own.startswith(other) or other.startswith(own) else f"{counts}, whose checksums differ"
+    whole_check = shorter.checks[0]
+    prefix_check = longer.checks[lacking]
+    if whole_check.startswith(prefix_check) or prefix_check.startswith(whole_check):  # one may have fewer digits
+        return None
+    return f"{counts}, whose checksums differ"
 
 
 def _other_frozen(first: FrozenSketch, second: FrozenSketch) -> str | None:
+    """Say whether two frozen bases differ in ``shapes`` or in ``values``; return ``None`` if they may be the same."""
     if first.layout != second.layout:
         return None if first.is_partial or second.is_partial else "shapes"
     rounding = 0.0 if first.types == second.types else max(first.epsilon, second.epsilon)

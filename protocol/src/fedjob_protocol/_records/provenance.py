@@ -1,4 +1,8 @@
-"""Which data and code a client works with, as fingerprints that can be compared but not read."""
+"""Fingerprints of a client's data and code, which can be compared but not read.
+
+A client sends its `Provenance` with its answers. The aggregator compares it with that of earlier rounds and of other
+clients, and records each `Discrepancy`, which the operator turns into a warning.
+"""
 
 from enum import StrEnum
 from typing import Annotated, Final, TypeAlias

@@ -84,6 +84,7 @@ TRANSITIONS: Final = MappingProxyType(
 )
 
 WITH_ROSTER: Final = frozenset({RoundState.MASKING, RoundState.UNMASKING})
+"""The states of a secure sum in which its roster, the list of its parties, is fixed."""
 
 DURABLE: Final = frozenset({RoundState.COMMITTED, RoundState.EVALUATED})
 """States whose model survives any crash."""

@@ -1,4 +1,8 @@
-"""How a manifest names the user's algorithm, and how it declares its traits."""
+"""How a manifest names the user's algorithm, and how it declares its traits.
+
+The name is ``module:Class``. The *traits* are the facts by which the operator runs the algorithm. The manifest has to
+repeat them, since the operator never imports the class.
+"""
 
 import json
 from typing import Final

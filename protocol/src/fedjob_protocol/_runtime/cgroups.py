@@ -28,8 +28,8 @@ def _cgroups(root: Path) -> Iterator[Path]:
     with suppress(OSError, ValueError):
         for line in (root / "proc/self/cgroup").read_text(encoding="utf-8").splitlines():
             _, controllers, path = line.split(":", 2)
-            own = PurePosixPath(path.lstrip("/"))
-            yield from (root / "sys/fs/cgroup" / controllers / each for each in (own, *own.parents))
+            cgroup = PurePosixPath(path.lstrip("/"))
+            yield from (root / "sys/fs/cgroup" / controllers / level for level in (cgroup, *cgroup.parents))
 
 
 def _limits(folder: Path, names: list[str]) -> list[int]:

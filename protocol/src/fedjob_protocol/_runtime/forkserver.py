@@ -3,11 +3,10 @@
 A program takes a second of processor time and 60 MB to import its modules; forked programs share both. Linux only:
 elsewhere libraries do not survive a fork.
 
-``python -m fedjob_protocol._runtime.forkserver MODULE …`` imports the modules. Its standard input is a socket.
-After the message
-``import MODULE …`` it imports more, and after ``start`` it forks. The latter carries the new program's standard input,
-output and error, a file with its `Invocation`, and possibly a listening socket. The answers are ``started PID`` and
-later ``ended PID CODE``, or ``failed ERRNO``.
+``python -m fedjob_protocol._runtime.forkserver MODULE …`` imports the modules. Its standard input is a socket. After
+the message ``import MODULE …`` it imports more, and after ``start`` it forks. The latter carries the new program's
+standard input, output and error, a file with its `Invocation`, and possibly a listening socket. The answers are
+``started PID`` and later ``ended PID CODE``, or ``failed ERRNO``.
 
 Only the forking process imports pydantic, so that its parent can start it before its own slow imports.
 """
@@ -145,7 +144,8 @@ class ForkServer:
 
     def load_later(self, modules: Sequence[str], *, after_starts: int) -> None:
         """Call `load` once this many further programs are requested, so that those do not wait for the modules."""
-        self._later, self._starts_left = modules, after_starts
+        self._later = modules
+        self._starts_left = after_starts
 
     async def start(self, invocation: Invocation, errors: IO[bytes], listening: socket.socket | None = None) -> Forked:
         """Start a program whose standard input stays open as long as this process lives.
@@ -296,8 +296,8 @@ def _fork(descriptors: Sequence[int], control: socket.socket, *pipe: int) -> byt
     except OSError as error:
         return b"failed %d" % (error.errno or 0)
     if pid == 0:
-        for own in (control.detach(), *pipe):
-            os.close(own)
+        for inherited in (control.detach(), *pipe):
+            os.close(inherited)
         _run(descriptors)
     return b"started %d" % pid
 

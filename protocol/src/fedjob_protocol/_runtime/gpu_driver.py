@@ -24,21 +24,25 @@ def may_have_gpus() -> bool:
 def visible_gpus(load: Callable[[str], Any] = ctypes.CDLL) -> list[tuple[str, int]]:
     """Return name and bytes of memory of each GPU that NVIDIA's driver shows; none if the driver does not work."""
     try:
-        driver, count, found = load(LIBRARY), ctypes.c_int(0), []
+        driver = load(LIBRARY)
+        count = ctypes.c_int(0)
+        gpus = []
         if driver.cuInit(0) or driver.cuDeviceGetCount(ctypes.byref(count)):
             return []
         for ordinal in range(count.value):
-            device, name, size = ctypes.c_int(0), ctypes.create_string_buffer(256), ctypes.c_size_t(0)
+            device = ctypes.c_int(0)
+            name = ctypes.create_string_buffer(256)
+            size = ctypes.c_size_t(0)
             if (
                 driver.cuDeviceGet(ctypes.byref(device), ordinal)
                 or driver.cuDeviceGetName(name, len(name), device)
                 or driver.cuDeviceTotalMem_v2(ctypes.byref(size), device)
             ):
                 return []
-            found.append((name.value.decode(errors="replace"), size.value))
+            gpus.append((name.value.decode(errors="replace"), size.value))
     except (OSError, AttributeError):
         return []
-    return found
+    return gpus
 
 
 if __name__ == "__main__":

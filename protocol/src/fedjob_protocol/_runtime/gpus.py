@@ -1,4 +1,8 @@
-"""The GPUs that belong to a client process."""
+"""The GPUs that belong to a client process.
+
+Client processes on one machine share its GPUs. Each has a *slot*, a number from which the *ordinals* of its GPUs, their
+indices in CUDA, follow.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -4,6 +4,9 @@ This module imports next to nothing: the imports of a program take seconds, and 
 
 ``python -m fedjob_protocol._runtime.lifeline MODULE …`` runs a module that needs its standard input for something else.
 On Windows, the id of the parent comes before the module.
+
+A parent that is killed cannot stop its children. So a child watches its standard input, the *lifeline*, and stops when
+that closes.
 """
 
 import os
@@ -39,7 +42,8 @@ def hold_lifeline(environment: Mapping[str, str]) -> None:
 
 def take_stdin() -> int:
     """Move standard input to a new descriptor and return that; other readers find it empty."""
-    taken, nothing = os.dup(0), os.open(os.devnull, os.O_RDONLY)
+    taken = os.dup(0)
+    nothing = os.open(os.devnull, os.O_RDONLY)
     os.dup2(nothing, 0)
     os.close(nothing)
     return taken

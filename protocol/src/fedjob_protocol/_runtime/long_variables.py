@@ -41,5 +41,5 @@ def long_variable(environment: Mapping[str, str], name: str) -> str:
         packed = "".join(environment[f"{name}_PART_{number}"] for number in range(int(head[1])))
         return zlib.decompress(base64.b64decode(packed)).decode()
     except (KeyError, ValueError, zlib.error) as error:
-        found = f"its {head[1]} parts are incomplete or damaged ({error})"
-        raise ValueError(f"{found}; pass on all variables {name}_PART_* unchanged") from None
+        problem = f"its {head[1]} parts are incomplete or damaged ({error})"
+        raise ValueError(f"{problem}; pass on all variables {name}_PART_* unchanged") from None

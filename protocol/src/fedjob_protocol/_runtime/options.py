@@ -73,12 +73,12 @@ class _Environment(config.Env):
     @override
     def __call__(self, app: App, commands: tuple[str, ...], arguments: ArgumentCollection) -> None:
         for argument in arguments.filter_by(parse=True):
-            given = [token.value for token in argument.tokens if token.source == "cli"]
-            if "" in given and not argument.is_flag():  # as from --server-ca "$UNSET"
+            command_values = [token.value for token in argument.tokens if token.source == "cli"]
+            if "" in command_values and not argument.is_flag():  # as from --server-ca "$UNSET"
                 raise CycloptsError(msg=f"{argument.name} needs a value.")
-            if argument.parameter.allow_config and not argument.children and not given:
-                own = self.prefix + argument.name.removeprefix("--").replace("-", "_").upper()
-                names = [name for name in (own, *(argument.parameter.env_var or ())) if os.environ.get(name)]
+            if argument.parameter.allow_config and not argument.children and not command_values:
+                variable = self.prefix + argument.name.removeprefix("--").replace("-", "_").upper()
+                names = [name for name in (variable, *(argument.parameter.env_var or ())) if os.environ.get(name)]
                 argument.tokens = [Token(keyword=name, value=os.environ[name], source="env") for name in names[:1]]
 
 

@@ -1,4 +1,9 @@
-"""Messages of ``POST /v1/steps``, by which the operator asks a client or a host for any step of an algorithm."""
+"""Messages of ``POST /v1/steps``, by which the operator asks a client or a host for any step of an algorithm.
+
+The operator posts a `StepTask`, and gets a `StepView`. A *host* is a process with several clients. The step is either a
+*round*, whose answers are uploaded to the aggregator, or a *statistic*, such as a survey or an evaluation, whose
+answers come back in the view. The operator decides on statistics; only a round changes the model, and needs a commit.
+"""
 
 from typing import Annotated, Any, Final, Self
 
@@ -68,7 +73,9 @@ class StepTask(Message):
     def _consistent(self) -> Self:
         if len(set(self.clients)) < len(self.clients):
             raise ValueError("a client is listed twice")
-        if problem := self._round_problem() if self.question is None else self._statistic_problem():
+        is_round = self.question is None
+        problem = self._round_problem() if is_round else self._statistic_problem()
+        if problem:
             raise ValueError(problem)
         return self
 
@@ -76,9 +83,9 @@ class StepTask(Message):
         if self.destination is None:
             return "a round needs a destination"
         if self.round == 0:
-            return (
-                "one client sends the initial model, without masks" if self.masked_attempt or self.clients[1:] else None
-            )
+            if self.masked_attempt or len(self.clients) > 1:
+                return "one client sends the initial model, without masks"
+            return None
         if self.base is None or self.config is None or self.seeds.keys() != set(self.clients):
             return "a round needs a committed model as its origin, a config, and the seed of each client"
         if self.masked_attempt and not (self.sum_url and self.masked_attempt == self.destination.attempt):
@@ -90,12 +97,11 @@ class StepTask(Message):
         if self.destination is not None or self.queries is not None:
             return "a statistic has no destination"
         if STATISTICS[self.purpose].measures_model:
-            return None if self.base and self.base.round == self.round else "the origin must be the model of the round"
-        return (
-            f"{self.purpose} has round 0, and no origin or columns"
-            if self.round or self.origin or self.columns
-            else None
-        )
+            if self.base is None or self.base.round != self.round:
+                return "the origin must be the model of the round"
+        elif self.round or self.origin or self.columns:
+            return f"{self.purpose} has round 0, and no origin or columns"
+        return None
 
     @property
     def base(self) -> ModelReference | None:
@@ -130,7 +136,9 @@ class StepTask(Message):
     @property
     def agreed_rule(self) -> SumRule | None:
         """The rule without the number of participants, which only bounds the values, and is smaller after a seal."""
-        return self.sum_rule and self.sum_rule.model_copy(update={"participants": 1})
+        if self.sum_rule is None:
+            return None
+        return self.sum_rule.model_copy(update={"participants": 1})
 
     @property
     def settings(self) -> object:
@@ -162,9 +170,11 @@ class StepView(TaskView):
     @field_validator("answers")
     @classmethod
     def _typed(cls, answers: dict[int, ClientAnswer], info: ValidationInfo) -> dict[int, ClientAnswer]:
-        if (statistic := STATISTICS.get(info.data.get("purpose", ""))) is None:
+        statistic = STATISTICS.get(info.data.get("purpose", ""))
+        if statistic is None:
             return {}
-        parse = statistic.answer_type.model_validate
-        return {
-            at: each if each.value is None else ClientAnswer(value=parse(each.value)) for at, each in answers.items()
-        }
+        parsed = dict(answers)
+        for client, answer in answers.items():
+            if answer.value is not None:
+                parsed[client] = ClientAnswer(value=statistic.answer_type.model_validate(answer.value))
+        return parsed

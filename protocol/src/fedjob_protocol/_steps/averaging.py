@@ -1,4 +1,9 @@
-"""The algorithms behind all strategies: clients train and send their update, and a strategy combines the updates."""
+"""The algorithms behind all strategies: clients train and send their update, and a strategy combines the updates.
+
+The engine runs only algorithms, so `as_algorithm` wraps a strategy such as FedAvg or Krum in one of these two. Their
+`update` computes nothing yet. It returns `Tensors`, which call the strategy for one block of elements when the
+aggregator writes that block of the checkpoint. So the next model is never in memory as a whole.
+"""
 
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
@@ -29,33 +34,49 @@ class Averaging(Algorithm):
 
     @override
     def update(self, state: State, totals: Totals) -> State:
-        strategy, model, means = self.strategy, Tensors.of(state.model), Tensors.of(totals[UPDATE])
-        before, factor = Tensors.of(state.arrays), float(strategy.round_factor(state.round))
+        strategy = self.strategy
+        model = Tensors.of(state.model)
+        means = Tensors.of(totals[UPDATE])
+        previous_arrays = Tensors.of(state.arrays)
+        factor = float(strategy.round_factor(state.round))
+
         # Each array of the strategy is one flat tensor, in float64 if any of the model's tensors is.
-        dtype = DType.F64 if any(spec.dtype is DType.F64 for spec in model.schema.tensors) else DType.F32
+        has_float64 = any(spec.dtype is DType.F64 for spec in model.schema.tensors)
+        dtype = DType.F64 if has_float64 else DType.F32
         specs = [TensorSpec(name=name, dtype=dtype, shape=(model.schema.elements,)) for name in strategy.initial_state]
-        if specs and before and before.schema != TensorSchema.of(specs):
+        if specs and previous_arrays and previous_arrays.schema != TensorSchema.of(specs):
             raise AlgorithmError("the last round was committed with a state that does not match the current strategy")
 
-        def advanced(name: str, begin: int, mean: Floats) -> Floats:
-            old = before.read(name, begin, mean.size) if before else np.full(mean.size, strategy.initial_state[name])
-            return checked(strategy.advance(name, old.astype(np.float64), mean), mean.size, strategy)
+        def advance(name: str, begin: int, mean: Floats) -> Floats:
+            if previous_arrays:
+                previous = previous_arrays.read(name, begin, mean.size)
+            else:
+                previous = np.full(mean.size, strategy.initial_state[name])
+            return checked(strategy.advance(name, previous.astype(np.float64), mean), mean.size, strategy)
 
-        def moved(tensor: str, begin: int, count: int) -> Floats:
-            change = mean = np.asarray(means.read(tensor, begin, count), dtype=np.float64)
-            if tensor not in state.statistics:  # momentum would carry a variance below zero
-                at = model.begins[tensor] + begin
-                own = {spec.name: narrowed(spec, advanced(spec.name, at, mean)).astype(np.float64) for spec in specs}
-                change = checked(strategy.change_of(tensor, mean, MappingProxyType(own)), count, strategy)
-                change = change if factor == 1.0 else factor * change
+        def read_next_array(name: str, begin: int, count: int) -> Floats:
+            return advance(name, begin, means.flat(begin, count))
+
+        def read_next_model(tensor: str, begin: int, count: int) -> Floats:
+            mean = np.asarray(means.read(tensor, begin, count), dtype=np.float64)
+            if tensor in state.statistics:  # momentum would carry a variance below zero
+                return mean + model.read(tensor, begin, count)
+            flat_begin = model.begins[tensor] + begin
+            next_arrays = {}
+            for spec in specs:
+                as_stored = narrowed(spec, advance(spec.name, flat_begin, mean))
+                next_arrays[spec.name] = as_stored.astype(np.float64)
+            change = checked(strategy.change_of(tensor, mean, MappingProxyType(next_arrays)), count, strategy)
+            if factor != 1.0:
+                change = factor * change
             return change + model.read(tensor, begin, count)
 
-        arrays = Tensors(TensorSchema.of(specs), lambda name, at, count: advanced(name, at, means.flat(at, count)))
-        return state.replace(model=Tensors(model.schema, moved), arrays=arrays)
+        arrays = Tensors(TensorSchema.of(specs), read_next_array)
+        return state.replace(model=Tensors(model.schema, read_next_model), arrays=arrays)
 
 
 class KeptUpdates(Updates, Protocol):
-    """The total of ``Each(None)``. Elements are counted over all tensors."""
+    """All single updates of a round, which the aggregator keeps on disk. Elements are counted over all tensors."""
 
     findings: dict[int, Finding]
     """Remarks by position, for the record of the round."""
@@ -83,27 +104,38 @@ class RobustAveraging(Algorithm):
     @override
     def update(self, state: State, totals: Totals) -> State:
         updates: KeptUpdates = totals[UPDATE]
-        strategy, model, number = self.strategy, Tensors.of(state.model), len(updates.clients)
-        if number < strategy.least_updates:
-            raise AlgorithmError(f"{number} clients have examples, but the strategy needs {strategy.least_updates}")
+        strategy = self.strategy
+        model = Tensors.of(state.model)
+        num_updates = len(updates.clients)
+        if num_updates < strategy.least_updates:
+            raise AlgorithmError(
+                f"{num_updates} clients have examples, but the strategy needs {strategy.least_updates}"
+            )
+
         selection = strategy.select(updates)
         kept = sorted(set(selection.kept))
-        if not kept or not {*kept, *selection.findings} <= set(range(number)):
-            raise AlgorithmError(f"{type(strategy).__name__} selected {kept} of {number} updates")
+        if not kept or not {*kept, *selection.findings} <= set(range(num_updates)):
+            raise AlgorithmError(f"{type(strategy).__name__} selected {kept} of {num_updates} updates")
         weights = updates.examples
-        examples, squares, left = [weights[position] for position in kept], np.zeros(len(kept)), model.schema.elements
+        kept_weights = [weights[position] for position in kept]
 
-        def moved(tensor: str, begin: int, count: int) -> Floats:
-            nonlocal squares, left
-            values = updates.read(kept, model.begins[tensor] + begin, count)
-            change = checked(strategy.combine_of(tensor, values, examples), count, strategy)
-            squares, left = squares + np.square(values - change).sum(axis=1), left - count
-            if not left:  # the distances are complete
-                remarks = strategy.review(np.sqrt(squares)).items()
-                updates.findings = {kept[position]: finding for position, finding in remarks} | dict(selection.findings)
+        # The distance of each kept update from the combined one is summed while the model is read.
+        squared_distances = np.zeros(len(kept))
+        elements_left = model.schema.elements
+
+        def read_next_model(tensor: str, begin: int, count: int) -> Floats:
+            nonlocal squared_distances, elements_left
+            values = updates.read(kept, model.begins[tensor] + begin, count)  # (kept updates, count)
+            change = checked(strategy.combine_of(tensor, values, kept_weights), count, strategy)
+            squared_distances = squared_distances + np.square(values - change).sum(axis=1)
+            elements_left -= count
+            if not elements_left:
+                remarks = strategy.review(np.sqrt(squared_distances))
+                findings = {kept[position]: finding for position, finding in remarks.items()}
+                updates.findings = findings | dict(selection.findings)
             return change + model.read(tensor, begin, count)
 
-        return state.replace(model=Tensors(model.schema, moved, updates.block_elements), arrays={})
+        return state.replace(model=Tensors(model.schema, read_next_model, updates.block_elements), arrays={})
 
 
 def checked(result: Any, count: int, strategy: object) -> Floats:
@@ -118,4 +150,6 @@ def as_algorithm(strategy: Algorithm | MeanStrategy | RobustStrategy) -> Algorit
     """Return the algorithm of whatever ``spec.strategy`` names."""
     if isinstance(strategy, MeanStrategy):
         return Averaging(strategy)
-    return RobustAveraging(strategy) if isinstance(strategy, RobustStrategy) else strategy
+    if isinstance(strategy, RobustStrategy):
+        return RobustAveraging(strategy)
+    return strategy

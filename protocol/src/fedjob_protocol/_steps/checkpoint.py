@@ -1,6 +1,11 @@
-"""The state of an algorithm in a checkpoint. Aggregator and sites read it in the same way.
+"""Convert the state of an algorithm to the contents of a checkpoint, and back.
 
-Notes are in the checkpoint's metadata, arrays in the file of the strategy's state.
+The aggregator calls `stored` when it commits a round. It and the sites call `restored` when the next round starts. The
+state's notes are in the metadata of the model's file. Its arrays are a separate file, which sites download only if the
+algorithm runs there.
+
+An algorithm may also keep *memory* at each client. A client cannot know whether its answer has counted, and Scaffold
+would drift if a late answer changed its memory. So the array `COUNTED` names the round of each client's valid memory.
 """
 
 from collections.abc import Mapping
@@ -15,13 +20,14 @@ from fedjob_protocol.aggregator_api import ROUND_KEY
 from fedjob_protocol.algorithms import AlgorithmError, State, Totals, Traits
 
 SHARED_KEY: Final = "fedjob.shared"
-"""Set if sites need the file with the arrays."""
+"""The key of the metadata that is set if sites need the file with the arrays."""
 NOTE_PREFIX: Final = "fedjob.note."
 MAX_NOTE_BYTES: Final = 256 << 10
 COUNTED: Final = "fedjob.counted"
 """With ``keeps_memory``, an array by client: the last round in which its answer counted, or 0. A client takes its
 memory from that round, so an answer that came too late leaves no trace."""
 _RELEASED_KEYS: Final = {f"{NOTE_PREFIX}newton": "fedjob.newton"}
+"""The keys under which some notes are stored instead, since the digests of released jobs cover them."""
 
 
 def restored(
@@ -32,16 +38,20 @@ def restored(
     metadata: Mapping[str, str],
     preparation: Preparation | None,
 ) -> tuple[State, dict[int, int]]:
-    """Return the state that a round starts from, and `COUNTED`."""
+    """Return the state that round ``number`` starts from, and the last counted round of each client."""
     if traits.keeps_memory and int(metadata.get(ROUND_KEY, 0)) != number - 1:
         # The job has gone back to its best model. Clients no longer have their memory of that time.
         return State(round=number, model=model, preparation=preparation), {}
-    metadata = {**metadata, **{key: metadata[old] for key, old in _RELEASED_KEYS.items() if old in metadata}}
+    metadata = dict(metadata)
+    for note_key, released_key in _RELEASED_KEYS.items():
+        if released_key in metadata:
+            metadata[note_key] = metadata[released_key]
     notes = {key.removeprefix(NOTE_PREFIX): text for key, text in metadata.items() if key.startswith(NOTE_PREFIX)}
     counted = {}
     if traits.keeps_memory and COUNTED in arrays:
         counted = dict(enumerate(arrays[COUNTED].astype(int).tolist()))
-        arrays = Tensors(TensorSchema.of(spec for spec in arrays.schema.tensors if spec.name != COUNTED), arrays.read)
+        other_specs = [spec for spec in arrays.schema.tensors if spec.name != COUNTED]
+        arrays = Tensors(TensorSchema.of(other_specs), arrays.read)
     return State(round=number, model=model, arrays=arrays, notes=notes, preparation=preparation), counted
 
 
@@ -49,14 +59,30 @@ def stored(traits: Traits, state: State, counted: Mapping[int, int], totals: Tot
     """Return the arrays and the metadata of the state after a round."""
     arrays = state.arrays
     if traits.keeps_memory:
-        counted = {**counted, **{client: state.round for client, weight in totals.weights.items() if weight}}
-        arrays = {**arrays, COUNTED: np.array([counted.get(at, 0) for at in range(max(counted, default=0) + 1)])}
-    texts: list[object] = [*state.notes, *state.notes.values()]
-    if not all(isinstance(text, str) for text in texts) or sum(len(str(at).encode()) for at in texts) > MAX_NOTE_BYTES:
-        raise AlgorithmError(f"update: notes must be strings of {MAX_NOTE_BYTES} bytes at most; put numbers in arrays")
-    notes = {NOTE_PREFIX + name: text for name, text in state.notes.items()}
-    metadata = {_RELEASED_KEYS.get(key, key): text for key, text in notes.items()}
+        arrays = {**arrays, COUNTED: np.array(_counted_rounds(counted, totals, state.round))}
+    metadata = _notes_as_metadata(state.notes)
     arrays = Tensors.of(arrays)
     if len(arrays) > MAX_TENSORS or len(header_bytes(arrays.schema, {ROUND_KEY: str(state.round)})) > MAX_HEADER_BYTES:
         raise AlgorithmError(f"update: a checkpoint cannot hold the names of {len(arrays)} arrays; stack them")
-    return arrays, metadata | ({SHARED_KEY: "1"} if arrays and traits.has_site_code else {})
+    if arrays and traits.has_site_code:
+        metadata[SHARED_KEY] = "1"
+    return arrays, metadata
+
+
+def _counted_rounds(earlier: Mapping[int, int], totals: Totals, round_number: int) -> list[int]:
+    """Return, by client index, the last round in which its answer has counted."""
+    rounds = dict(earlier)
+    for client, weight in totals.weights.items():
+        if weight:
+            rounds[client] = round_number
+    highest_index = max(rounds, default=0)
+    return [rounds.get(client, 0) for client in range(highest_index + 1)]
+
+
+def _notes_as_metadata(notes: Mapping[str, str]) -> dict[str, str]:
+    texts: list[object] = [*notes, *notes.values()]
+    are_strings = all(isinstance(text, str) for text in texts)
+    if not are_strings or sum(len(str(text).encode()) for text in texts) > MAX_NOTE_BYTES:
+        raise AlgorithmError(f"update: notes must be strings of {MAX_NOTE_BYTES} bytes at most; put numbers in arrays")
+    prefixed = {NOTE_PREFIX + name: text for name, text in notes.items()}
+    return {_RELEASED_KEYS.get(key, key): text for key, text in prefixed.items()}

@@ -1,4 +1,9 @@
-"""The totals of the channels `Sum` and `Each`."""
+"""Add the float64 tensors of a round's uploads exactly: the channels `Sum` and `Each` of an algorithm.
+
+Floating-point addition depends on the order: (1e16 + 1) - 1e16 is 0, but (1e16 - 1e16) + 1 is 1. So each value becomes
+a Python integer, in units of 2^-128, and only the total is rounded. The aggregator adds each upload when it arrives, or
+the integers of a secure sum once its masks are removed.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
@@ -16,13 +21,13 @@ class ExactSums:
     def __init__(self, schema: TensorSchema, per_site: Collection[str] = ()) -> None:
         self._schema = schema
         self._sums: Any = np.zeros(schema.elements, dtype=object)
-        self._own: dict[str, dict[int, Array]] = {name: {} for name in per_site}
+        self._per_site: dict[str, dict[int, Array]] = {name: {} for name in per_site}
 
     def add(self, client: int, arrays: Mapping[str, Array]) -> None:
         """Add a client's tensors."""
         values = (value for spec in self._schema.tensors for value in arrays[spec.name].ravel().tolist())
         self.add_integers([*map(to_fixed, values)])
-        for name, by_client in self._own.items():
+        for name, by_client in self._per_site.items():
             by_client[client] = np.array(arrays[name], dtype=np.float64)
 
     def add_integers(self, values: Sequence[int]) -> None:
@@ -35,4 +40,4 @@ class ExactSums:
         for spec, begin in zip(self._schema.tensors, flat_begins(self._schema).values(), strict=True):
             values = [*map(from_fixed, self._sums[begin : begin + spec.elements])]
             totals[spec.name] = np.array(values, dtype=np.float64).reshape(spec.shape)
-        return totals | {name: dict(sorted(by_client.items())) for name, by_client in self._own.items()}
+        return totals | {name: dict(sorted(by_client.items())) for name, by_client in self._per_site.items()}

@@ -1,7 +1,11 @@
-"""The channels of a round as the tensors of one upload.
+"""Map the channels of a round, the named values that an algorithm asks for, to the tensors of one upload.
 
-A tensor's type tells how it is added, so hosts and parties need not know the algorithm: float32 is weighted and folded
-into 64 bits, float64 is added without a weight in 256 bits.
+A site calls `Layout.pack` on its values, and the aggregator `Layout.unpack` on their totals. For a model with the
+tensors ``w`` and ``b``, the channels ``{"update": Mean(), "rows": Sum()}`` become ``update/w`` and ``update/b`` in
+float32, and ``rows`` in float64.
+
+A tensor's type tells how it is added, so the code that adds or masks uploads need not know the algorithm: float32 is
+weighted and summed in 64 bits, float64 is added without a weight in 256 bits.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,7 +24,7 @@ from fedjob_protocol.algorithms._interface import AlgorithmError
 from fedjob_protocol.algorithms._traits import Traits
 
 MAX_EXACT: Final = 1 << 20
-"""Values of one step that are added in 256 bits. Each is a Python integer."""
+"""The most values of one step that are added in 256 bits. Each is a Python integer."""
 
 
 class Layout:
@@ -28,13 +32,14 @@ class Layout:
 
     def __init__(self, channels: Mapping[str, Channel], model: TensorSchema, traits: Traits) -> None:
         _check(channels, traits)
-        self.channels, self._delta = channels, model.as_delta()
+        self.channels = channels
+        self._delta = model.as_delta()
         specs = [spec for name in channels for spec in self._specs(name)]
         self.schema = TensorSchema.of(specs)
         self.weighted = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F32)
         self.exact = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F64)
         self.per_site = {self._name(name) for name, channel in channels.items() if isinstance(channel, Each)}
-        self.keeps_updates = any(isinstance(each, Each) and each.shape is None for each in channels.values())
+        self.keeps_updates = any(isinstance(channel, Each) and channel.shape is None for channel in channels.values())
         if self.keeps_updates and list(channels) != [UPDATE]:
             raise AlgorithmError(f"ask: Each(None) must be the only channel, and have the name {UPDATE!r}")
         if not self.schema.elements or self.exact.elements > MAX_EXACT:
@@ -52,7 +57,12 @@ class Layout:
         return tensors
 
     def unpack(self, mean: Callable[[int, int], Floats], exact: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the totals by channel, from the mean of the elements of `weighted` and the totals of `exact`."""
+        """Return the totals by channel.
+
+        Args:
+            mean: Reads the weighted mean of the float32 tensors, given the index of an element and a count.
+            exact: The totals of the float64 tensors, by name.
+        """
         begins = flat_begins(self.weighted)
 
         def read(name: str, tensor: str | None, begin: int, count: int) -> Floats:
@@ -74,17 +84,23 @@ class Layout:
 
     def _name(self, channel: str, tensor: str | None = None) -> str:
         """Name a tensor of the upload. A plain update has the names of the model."""
-        return channel if tensor is None else tensor if len(self.channels) == 1 else f"{channel}/{tensor}"
+        if tensor is None:
+            return channel
+        if len(self.channels) == 1:
+            return tensor
+        return f"{channel}/{tensor}"
 
     def _specs(self, name: str) -> list[TensorSpec]:
+        """Return the tensors of a channel: one, or without a shape one for each tensor of the model."""
         channel = self.channels[name]
         if channel.shape is None:
             specs = self._delta.tensors
-            return [TensorSpec(name=self._name(name, at.name), dtype=DType.F32, shape=at.shape) for at in specs]
+            return [TensorSpec(name=self._name(name, spec.name), dtype=DType.F32, shape=spec.shape) for spec in specs]
         shape = tuple(map(index, np.atleast_1d(channel.shape)))
         if min(shape, default=0) < 0:
             raise AlgorithmError(f"ask: the channel {name!r} has the shape {shape}; state each size")
-        return [TensorSpec(name=name, dtype=DType.F32 if isinstance(channel, Mean) else DType.F64, shape=shape)]
+        dtype = DType.F32 if isinstance(channel, Mean) else DType.F64
+        return [TensorSpec(name=name, dtype=dtype, shape=shape)]
 
     def _by_tensor(self, name: str, value: object) -> list[Any]:
         names = [spec.name for spec in self._delta.tensors]
@@ -94,6 +110,7 @@ class Layout:
 
 
 def _check(channels: object, traits: Traits) -> None:
+    """Refuse a result of ``ask`` that is malformed, or that the algorithm's traits do not allow."""
     if not isinstance(channels, Mapping) or not channels:
         raise AlgorithmError("ask must return a dict with at least one channel; to end, return state.complete()")
     for name, channel in channels.items():
@@ -111,6 +128,7 @@ def _check(channels: object, traits: Traits) -> None:
 
 
 def _fitted(spec: TensorSpec, value: Any, what: str) -> Array:
+    """Return a site's value as the tensor that was asked for. ``what`` names it in an error."""
     array = as_floats(value, what)
     if array.shape != spec.shape:
         error = AlgorithmError(f"{what} has another shape than {spec.shape}; return the one that ask has stated")

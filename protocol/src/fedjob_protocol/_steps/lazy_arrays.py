@@ -1,4 +1,9 @@
-"""Arrays that are read or computed piece by piece, so that a large model is never in memory as a whole."""
+"""Arrays that are read or computed piece by piece, so that a large model is never in memory as a whole.
+
+`Tensors` looks like a dict of arrays to an algorithm, but holds only their shapes and a function that returns a range
+of elements. That function may read a checkpoint, divide sums, or apply a strategy. A *flat* index counts through all
+arrays in the order of their names: if ``a`` has 6 elements, the flat index 7 is element 1 of ``b``.
+"""
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping
@@ -29,7 +34,9 @@ class Tensors(Mapping[str, Floats]):
     def __init__(
         self, schema: TensorSchema, read: Callable[[str, int, int], Array], block_elements: int = BLOCK_ELEMENTS
     ) -> None:
-        self.schema, self.read, self.block_elements = schema, read, block_elements
+        self.schema = schema
+        self.read = read
+        self.block_elements = block_elements
         self.specs = {spec.name: spec for spec in schema.tensors}
 
     @classmethod
@@ -38,21 +45,29 @@ class Tensors(Mapping[str, Floats]):
         if isinstance(values, Tensors):
             return values
         arrays = {name: as_floats(value, f"the array {name!r}") for name, value in values.items()}
-        return cls(TensorSchema.of_arrays(arrays), lambda name, at, count: arrays[name].reshape(-1)[at : at + count])
+
+        def read(name: str, begin: int, count: int) -> Array:
+            return arrays[name].reshape(-1)[begin : begin + count]
+
+        return cls(TensorSchema.of_arrays(arrays), read)
 
     @cached_property
     def begins(self) -> dict[str, int]:
-        """The `flat_begins`."""
+        """The flat index of each array's first element."""
         return flat_begins(self.schema)
 
     def flat(self, begin: int, count: int) -> Floats:
         """Return some elements, counted over all arrays."""
-        specs, end, parts = self.schema.tensors, begin + count, []
+        specs = self.schema.tensors
+        end = begin + count
+        parts = []
         position = bisect_right(specs, begin, key=lambda spec: self.begins[spec.name]) - 1
         while begin < end:
-            spec, position = specs[position], position + 1
+            spec = specs[position]
+            position += 1
             offset = begin - self.begins[spec.name]
-            if size := min(spec.elements - offset, end - begin):
+            size = min(spec.elements - offset, end - begin)
+            if size:
                 parts.append(self.read(spec.name, offset, size))
                 begin += size
         return np.asarray(parts[0] if len(parts) == 1 else np.concatenate(parts), dtype=np.float64)

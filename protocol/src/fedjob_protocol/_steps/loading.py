@@ -1,4 +1,9 @@
-"""Create what ``spec.strategy`` names. The operator never imports this: it may run the user's code."""
+"""Create the strategy or algorithm that ``spec.strategy`` names, for the aggregator and for clients.
+
+The name is a built-in one, such as ``FedAvg``, a user's ``module:Class``, or an entry point of an installed package.
+The manifest declares the *traits* of a custom algorithm, the facts by which the operator runs it, and `load` refuses a
+class with other traits. The operator never imports this module, since it may run the user's code.
+"""
 
 import os
 import re
@@ -39,7 +44,9 @@ def offered() -> Mapping[str, EntryPoint]:
 
 def extend_path(path: str | None) -> None:
     """Import from a folder first, or from several as in ``PYTHONPATH``."""
-    folders = [] if not path else [path] if Path(path).is_dir() else path.split(os.pathsep)
+    if not path:
+        return
+    folders = [path] if Path(path).is_dir() else path.split(os.pathsep)
     sys.path[:0] = [folder for folder in folders if folder not in sys.path]
 
 
@@ -94,7 +101,12 @@ def _refusal(name: str, problem: str) -> Refusal:
 def _traits_to_declare(name: str, strategy: Strategy | Algorithm) -> Traits | None:
     """Return ``None`` for the default, and for the strategy of an entry point, whose released manifests have none."""
     traits = as_algorithm(strategy).traits
-    return traits if traits != AVERAGING and (module_of(name) or isinstance(strategy, Algorithm)) else None
+    if traits == AVERAGING:
+        return None
+    is_entry_point = not module_of(name)
+    if is_entry_point and not isinstance(strategy, Algorithm):
+        return None
+    return traits
 
 
 def _check_traits(settings: StrategySettings, strategy: Strategy | Algorithm) -> None:
@@ -116,13 +128,14 @@ def _built_in(settings: StrategySettings) -> Strategy | Algorithm:
 
 def _custom(settings: StrategySettings) -> Strategy | Algorithm:
     """Create the user's class, whose errors must not stop the program."""
-    name, parameters = settings.name, deepcopy(settings.parameters)
+    name = settings.name
+    parameters = deepcopy(settings.parameters)
     entry = None if module_of(name) else _entry_point(name)
     try:
         factory: Any = entry.load() if entry else import_class(name)
         is_algorithm = isinstance(factory, type) and issubclass(factory, Algorithm)
-        is_released = entry is not None and not is_algorithm and takes_dict(factory)
-        strategy: Strategy | Algorithm = factory(parameters) if is_released else construct(factory, parameters)
+        wants_dict = entry is not None and not is_algorithm and takes_dict(factory)
+        strategy: Strategy | Algorithm = factory(parameters) if wants_dict else construct(factory, parameters)
         _check_kind(strategy)
     except Refusal:
         raise
@@ -132,7 +145,8 @@ def _custom(settings: StrategySettings) -> Strategy | Algorithm:
         raise _refusal(name, str(error)[:500]) from error
     except (Exception, SystemExit) as error:
         title = f"{name} ({entry.value})" if entry else name
-        detail = located(error, [entry.module if entry else name.partition(":")[0]])
+        module = entry.module if entry else name.partition(":")[0]
+        detail = located(error, [module])
         raise Refusal(ErrorCode.BAD_REQUEST, f"strategy {title} cannot be created: {detail}") from error
     return strategy
 

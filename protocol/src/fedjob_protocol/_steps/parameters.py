@@ -1,4 +1,8 @@
-"""Pass ``spec.strategy.parameters`` to a plain class, a dataclass or a pydantic model."""
+"""Pass ``spec.strategy.parameters`` to a plain class, a dataclass or a pydantic model.
+
+This runs when a user's strategy or algorithm is created. For ``__init__(self, max_steps: int)``, the manifest may say
+``maxSteps: 3`` or ``max_steps: 3``. Anything that does not fit the signature becomes a `ParameterError` of one line.
+"""
 
 import json
 from collections.abc import Mapping
@@ -24,23 +28,33 @@ def construct(kind: Any, parameters: Mapping[str, Any]) -> Any:
         Exception: The constructor raised it.
     """
     accepted = signature(kind).parameters.values()
-    named = {each.name: each for each in accepted if each.kind in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY)}
+    keyword_kinds = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
+    named = {parameter.name: parameter for parameter in accepted if parameter.kind in keyword_kinds}
     if list(named) == ["parameters"] and "parameters" not in parameters:
         return kind(parameters=parameters)
+
     spellings = {to_camel(name): name for name in named} | {name: name for name in named}
-    if is_model := isclass(kind) and issubclass(kind, BaseModel):
+    is_model = isclass(kind) and issubclass(kind, BaseModel)
+    if is_model:
         for name, field in kind.model_fields.items():
-            spellings |= dict.fromkeys((name, field.alias), field.alias) if field.alias else {}
-    arguments = _renamed(parameters, spellings, is_open=any(each.kind is each.VAR_KEYWORD for each in accepted))
+            if field.alias:
+                spellings[name] = field.alias
+                spellings[field.alias] = field.alias
+    takes_any_name = any(parameter.kind is Parameter.VAR_KEYWORD for parameter in accepted)
+    arguments = _renamed(parameters, spellings, takes_any_name=takes_any_name)
     if is_model:
         try:
             return kind(**arguments)
         except ValidationError as error:
             raise ParameterError(field_errors(error)) from None
-    if missing := [name for name, each in named.items() if each.default is Parameter.empty and name not in arguments]:
+
+    required = [name for name, parameter in named.items() if parameter.default is Parameter.empty]
+    missing = [name for name in required if name not in arguments]
+    if missing:
         raise ParameterError(f"{', '.join(missing)}: missing; set it in spec.strategy.parameters")
     hints = _annotations(kind)
-    return kind(**{name: _converted(name, value, hints.get(name, Any)) for name, value in arguments.items()})
+    converted = {name: _converted(name, value, hints.get(name, Any)) for name, value in arguments.items()}
+    return kind(**converted)
 
 
 def takes_dict(factory: Any) -> bool:
@@ -52,23 +66,30 @@ def takes_dict(factory: Any) -> bool:
         return False
     except ValueError:  # compiled code has no signature
         return True
-    return not {type(declared.parameters[name].default), _annotations(factory).get(name)} & {bool, int, float, str}
+    scalars = {bool, int, float, str}
+    default_type = type(declared.parameters[name].default)
+    annotation = _annotations(factory).get(name)
+    return default_type not in scalars and annotation not in scalars
 
 
 def field_errors(error: ValidationError, *path: str) -> str:
     """Return the errors of parameters in one line."""
-    errors = error.errors(include_url=False, include_input=False)
-    lines = [f"{'.'.join(map(str, (*path, *item['loc']))) or 'parameters'}: {item['msg']}" for item in errors]
+    lines = []
+    for item in error.errors(include_url=False, include_input=False):
+        location = ".".join(str(part) for part in (*path, *item["loc"]))
+        lines.append(f"{location or 'parameters'}: {item['msg']}")
     return shortened(lines, 5, "; ")[:700]
 
 
-def _renamed(parameters: Mapping[str, Any], spellings: Mapping[str, str], *, is_open: bool) -> dict[str, Any]:
+def _renamed(parameters: Mapping[str, Any], spellings: Mapping[str, str], *, takes_any_name: bool) -> dict[str, Any]:
+    """Return the parameters under the constructor's names, to which ``spellings`` maps all accepted keys."""
     arguments: dict[str, Any] = {}
-    for given, value in parameters.items():
-        if given not in spellings and not is_open:
+    for key, value in parameters.items():
+        if key not in spellings and not takes_any_name:
             known = ", ".join(dict.fromkeys(spellings.values())) or "none"
-            raise ParameterError(f"{quote(given)} is not one of its parameters; it has {known}")
-        if (name := spellings.get(given, given)) in arguments:
+            raise ParameterError(f"{quote(key)} is not one of its parameters; it has {known}")
+        name = spellings.get(key, key)
+        if name in arguments:
             raise ParameterError(f"{name} is given in two spellings; remove one")
         arguments[name] = value
     return arguments

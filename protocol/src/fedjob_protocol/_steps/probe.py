@@ -1,6 +1,7 @@
 """Create the user's algorithm in a process of its own, and print the traits that its manifest has to declare.
 
-The argument is the import path, and standard input has the settings.
+Traits are the facts by which the operator runs an algorithm. The command line starts this module to learn them, since
+it never imports the user's code itself. The argument is the import path, and standard input has the settings as JSON.
 """
 
 import sys
@@ -18,9 +19,11 @@ def main() -> int:
     extend_path(sys.argv[1])
     try:
         traits = with_traits(settings).traits
-        answer, code = StrategySettings(name=settings.name, traits=traits).model_dump_json(by_alias=True), 0
+        answer = StrategySettings(name=settings.name, traits=traits).model_dump_json(by_alias=True)
+        code = 0
     except Refusal as refusal:
-        answer, code = refusal.detail, NOT_INSTALLED if isinstance(refusal.__cause__, ModuleNotFoundError) else 1
+        answer = refusal.detail
+        code = NOT_INSTALLED if isinstance(refusal.__cause__, ModuleNotFoundError) else 1
     sys.stderr.write(f"\n{' '.join(answer.split())}\n")
     return code
 

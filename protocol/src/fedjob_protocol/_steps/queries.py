@@ -1,4 +1,9 @@
-"""The queries of a round, without I/O: the checks of a query and of an answer, and the run of the generator."""
+"""The queries of a round, without I/O: the checks of a query and of an answer, and the run of the generator.
+
+A *query* is a question to all sites within a round, which each answers with integers. `Algorithm.queries` is a
+generator that yields a query, and receives the total of the answers. The aggregator drives it through `QueryRun`. Each
+site checks the query again, and checks its answer before sending it.
+"""
 
 import math
 from collections.abc import Generator, Mapping
@@ -14,39 +19,41 @@ from fedjob_protocol.algorithms._channels import Query
 from fedjob_protocol.algorithms._interface import Algorithm, AlgorithmError, State
 
 MAX_QUERIES: Final = 1000
-"""In one round."""
+"""The most queries in one round."""
 MAX_ANSWER_VALUES: Final = 1 << 24
 MAX_QUERY_VALUES: Final = 1 << 21
-"""In all arrays of a query."""
+"""The most values in all arrays of a query together."""
 MAX_QUERY_ARRAYS: Final = 64
 MAX_DIMENSIONS: Final = 16
 MAX_TEXT: Final = 200
-"""Characters of ``about``, and of an array's name."""
+"""The most characters in a query's description, and in the name of an array."""
 
 
 def checked_query(query: object) -> Query:
     """Return a query as every site gets it: its shape is a tuple, and its arrays are read-only copies in float64."""
     if not isinstance(query, Query):
         raise AlgorithmError(f"queries yielded {type(query).__name__}; yield Query(shape)")
+    sizes = query.shape if isinstance(query.shape, tuple | list) else [query.shape]
     try:
-        shape = tuple(map(index, query.shape if isinstance(query.shape, tuple | list) else [query.shape]))
+        shape = tuple(map(index, sizes))
     except TypeError:
         raise AlgorithmError(f"queries: a query has the shape {query.shape!r}; state each size as an integer") from None
     if min(shape, default=1) < 1 or math.prod(shape) > MAX_ANSWER_VALUES or len(shape) > MAX_DIMENSIONS:
         limits = f"1 to {MAX_ANSWER_VALUES} values, in at most {MAX_DIMENSIONS} dimensions"
         raise AlgorithmError(f"queries: a query has the shape {shape}; ask for {limits}")
-    given: object = query.arrays
-    if not isinstance(given, Mapping) or len(given) > MAX_QUERY_ARRAYS:
+    unchecked: object = query.arrays
+    if not isinstance(unchecked, Mapping) or len(unchecked) > MAX_QUERY_ARRAYS:
         raise AlgorithmError(f"queries: the arrays of a query must be a dict with at most {MAX_QUERY_ARRAYS} entries")
-    if not all(isinstance(text, str) and len(text) <= MAX_TEXT for text in (query.about, *given)):
+    if not all(isinstance(text, str) and len(text) <= MAX_TEXT for text in (query.about, *unchecked)):
         raise AlgorithmError(f"queries: about and the names of arrays must be strings of at most {MAX_TEXT} characters")
-    arrays = {name: _constant(name, given[name]) for name in sorted(given)}
-    if (count := sum(array.size for array in arrays.values())) > MAX_QUERY_VALUES:
+    arrays = {name: _read_only_copy(name, unchecked[name]) for name in sorted(unchecked)}
+    count = sum(array.size for array in arrays.values())
+    if count > MAX_QUERY_VALUES:
         raise AlgorithmError(f"queries: the arrays of a query have {count} values; send at most {MAX_QUERY_VALUES}")
     return Query(shape, arrays, about=query.about)
 
 
-def _constant(name: str, value: object) -> Array:
+def _read_only_copy(name: str, value: object) -> Array:
     array = np.array(as_floats(value, f"queries: the array {name!r}"), dtype="<f8")
     if not np.isfinite(array).all():
         raise AlgorithmError(f"queries: the array {name!r} is not finite; replace NaN and infinity by a number")
@@ -58,8 +65,8 @@ def checked_answer(query: Query, value: object) -> Sums:
     """Return a site's answer as int64, not copied if it is that. An error names no value."""
     array = np.asarray(value)
     if array.dtype.kind not in "iu" or not np.can_cast(array.dtype, np.int64):
-        found = f"answer returned {type(value).__name__} of {array.dtype}"
-        raise AlgorithmError(f"{found}; return int64, and round fractions to a fixed unit first")
+        problem = f"answer returned {type(value).__name__} of {array.dtype}"
+        raise AlgorithmError(f"{problem}; return int64, and round fractions to a fixed unit first")
     if array.shape != query.shape:
         error = AlgorithmError(f"answer returned another shape than {query.shape}; return the one of the query")
         error.add_note(f"it has {array.shape}")  # which may be a number of rows
@@ -71,17 +78,18 @@ class QueryRun:
     """One run of `Algorithm.queries`. The algorithm's exceptions pass."""
 
     def __init__(self, algorithm: Algorithm, state: State) -> None:
-        self._algorithm, self._first = algorithm, state
+        self._algorithm = algorithm
+        self._initial_state = state
         self._generator: Generator[Query, Any, object] | None = None
         self.count = 0
-        """Queries so far."""
+        """The number of queries so far."""
         self.state: State | None = None
         """The generator's result, once it has returned."""
 
     def advance(self, total: Sums | None) -> Query | None:
         """Pass on the total of the last query, if there was one; return the next query, or ``None`` at the end."""
         if self._generator is None:
-            generator: object = self._algorithm.queries(self._first)
+            generator: object = self._algorithm.queries(self._initial_state)
             if not isinstance(generator, Generator):
                 raise AlgorithmError(f"queries returned {type(generator).__name__}; write it with yield Query(shape)")
             self._generator = generator
@@ -89,9 +97,9 @@ class QueryRun:
             query = self._generator.send(total)
         except StopIteration as end:
             if not isinstance(end.value, State):
-                found = f"queries returned {type(end.value).__name__}"
-                raise AlgorithmError(f"{found}; end it with return state, or state.with_arrays(...)") from None
-            self.state = end.value.replace(round=self._first.round)
+                problem = f"queries returned {type(end.value).__name__}"
+                raise AlgorithmError(f"{problem}; end it with return state, or state.with_arrays(...)") from None
+            self.state = end.value.replace(round=self._initial_state.round)
             return None
         self.count += 1
         if self.count > MAX_QUERIES:

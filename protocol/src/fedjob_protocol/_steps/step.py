@@ -1,9 +1,15 @@
-"""One round of an algorithm, without I/O: the half of a site, and that of the aggregator."""
+"""One round of an algorithm, without I/O: the half of a site, and that of the aggregator.
+
+Both create a `RoundStep` from the committed state. A site calls `answer` for the tensors to upload. The aggregator
+calls `finish` with their totals, and commits the result. If the algorithm has *queries*, questions within the round,
+then `next_query` at the aggregator and `answer_query` at the sites alternate before that. The algorithm may be a
+user's, so all that it returns is checked.
+"""
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Final
+from functools import cache
 
 import numpy as np
 from pydantic import TypeAdapter
@@ -23,7 +29,11 @@ from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query, Result,
 from fedjob_protocol.algorithms._interface import check_site_methods
 from fedjob_protocol.algorithms._results import MAX_RESULT_BYTES
 
-_RESULTS: Final = TypeAdapter(tuple[Result, ...])
+
+@cache
+def _results_adapter() -> TypeAdapter[tuple[Result, ...]]:
+    """Return the validator of an algorithm's results. It is built on first use, since sites never need it."""
+    return TypeAdapter(tuple[Result, ...])
 
 
 @contextmanager
@@ -64,7 +74,10 @@ class RoundStep:
     """Calls an algorithm for one round, and checks what it returns. Raises `AlgorithmError`."""
 
     def __init__(self, algorithm: Algorithm, state: State, counted: Mapping[int, int]) -> None:
-        self.algorithm, self.state, self.counted = algorithm, state, counted
+        self.algorithm = algorithm
+        self.state = state
+        self.counted = counted
+        """For an algorithm with memory at the clients: the last round in which each one's answer has counted."""
         self._schema = Tensors.of(state.model).schema
         with wrap_errors(algorithm):
             check_site_methods(algorithm)
@@ -88,14 +101,15 @@ class RoundStep:
         return self.layout.pack(self.algorithm.contribute(self.state, site))
 
     def finish(self, totals: Totals) -> NextCheckpoint:
-        """Update the state."""
+        """Update the state with the totals of the sites' answers, and return the checkpoint to commit."""
         queried = self._queries.state if self.algorithm.traits.has_queries else self.state
         assert queried is not None  # no answer counts before the queries have ended
         with wrap_errors(self.algorithm):
             state: object = self.algorithm.update(queried, totals)
             if not isinstance(state, State):
                 raise AlgorithmError(f"update returned {type(state).__name__}; return a State, as state.replace() does")
-            state, model = state.replace(round=self.state.round), Tensors.of(state.model)
+            state = state.replace(round=self.state.round)
+            model = Tensors.of(state.model)
             schema = grown(self._schema, model.schema) if self.algorithm.traits.grows_model else self._schema
             try:
                 if model.schema is not schema:
@@ -112,6 +126,7 @@ class RoundStep:
             )
 
     def _rounded(self, values: Tensors, schema: TensorSchema, statistics: frozenset[str]) -> Tensors:
+        """Return tensors that round each block to its stored type when it is read, and refuse what is not finite."""
         specs = {spec.name: spec for spec in schema.tensors}  # not from the result: that cycle would hold the model
 
         def read(name: str, begin: int, count: int) -> Array:
@@ -131,12 +146,18 @@ class RoundStep:
         return Tensors(schema, read, values.block_elements)
 
     def _results(self, state: State) -> tuple[Result, ...]:
-        is_complete = state.conclusion is not None or (state.fit and state.fit.state is FitState.CONVERGED)
-        if self.algorithm.traits.stops_itself and not is_complete:
+        """Return the checked results of the algorithm's ``report``, if they are due after this round."""
+        traits = self.algorithm.traits
+        has_converged = state.fit is not None and state.fit.state is FitState.CONVERGED
+        is_complete = state.conclusion is not None or has_converged
+        if traits.stops_itself and not is_complete:
             return ()
-        if not (self.algorithm.traits.trains or state.fit) and type(self.algorithm).report is Algorithm.report:
+        has_report = type(self.algorithm).report is not Algorithm.report
+        if not (traits.trains or state.fit or has_report):
             raise AlgorithmError("the analysis has no method report, so the job would have no result; add one")
-        results = _RESULTS.validate_python(self.algorithm.report(state.replace(arrays=Tensors.of(state.arrays))))
-        if (size := len(_RESULTS.dump_json(results))) > MAX_RESULT_BYTES:
+        reported = self.algorithm.report(state.replace(arrays=Tensors.of(state.arrays)))
+        results = _results_adapter().validate_python(reported)
+        size = len(_results_adapter().dump_json(results))
+        if size > MAX_RESULT_BYTES:
             raise AlgorithmError(f"report: its results take {size} bytes, more than {MAX_RESULT_BYTES}; report fewer")
         return results

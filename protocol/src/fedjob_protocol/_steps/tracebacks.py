@@ -1,4 +1,9 @@
-"""Find the user's code in the traceback of an exception."""
+"""Find the user's code in the traceback of an exception.
+
+When a user's algorithm fails, the job's status shows one line, such as ``KeyError: 'age' (mine.py, line 12)``. Each
+frame belongs to the *engine* (fedjob's packages), to a library, or to the user. The origin of an exception also decides
+whether a step is retried, and whether a site may pass its text on.
+"""
 
 import sys
 import sysconfig
@@ -11,22 +16,29 @@ from typing import Final
 
 from pydantic import ValidationError
 
-_ENGINE: Final = frozenset({"fedjob_protocol", "fedjob_aggregator", "fedjob_client"})
+from fedjob_protocol._codes.packages import OUR_PACKAGES
+
 _LIBRARIES: Final = (*(sysconfig.get_paths()[name] for name in ("stdlib", "purelib", "platlib")), "<")
+"""The beginnings of the file names of installed code, and of generated code such as ``<string>``."""
 
 
 def located(error: BaseException, modules: Iterable[str]) -> str:
     """Return type, message, file and line of an exception. ``modules`` are the user's, even if they are installed."""
-    packages, place = _packages(modules), ""
+    user_packages = _packages(modules)
+    place = ""
     for frame, line in walk_tb(error.__traceback__):
-        file, package = frame.f_code.co_filename, _package(frame)
-        if package in packages or (package not in _ENGINE and not file.startswith(_LIBRARIES)):
+        file = frame.f_code.co_filename
+        package = _package(frame)
+        is_loose_file = package not in OUR_PACKAGES and not file.startswith(_LIBRARIES)
+        if package in user_packages or is_loose_file:
             place = f" ({Path(file).name}, line {line})"
     text = str(error)
     if isinstance(error, ValidationError):
         first = error.errors()[0]
-        text = f"{'.'.join(map(str, (error.title, *first['loc'])))}: {first['msg']}"
-    return f"{type(error).__name__}: {' '.join(text.split())[:500]}{place}"
+        location = ".".join(str(part) for part in (error.title, *first["loc"]))
+        text = f"{location}: {first['msg']}"
+    one_line = " ".join(text.split())
+    return f"{type(error).__name__}: {one_line[:500]}{place}"
 
 
 def calling_place(skipped: str) -> str:
@@ -34,27 +46,39 @@ def calling_place(skipped: str) -> str:
     for frame, line in walk_stack(currentframe()):
         if frame.f_globals.get("__name__") in (__name__, skipped):
             continue
-        if _package(frame) in _ENGINE:
+        if _package(frame) in OUR_PACKAGES:
             break
-        if not (file := frame.f_code.co_filename).startswith(_LIBRARIES):
+        file = frame.f_code.co_filename
+        if not file.startswith(_LIBRARIES):
             return f" ({Path(file).name}, line {line})"
     return ""
 
 
 def is_raised_by(error: BaseException, modules: Iterable[str]) -> bool:
     """Return whether the user's modules caused an exception, and not a part of the engine that they called."""
-    packages = _packages(modules)
-    callers = [name for frame, _ in walk_tb(error.__traceback__) if (name := _package(frame)) in packages | _ENGINE]
-    return bool(callers) and callers[-1] in packages
+    user_packages = _packages(modules)
+    for package in reversed(_traceback_packages(error)):
+        if package in user_packages:
+            return True
+        if package in OUR_PACKAGES:
+            return False
+    return False
 
 
 def is_raised_by_engine(error: BaseException) -> bool:
     """Return whether the engine has worded an exception, so that it quotes no data."""
-    return [_package(frame) in _ENGINE for frame, _ in walk_tb(error.__traceback__)][-1]
+    return _traceback_packages(error)[-1] in OUR_PACKAGES
+
+
+def _traceback_packages(error: BaseException) -> list[str]:
+    """Return the package of each frame, with the one that raised the exception last."""
+    return [_package(frame) for frame, _ in walk_tb(error.__traceback__)]
 
 
 def _packages(modules: Iterable[str]) -> set[str]:
-    return {module.partition(".")[0] for module in modules} - _ENGINE - sys.stdlib_module_names - {"pydantic"}
+    """Return the user's packages among some modules, which may include those of a class's bases."""
+    packages = {module.partition(".")[0] for module in modules}
+    return packages - OUR_PACKAGES - sys.stdlib_module_names - {"pydantic"}
 
 
 def _package(frame: FrameType) -> str:

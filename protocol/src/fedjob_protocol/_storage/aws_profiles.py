@@ -128,7 +128,8 @@ def _current(credentials: Any, name: str) -> "S3Credential":
 @contextmanager
 def _errors(name: str) -> Iterator[None]:
     # botocore also logs the text of a failed renewal.
-    log, muted = logging.getLogger("botocore.credentials"), logging.Filter(__name__)
+    log = logging.getLogger("botocore.credentials")
+    muted = logging.Filter(__name__)
     log.addFilter(muted)
     try:
         yield

@@ -78,13 +78,14 @@ def check_format(path: Path) -> None:
         return
     number = document.get("format", 1)
     if isinstance(number, int) and number > FORMAT:
-        found, remedy = f"has format {number}", "upgrade fedjob"
+        problem = f"has format {number}"
+        remedy = "upgrade fedjob"
     elif _is_unreleased(file, document):
-        found = "has format 0, from before the first release"
+        problem = "has format 0, from before the first release"
         remedy = "open it with the version that wrote it, or start a new job from its model with spec.model.initFrom"
     else:
         return
-    message = f"{path} {found}, but fedjob {__version__} reads format {FORMAT}; nothing was changed; {remedy}"
+    message = f"{path} {problem}, but fedjob {__version__} reads format {FORMAT}; nothing was changed; {remedy}"
     raise FolderError(Reason.UNSUPPORTED_FORMAT, message)
 
 
@@ -137,8 +138,8 @@ def inspect_folder(folder: Path, job_uid: str | None, *, is_replica: bool = Fals
         OSError: A file cannot be read.
     """
     path = folder / MANIFEST_FILE
-    if not path.exists() and (found := next((folder / CHECKPOINT_FOLDER).glob("round-*.safetensors"), None)):
-        message = f"{found} exists, but {path} does not; restore it or use another folder"
+    if not path.exists() and (orphan := next((folder / CHECKPOINT_FOLDER).glob("round-*.safetensors"), None)):
+        message = f"{orphan} exists, but {path} does not; restore it or use another folder"
         raise FolderError(Reason.CHECKPOINT_LOST, message)
     manifest = parse_manifest(path) if path.exists() else FolderManifest()
     if job_uid is not None and manifest.job_uid not in {None, job_uid}:

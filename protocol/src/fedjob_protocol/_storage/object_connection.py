@@ -71,9 +71,9 @@ class BucketConnection:
         if self.ca_bundle:
             options["root_certificate"] = self.ca_bundle.read_bytes()
         of_s3 = {"region": self.region, "endpoint": self.endpoint, "credential_provider": self.credentials}
-        given: dict[str, Any] = {name: value for name, value in of_s3.items() if value and self.scheme == "s3"}
+        s3_options: dict[str, Any] = {name: value for name, value in of_s3.items() if value and self.scheme == "s3"}
         store: ObjectStore = from_url(
-            f"{self.scheme}://{self.bucket}", client_options=options, retry_config=retries, **given
+            f"{self.scheme}://{self.bucket}", client_options=options, retry_config=retries, **s3_options
         )
         return store
 

@@ -87,7 +87,8 @@ def missing(url: str) -> ObjectError:
 
 def translated(url: str, error: BaseException) -> ObjectError:
     """Return an error of obstore in our words."""
-    text, scheme = f"{type(error).__name__}: {error}", url.partition(":")[0]
+    text = f"{type(error).__name__}: {error}"
+    scheme = url.partition(":")[0]
     if key := _NO_PATH.search(text):
         problem = f"the key {key[1]!r} cannot be a file's path: it has //, a part . or .., or a control character"
         return ObjectError(Failure.MISCONFIGURED, f"{url}: {problem}; rename or delete that object")

@@ -1,4 +1,7 @@
-"""Read and write objects. obstore does not survive a fork, so it is imported at the first use."""
+"""Read and write objects at URLs such as ``s3://bucket/key``: the data of clients, and the files of commands.
+
+The library obstore does not survive a fork, so it is imported at the first use.
+"""
 
 import mimetypes
 import re
@@ -47,9 +50,13 @@ class Remote:
             raise ObjectError(Failure.MISCONFIGURED, problem)
         parts = url_parts(url)
         assert parts is not None
-        self.url, self.scheme, self.bucket, self.key = url, parts[0], parts[1], parts[2].removesuffix("/")
+        self.url = url
+        self.scheme = parts[0]
+        self.bucket = parts[1]
+        self.key = parts[2].removesuffix("/")
         self.is_folder = url.endswith("/") or not self.key
-        self._silence_seconds, self._least_bytes_per_second = silence_seconds, least_bytes_per_second
+        self._silence_seconds = silence_seconds
+        self._least_bytes_per_second = least_bytes_per_second
         with self._errors():
             self._connection = BucketConnection.read(self.scheme, self.bucket)
             self._store = self._connection.open(silence_seconds, RETRIES)
@@ -60,15 +67,16 @@ class Remote:
 
     def files(self) -> list["ObjectMeta"]:
         """Return the object, or all objects in the folder without the markers of folders; at least one."""
-        found, absent = None, missing(self.url)
+        single_file = None
+        absent = missing(self.url)
         try:
-            found = self.head()
+            single_file = self.head()
         except ObjectError as error:
             if error.failure is not Failure.DENIED:
                 raise
             absent = error  # a permission for the folder does not cover the key of its bare name
-        if found and found["size"]:
-            return [found]
+        if single_file and single_file["size"]:
+            return [single_file]
         try:
             listed = self._listing(self.key)
         except ObjectError as error:
@@ -76,7 +84,7 @@ class Remote:
             if self.is_folder or error.failure not in (Failure.DENIED, Failure.MISSING):
                 raise
             listed = []
-        if files := self._without_markers(listed) or ([found] if found else []):
+        if files := self._without_markers(listed) or ([single_file] if single_file else []):
             return files
         raise (
             ObjectError(Failure.MISSING, f"{self.url}: the folder has no files; correct the URL") if listed else absent
@@ -84,12 +92,14 @@ class Remote:
 
     def chunks(self, key: str | None = None) -> Iterator[bytes]:
         """Yield the content of the object, or of one of `files`."""
-        pieces, size = [], 0
+        pieces = []
+        size = 0
         for piece in self._pieces(key or self.key):
             pieces.append(piece)
             if (size := size + len(piece)) >= CHUNK_BYTES:
                 yield b"".join(pieces)
-                pieces, size = [], 0
+                pieces = []
+                size = 0
         if pieces:
             yield b"".join(pieces)
 
@@ -103,14 +113,14 @@ class Remote:
 
     def _file_at(self, key: str) -> "ObjectMeta | None":
         try:
-            found = self._request(lambda: self._store.get(key, options={"head": True}), key)
+            response = self._request(lambda: self._store.get(key, options={"head": True}), key)
         except ObjectError as error:
             if error.failure is not Failure.MISSING:
                 raise
             return None
-        kind = found.attributes.get("Content-Type", "")
-        is_marked = kind.startswith(_FOLDER_TYPES) or found.attributes.get("hdi_isfolder") == "true"
-        return None if is_marked and not found.meta["size"] else found.meta
+        kind = response.attributes.get("Content-Type", "")
+        is_marked = kind.startswith(_FOLDER_TYPES) or response.attributes.get("hdi_isfolder") == "true"
+        return None if is_marked and not response.meta["size"] else response.meta
 
     def _listing(self, key: str) -> list["ObjectMeta"]:
         return self._request(lambda: list(self._store.list(key or None).collect()))
@@ -147,7 +157,8 @@ class Remote:
     def _pieces(self, key: str) -> Iterator[bytes]:
         """Resume as long as each attempt brings bytes. obstore does so only within ``retry_timeout`` of the start."""
         answer = self._request(lambda: self._store.get(key), key)
-        version, received = answer.meta, 0
+        version = answer.meta
+        received = 0
         while True:
             start = received
             try:
@@ -207,7 +218,8 @@ class Remote:
                 if region is None or region == used.region:
                     raise
             moved = replace(used, region=region)
-            self._store, self._connection = moved.open(self._silence_seconds, RETRIES), moved
+            self._store = moved.open(self._silence_seconds, RETRIES)
+            self._connection = moved
             return send()
 
     def _url_of(self, key: str | None) -> str:

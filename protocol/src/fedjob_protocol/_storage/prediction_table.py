@@ -22,7 +22,9 @@ def prediction_table(
     def spelt(value: object) -> object:
         return names.get(str(value), value) if isinstance(value, int | str) else value
 
-    outputs, chances, labels = found["outputs"], found.get("probabilities"), found.get("labels")
+    outputs = found["outputs"]
+    chances = found.get("probabilities")
+    labels = found.get("labels")
     columns = [*(leading or {"row": range(1, len(outputs) + 1)}).items()]
     columns += [("id", found["ids"])] if "ids" in found else []
     columns += [("prediction", [*map(spelt, outputs)])]
@@ -30,7 +32,9 @@ def prediction_table(
     classes = (found.get("classes") or range(len(chances[0]))) if chances else ()
     yield [*(title for title, _ in columns), *(f"probability_{spelt(name)}" for name in classes)]
     for at in range(len(outputs)):
-        yield [*(cells[at] for _, cells in columns), *(f"{each:.6g}" for each in (chances[at] if chances else ()))]
+        row_cells = [cells[at] for _, cells in columns]
+        row_chances = chances[at] if chances else ()
+        yield [*row_cells, *(f"{chance:.6g}" for chance in row_chances)]
 
 
 def write_csv(rows: Iterable[Sequence[Any]], stream: IO[str]) -> None:

@@ -143,8 +143,8 @@ def yaml_errors(text: str) -> Iterator[None]:
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         problem = "a tab cannot indent; use spaces" if error.problem == _TAB else error.problem or error.context
-        if found := re.search(r"(?m)(^ *-?|:)\xa0", text):
-            line = text.count("\n", 0, found.end()) + 1
+        if no_break_space := re.search(r"(?m)(^ *-?|:)\xa0", text):
+            line = text.count("\n", 0, no_break_space.end()) + 1
             problem = f"{problem}; line {line} has a no-break space, replace it by a space"
         raise YamlError(f"line {mark.line + 1 if mark else 1}: {problem}") from None
 
@@ -181,10 +181,11 @@ def _plain(node: yaml.Node, text: str) -> JsonValue:
 
 def _mapping(node: yaml.MappingNode) -> dict[str, JsonValue]:
     merged: dict[str, JsonValue] = {}
-    own: dict[str, JsonValue] = {}
+    explicit: dict[str, JsonValue] = {}
     lines: dict[str, int] = {}
     for key_node, value_node in node.value:
-        key, value = _value(key_node), _value(value_node)
+        key = _value(key_node)
+        value = _value(value_node)
         if key == "<<" and key_node.tag == _PLAIN:
             for mapping in reversed(value if isinstance(value, list) else [value]):  # the first one wins
                 if not isinstance(mapping, dict):
@@ -194,7 +195,8 @@ def _mapping(node: yaml.MappingNode) -> dict[str, JsonValue]:
         if not isinstance(key, str | int | float):
             fail_at(key_node, "null, a mapping or a list cannot be a key; use quotes")
         name = key if isinstance(key, str) else json.dumps(key)
-        if name in own:
+        if name in explicit:
             fail_at(key_node, f'"{name}" is given twice; the first is in line {lines[name]}')
-        own[name], lines[name] = value, key_node.start_mark.line + 1
-    return merged | own
+        explicit[name] = value
+        lines[name] = key_node.start_mark.line + 1
+    return merged | explicit

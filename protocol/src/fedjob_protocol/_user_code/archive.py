@@ -36,9 +36,10 @@ def unpack(archive: bytes, digest: str) -> dict[str, bytes]:
     Raises:
         ValueError: If it has another digest, is damaged or too large, or has a link or a path that leaves its folder.
     """
-    if (found := digest_of(archive)) != digest:
-        raise ValueError(f"its digest is {found}, but the job names {digest}")
-    files, size = {}, 0
+    if (actual_digest := digest_of(archive)) != digest:
+        raise ValueError(f"its digest is {actual_digest}, but the job names {digest}")
+    files = {}
+    size = 0
     try:
         with tarfile.open(fileobj=io.BytesIO(archive), mode="r:gz") as tar:
             for entry in (entry for entry in tar if not entry.isdir()):

@@ -18,7 +18,8 @@ def enter_code_folder(environment: Mapping[str, str]) -> str:
     Raises:
         ValueError: If the archive is missing, unsafe, or not the job's.
     """
-    archive, digest = environment[ARCHIVE_VARIABLE], environment.get(DIGEST_VARIABLE, "")
+    archive = environment[ARCHIVE_VARIABLE]
+    digest = environment.get(DIGEST_VARIABLE, "")
     try:
         files = unpack(Path(archive).read_bytes(), digest)
         home = environment.get("HOME", "")

@@ -1,4 +1,8 @@
-"""Read the imports of a module without running it."""
+"""Read the imports of a module without running it.
+
+The command line follows them from a user's trainer, to find the files that a job has to take along and the libraries
+that it needs.
+"""
 
 import ast
 from collections.abc import Iterator

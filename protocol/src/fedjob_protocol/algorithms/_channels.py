@@ -1,4 +1,9 @@
-"""The kinds of answers that an algorithm can ask for, and their totals."""
+"""The kinds of answers that an algorithm can ask for, and their totals.
+
+A *channel* is one named value that every site sends in a step. `Algorithm.ask` returns the channels, and their kind
+says how the engine combines them. For example, with ``{"rows": Sum()}``, sites that send 30 and 12 give `Totals` in
+which ``totals["rows"]`` is 42. A `Query` is a further exchange within a round, without a commit.
+"""
 
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field

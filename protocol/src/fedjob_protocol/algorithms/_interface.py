@@ -1,4 +1,16 @@
-"""An algorithm: what it asks, what a site computes and may disclose, how totals update it, and what it reports."""
+"""An algorithm: what it asks, what a site computes and may disclose, how totals update it, and what it reports.
+
+A round calls the methods of `Algorithm` in this order:
+
+1. `ask`, at the aggregator and at each site, names the values to send.
+2. `check_disclosure` and `contribute` compute them at each site.
+3. `update` turns their totals into the next `State`, at the aggregator, which commits it.
+4. `report` derives results from that state.
+
+An algorithm is created anew for each attempt at a round, since anything that it kept in memory would differ after a
+crash. Channels and arrays may change from round to round. So one algorithm can run several analyses in turn, with its
+stage in ``state.notes``.
+"""
 
 import inspect
 from abc import ABC, abstractmethod
@@ -135,16 +147,22 @@ class Analysis(Algorithm):
 
 def check_site_methods(algorithm: Algorithm) -> None:
     """Raise `ValueError` if the sites would never call one of an algorithm's methods, or need one that it lacks."""
-    names, kind = ("check_disclosure", "contribute"), type(algorithm)
-    if algorithm.traits.has_queries and not algorithm.traits.has_site_code:
-        raise ValueError("with has_site_code=False, no site answers queries; remove that trait")
-    own = [name for name in names if getattr(kind, name) is not getattr(Algorithm, name)]
-    if own and not algorithm.traits.has_site_code:
-        raise ValueError(f"with has_site_code=False, no site calls {own[0]}; remove the method or the trait")
-    missing = [name for name in ("queries", "answer") if getattr(kind, name) is getattr(Algorithm, name)]
-    if algorithm.traits.has_queries and missing:
-        raise ValueError(f"the algorithm has the trait has_queries, but no method {missing[0]}; add one")
-    if not algorithm.traits.has_queries and inspect.isgeneratorfunction(kind.queries) and "queries" not in missing:
+    traits = algorithm.traits
+    if not traits.has_site_code:
+        if traits.has_queries:
+            raise ValueError("with has_site_code=False, no site answers queries; remove that trait")
+        for method in ("check_disclosure", "contribute"):
+            if _overrides(algorithm, method):
+                raise ValueError(f"with has_site_code=False, no site calls {method}; remove the method or the trait")
+    if traits.has_queries:
+        for method in ("queries", "answer"):
+            if not _overrides(algorithm, method):
+                raise ValueError(f"the algorithm has the trait has_queries, but no method {method}; add one")
+    elif _overrides(algorithm, "queries") and inspect.isgeneratorfunction(type(algorithm).queries):
         raise ValueError("the method queries would never be called; declare the trait has_queries")
-    if "contribute" not in own and not algorithm.traits.trains:
+    if not traits.trains and not _overrides(algorithm, "contribute"):
         raise ValueError("the analysis has no method contribute; add one")
+
+
+def _overrides(algorithm: Algorithm, method: str) -> bool:
+    return getattr(type(algorithm), method) is not getattr(Algorithm, method)

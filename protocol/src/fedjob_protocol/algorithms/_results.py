@@ -1,4 +1,8 @@
-"""What an algorithm reports, as the round log stores it."""
+"""The tables, curves and texts that `Algorithm.report` returns.
+
+The aggregator stores them in the record of a round, and the job's report shows them. The field ``kind`` tells them
+apart in JSON. `Result` also admits the results of a study, which stored records contain.
+"""
 
 import math
 from typing import Annotated, Any, Final, Literal, Self, TypeAlias
@@ -9,13 +13,16 @@ from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol.wire import Answer, Lines, Name, ShortText
 
 MAX_RESULT_BYTES: Final = 512 << 10
-"""Size of all results of one step as JSON. Records are sent whole to the operator and to standbys."""
+"""The limit for all results of one step as JSON. Records are sent whole to the operator and to standbys."""
 
 
 def _plain(value: Any) -> Any:
     """Convert a number of NumPy. JSON has no NaN or infinity, so such a cell is empty."""
-    value = value.item() if hasattr(value, "item") else value
-    return None if isinstance(value, float) and not math.isfinite(value) else value
+    if hasattr(value, "item"):
+        value = value.item()
+    if isinstance(value, float) and not math.isfinite(value):
+        return None
+    return value
 
 
 Cell: TypeAlias = Annotated[bool | int | float | ShortText | None, BeforeValidator(_plain)]

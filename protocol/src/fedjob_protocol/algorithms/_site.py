@@ -1,4 +1,9 @@
-"""What an algorithm can use at a site."""
+"""The view that an algorithm has of a site: its rows, its limits of disclosure, its memory and its trainer.
+
+These are interfaces, which the client program implements. It passes a `Site` to the algorithm's methods
+`check_disclosure`, `contribute` and `answer`. Arrays are typed as ``Any``, so that programs without NumPy can import
+them.
+"""
 
 from collections.abc import Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
@@ -40,7 +45,7 @@ class Rows(Protocol):
     """
 
     def __len__(self) -> int:
-        """Return their number."""
+        """Return the number of rows."""
 
     @property
     def columns(self) -> tuple[str, ...]:

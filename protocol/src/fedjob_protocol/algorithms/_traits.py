@@ -1,4 +1,9 @@
-"""The facts about an algorithm from which the engine derives its rules."""
+"""The facts about an algorithm from which the engine derives its rules.
+
+The engine reads an algorithm's traits, and never its name. The manifest repeats those of a user's algorithm, so that
+the operator can decide without running the user's code. Aggregator and clients check them against the class. A trait
+that older programs do not know is left out of messages unless it is true.
+"""
 
 from typing import Final, Self
 
@@ -42,9 +47,11 @@ class Traits(Message):
     @model_validator(mode="after")
     def _queries_reach_all_sites(self) -> Self:
         if self.has_queries:
-            vars(self)["needs_all_sites"] = True
+            vars(self)["needs_all_sites"] = True  # the model is frozen, so an assignment would fail
         return self
 
 
 AVERAGING: Final = Traits(has_site_code=False)
+"""The traits of a strategy that needs only the mean of the updates, such as FedAvg."""
 ROBUST_AVERAGING: Final = Traits(has_site_code=False, reads_each_site=True)
+"""The traits of a strategy that compares single updates, such as Krum."""

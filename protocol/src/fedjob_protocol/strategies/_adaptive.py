@@ -8,8 +8,11 @@ place of a gradient with the opposite sign, so an optimizer adds it. With v_{-1}
 
 As in the paper, there is no bias correction. The three differ in v_t.
 
-With ``flowerArithmetic``, v_{-1} = 0, and FedAdam multiplies eta in round r = 1, 2, ... by
-sqrt(1 - beta_2^(r+1)) / (1 - beta_1^(r+1)): Adam's bias correction, one step ahead.
+With ``flowerArithmetic``, v_{-1} = 0, and FedAdam multiplies eta in round r = 1, 2, ... by sqrt(1 - beta_2^(r+1)) / (1
+- beta_1^(r+1)): Adam's bias correction, one step ahead.
+
+Here x is the model and eta the server's learning rate. At each commit, the aggregator calls `advance` for m and v, and
+then `change`, on one flat slice of the model at a time.
 """
 
 from collections.abc import Mapping
@@ -88,8 +91,10 @@ class FedAdam(AdaptiveParameters, FedAdagrad):
 
     @override
     def round_factor(self, round_number: int) -> float:
+        if not self.flower_arithmetic:
+            return 1.0
         step = round_number + 1
-        return sqrt(1.0 - self.beta2**step) / (1.0 - self.beta1**step) if self.flower_arithmetic else 1.0
+        return sqrt(1.0 - self.beta2**step) / (1.0 - self.beta1**step)
 
 
 @built_in("FedYogi", AdaptiveParameters)

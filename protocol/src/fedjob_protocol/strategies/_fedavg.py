@@ -1,4 +1,9 @@
-"""Federated averaging, also with a proximal term in the clients or with momentum on the aggregator."""
+"""Federated averaging, also with a proximal term in the clients or with momentum on the aggregator.
+
+Below, x_t is the model in round t, and Delta_t the weighted mean of the clients' changes to it. If a client with 30
+examples moves a weight by 1, and one with 10 examples by 5, then Delta_t = (30 * 1 + 10 * 5) / 40 = 2. The aggregator
+computes that mean, and calls `change` with one flat slice of it at a time.
+"""
 
 from collections.abc import Mapping
 from typing import Annotated, Final

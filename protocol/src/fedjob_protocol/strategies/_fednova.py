@@ -1,4 +1,11 @@
-"""FedNova: a client that takes more steps does not pull the model further."""
+"""FedNova: a client that takes more steps does not pull the model further.
+
+A client's *step size* is its learning rate times its number of steps, adjusted for momentum. Its *direction* is its
+update divided by that size. Take two clients of equal weight whose updates are 1 and -4, after step sizes of 1 and 4.
+FedAvg moves the model by -1.5, towards the busier client. Their directions are 1 and -1, so FedNova leaves it in place.
+
+Each client runs `contribute`; the aggregator runs `update` on the means of both channels.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -10,7 +17,7 @@ from fedjob_protocol.algorithms import Algorithm, Channel, Mean, Site, State, To
 from fedjob_protocol.declaration import built_in
 
 SMALLEST_SIZE: Final = 2.0**-20
-"""A much smaller one would be rounded to 0, which stands for a tensor without steps."""
+"""The least step size that is sent. A much smaller one would be rounded to 0, which means a tensor without steps."""
 
 
 @built_in("FedNova")
@@ -39,5 +46,9 @@ class FedNova(Algorithm):
 
     @override
     def update(self, state: State, totals: Totals) -> State:
-        sizes, direction = zip(state.model, totals["size"], strict=True), totals["direction"]
-        return state.replace(model={name: state.model[name] + (size or 1) * direction[name] for name, size in sizes})
+        mean_direction = totals["direction"]
+        model = {}
+        for name, mean_size in zip(state.model, totals["size"], strict=True):
+            size = mean_size or 1  # the direction of a tensor without steps is its update
+            model[name] = state.model[name] + size * mean_direction[name]
+        return state.replace(model=model)

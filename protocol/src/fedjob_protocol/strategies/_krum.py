@@ -34,8 +34,9 @@ class Krum(ComparingParameters, RobustStrategy):
     def select(self, updates: Updates) -> Selection:
         scores = krum_scores(updates.squared_distances, self.byzantine)
         order = [int(position) for position in np.argsort(scores, kind="stable")]
-        most = self.averaged(len(updates.clients))
-        kept, rejected = sorted(order[:most]), order[most:]
+        num_kept = self.averaged(len(updates.clients))
+        kept = sorted(order[:num_kept])
+        rejected = order[num_kept:]
         limit = float(scores[kept].max())
         findings = {
             position: Finding(verdict=Verdict.REJECTED, evidence={"score": float(scores[position]), "limit": limit})
@@ -67,7 +68,10 @@ class MultiKrum(MultiKrumParameters, Krum):
     @override
     def averaged(self, count: int) -> int:
         honest = count - self.byzantine
-        return honest if self.most is None else min(self.most, count if self.flower_arithmetic else honest)
+        if self.most is None:
+            return honest
+        limit = count if self.flower_arithmetic else honest
+        return min(self.most, limit)
 
     @override
     def combine_weighted(self, values: Values, examples: Sequence[int]) -> Floats:
@@ -78,7 +82,11 @@ class MultiKrum(MultiKrumParameters, Krum):
 
 
 def krum_scores(squared_distances: Floats, byzantine: int) -> Floats:
-    """Return the score of each update from the squared distances of all pairs."""
+    """Return the score of each of n updates, from the (n, n) matrix of their squared distances. Lower is better.
+
+    With the updates 0, 1, 2, 3 and 50, and one byzantine client, the 5 - 1 - 2 = 2 nearest others count. The scores are
+    5, 2, 2, 5 and 47² + 48², so Krum takes the update 1.
+    """
     count = squared_distances.shape[0]
     others = squared_distances.copy()
     np.fill_diagonal(others, np.inf)

@@ -1,4 +1,15 @@
-"""SCAFFOLD: control variates remove the drift of clients whose data differ."""
+"""SCAFFOLD: control variates remove the drift of clients whose data differ.
+
+Local steps pull each client towards the optimum of its own data. A *control variate* estimates that pull: c_i is the
+mean gradient of client i in its last training, and c is the weighted mean of all c_i. If c_i = 3 and c = 1, the client
+adds c - c_i = -2 to each gradient, and so steps as the whole federation would.
+
+Each client keeps its c_i, in the shapes of the model, and sends only the change. The state has these arrays:
+
+- ``control/NAME``: c for each tensor of the model.
+- ``weights``: the weight of each client by index; 0 until it takes part.
+- ``total``: the estimated weight of all clients, which is the divisor in c.
+"""
 
 from collections.abc import Mapping
 from typing import Any, ClassVar
@@ -36,26 +47,37 @@ class Scaffold(ScaffoldParameters, Algorithm):
     @override
     def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
         control = _control(state)
-        training = site.train(correction={name: control[name] - site.memory.get(name, 0) for name in control})
+        correction = {name: control[name] - site.memory.get(name, 0) for name in control}
+        training = site.train(correction=correction)
         change = {name: np.zeros_like(update) for name, update in training.update.items()}
         for name, size in training.step_sizes.items():
+            # The mean corrected gradient, -update / size, is new c_i + (c - old c_i). Less c, that is the change.
             change[name] = np.asarray(-training.update[name] / np.float64(size) - control[name], dtype=np.float32)
             site.memory[name] = site.memory.get(name, 0) + change[name]
         return {UPDATE: training.update, "control": change}
 
     @override
     def update(self, state: State, totals: Totals) -> State:
-        weights, before = _weights(state, totals), state.arrays.get("total", 0)
-        total = weights.sum() * max(totals.num_clients / np.count_nonzero(weights), 1)
-        model, arrays, taking_part = {}, {"weights": weights, "total": total}, sum(totals.weights.values())
+        weights = _weights(state, totals)
+        previous_total = state.arrays.get("total", 0)
+        clients_per_known = max(totals.num_clients / np.count_nonzero(weights), 1)
+        total = weights.sum() * clients_per_known
+        round_weight = sum(totals.weights.values())
+
+        model = {}
+        arrays = {"weights": weights, "total": total}
         for name, control in _control(state).items():
             rate = 1.0 if name in state.statistics else self.server_learning_rate
             model[name] = state.model[name] + rate * totals[UPDATE][name]
-            arrays[f"control/{name}"] = np.float32((before * control + taking_part * totals["control"][name]) / total)
+            # The weighted sum of all c_i, plus this round's changes to it, over the weight of all clients.
+            arrays[f"control/{name}"] = np.float32(
+                (previous_total * control + round_weight * totals["control"][name]) / total
+            )
         return state.replace(model=model, arrays=arrays)
 
 
 def _control(state: State) -> dict[str, Floats]:
+    """Return c by tensor name. It is zero before the first round."""
     if not state.arrays:
         return {name: np.zeros_like(tensor) for name, tensor in state.model.items()}
     return {name: state.arrays[f"control/{name}"] for name in state.model}
@@ -64,11 +86,15 @@ def _control(state: State) -> dict[str, Floats]:
 def _weights(state: State, totals: Totals) -> Floats:
     """Return the weight of each client that has taken part. If one changed, c would no longer be the mean."""
     known = state.arrays.get("weights", np.zeros(0))
-    weights: Floats = np.pad(known, (0, max(max(totals.weights) + 1 - len(known), 0)))
+    highest_index = max(totals.weights)
+    num_new = max(highest_index + 1 - len(known), 0)
+    weights: Floats = np.pad(known, (0, num_new))
     for client, weight in totals.weights.items():
-        if weight and weights[client] not in (0, weight):
+        if not weight:
+            continue
+        if weights[client] not in (0, weight):
             change = f"client {client} has the weight {weight}, but had {weights[client]:.0f}"
             remedy = "set spec.strategy.weighting to Uniform, or raise maxWeightRatio if that has limited the client"
             raise AlgorithmError(f"Scaffold needs constant weights: {change}; {remedy}")
-        weights[client] = weight or weights[client]
+        weights[client] = weight
     return weights

@@ -2,6 +2,9 @@
 
 Yin et al., "Byzantine-Robust Distributed Learning: Towards Optimal Statistical Rates", ICML 2018, Definitions 1 and 2.
 Updates are not weighted by examples, since a malicious client can claim any number of them.
+
+If five clients change an element by 1, 2, 3, 4 and 100, a ``trimFraction`` of 0.2 drops 1 and 100, and the result is 3.
+The aggregator calls `combine` for one slice of the model at a time, with an array of shape (updates, elements).
 """
 
 from collections.abc import Mapping
@@ -42,7 +45,9 @@ class TrimmedMean(TrimmedMeanParameters, RobustStrategy):
     def trimmed(self, count: int) -> int:
         """Return how many of ``count`` values are left out at each end."""
         share = self.trim_fraction * count
-        return min(int(share) if self.flower_arithmetic else ceil(share - ROUNDING), (count - 1) // 2)
+        wanted = int(share) if self.flower_arithmetic else ceil(share - ROUNDING)
+        leaving_median = (count - 1) // 2
+        return min(wanted, leaving_median)
 
     @override
     def combine(self, values: Values) -> Floats:

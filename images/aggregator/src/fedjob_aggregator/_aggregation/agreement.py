@@ -1,4 +1,8 @@
-"""Commit only updates of clients that agree about their classes and their base, also with those of earlier rounds."""
+"""Commit only updates of clients that agree about their classes and their base, also with those of earlier rounds.
+
+Two sites may number their classes differently, or fine-tune different frozen base models. Each update comes with a
+signature of both (`Meaning`). They are compared before each commit, and the round's record keeps the distinct ones.
+"""
 
 from collections.abc import Iterable
 
@@ -14,7 +18,9 @@ class DisagreementError(AlgorithmError):
 
 def agreed(last: RoundRecord | None, contributors: Iterable[Contribution]) -> tuple[Witness, ...] | None:
     """Return `RoundRecord.meanings` for the next round, or raise `DisagreementError`."""
-    told: list[tuple[int, Meaning]] = [(each.client, each) for each in (last.meanings if last else None) or ()]
+    told: list[tuple[int, Meaning]] = []
+    if last is not None and last.meanings:
+        told = [(witness.client, witness) for witness in last.meanings]
     told += [(item.client, item.meaning) for item in sorted(contributors, key=lambda at: at.client) if item.meaning]
     if message := disagreement(told, site_level):
         raise DisagreementError(message)

@@ -41,8 +41,8 @@ def other_settings(settings: Differential, rounds: Mapping[int, int], last: Roun
     expected = spending_of(settings, rounds).epsilon
     if last.spending is not None and math.isclose(last.spending.epsilon, expected, rel_tol=1e-9):
         return None
-    found = "no epsilon" if last.spending is None else f"epsilon {last.spending.epsilon:.4g}"
-    return f"round {last.round} has {found}, but these settings give {expected:.4g}; continue with the earlier ones"
+    recorded = "no epsilon" if last.spending is None else f"epsilon {last.spending.epsilon:.4g}"
+    return f"round {last.round} has {recorded}, but these settings give {expected:.4g}; continue with the earlier ones"
 
 
 def _epsilon(settings: Differential, rounds: int) -> float:
@@ -82,7 +82,8 @@ class ClientBudget:
             return spending_of(settings, self._rounds, contributors)
 
     def _problem(self, spec: RoundSpec, round_number: int) -> str | None:
-        settings, newest = spec.privacy.differential if spec.privacy else None, self._store.manifest.pending
+        settings = spec.privacy.differential if spec.privacy else None
+        newest = self._store.manifest.pending
         if settings is None and newest is not None and newest.spending is not None:
             return f"round {newest.round} has differential privacy, but round {round_number} has none"
         if settings is None or settings.unit is not PrivacyUnit.CLIENT:
@@ -97,9 +98,11 @@ class ClientBudget:
 
     def _count_before(self, round_number: int) -> None:
         """Bring the counts up to date. As a standby, this aggregator may have replaced rounds by another leader's."""
-        end, last = min(round_number, self._store.last_round + 1), self._last
+        end = min(round_number, self._store.last_round + 1)
+        last = self._last
         if last is not None and (last.round >= end or _identity(self._record(last.round)) != _identity(last)):
-            self._rounds, self._last = Counter(), None
+            self._rounds = Counter()
+            self._last = None
         for number in range(self._last.round + 1 if self._last else 1, end):
             record = self._record(number)
             self._rounds.update(contribution.client for contribution in record.contributors)

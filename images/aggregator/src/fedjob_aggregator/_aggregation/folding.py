@@ -59,9 +59,12 @@ class WeightedSums:
 
     def reset(self, scale_bits: int, clip_norm: float | None, noise: Differential | None) -> None:
         """Begin an attempt without updates. ``noise`` is differential privacy for clients."""
-        self._noise, self._check = noise, np.zeros(1, dtype=np.int64)
+        self._noise = noise
+        self._check = np.zeros(1, dtype=np.int64)
         self._accumulator.reset()  # touches the memory now, while clients train, not when an update is folded
-        self._clip_norm, self._scale_bits, self._weight = clip_norm, scale_bits, 0
+        self._clip_norm = clip_norm
+        self._scale_bits = scale_bits
+        self._weight = 0
         self.judgements = []
 
     def add(self, upload: VerifiedUpload, *, client: int, weight: int) -> None:

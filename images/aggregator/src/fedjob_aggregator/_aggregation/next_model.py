@@ -1,4 +1,8 @@
-"""Read an algorithm's state from a checkpoint, and turn its next state into the data of the next one."""
+"""Read an algorithm's state from a checkpoint, and turn its next state into the data of the next one.
+
+`step_from` prepares an attempt at a round, and `files_of` feeds its commit. Tensors are read and written block by
+block, so a model is never in memory as a whole. Round 0 has no algorithm: its checkpoint is the uploaded initial model.
+"""
 
 from collections.abc import Iterator, Mapping
 
@@ -40,7 +44,8 @@ def tensors_in(store: CheckpointStore, name: str, size: int) -> tuple[Tensors, M
 
     def read(tensor: str, begin: int, count: int) -> Array:
         dtype = placements[tensor].spec.dtype
-        first, length = header.data_begin + placements[tensor].begin + dtype.bytes * begin, dtype.bytes * count
+        first = header.data_begin + placements[tensor].begin + dtype.bytes * begin
+        length = dtype.bytes * count
         with store.open(name) as file:
             (block,) = read_blocks(file, first, first + length, length)
         return np.frombuffer(block, dtype=dtype.numpy)

@@ -1,4 +1,8 @@
-"""The noise of differential privacy for clients."""
+"""The noise of differential privacy for clients.
+
+With the unit ``Client``, each update is clipped and has the weight 1. The aggregator adds integer noise to their sums
+before it computes the next model, so that the model hides each client's part.
+"""
 
 from typing import Final
 

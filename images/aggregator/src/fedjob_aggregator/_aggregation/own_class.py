@@ -1,4 +1,8 @@
-"""The one class of the user's that an aggregator runs. A request can never make it import another."""
+"""The one class of the user's that an aggregator runs. A request can never make it import another.
+
+``spec.strategy.name`` may be ``module:Class``, and importing a module runs its code. So the class is fixed when the
+program starts, and the request that opens a round is only compared with it.
+"""
 
 import logging
 from collections.abc import Mapping

@@ -1,4 +1,8 @@
-"""The total of one query."""
+"""Add the answers to one query, an algorithm's question to all sites within a round.
+
+Each answer is an array of int64. Under secure aggregation it is masked, and has one more value, a masked zero. The
+total of those values is zero only if the masks have cancelled.
+"""
 
 import numpy as np
 
@@ -19,7 +23,8 @@ class QueryTotal:
     def add(self, answer: Sink) -> None:
         """Add an answer of the right length. If the disk or the memory fails, `total` raises that."""
         try:
-            is_first, at = self._sum is None, 0
+            is_first = self._sum is None
+            at = 0
             if self._sum is None:
                 self._sum = np.empty(answer.total_bytes // 8, np.int64)
             for block in answer.blocks(0, answer.total_bytes):

@@ -1,4 +1,8 @@
-"""Find signs of a doubtful round in its totals, where no single client can see or may tell them."""
+"""Find signs of a faulty training in the totals of a round, for warnings in the job's status.
+
+The aggregator checks them at the commit, since a single client cannot see them, or may not report them in a private
+job.
+"""
 
 from collections.abc import Iterable
 from typing import Final

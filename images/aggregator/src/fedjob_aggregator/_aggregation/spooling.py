@@ -1,4 +1,8 @@
-"""Keep the updates of a round on disk, for strategies that look at all of them."""
+"""Keep the updates of a round on disk, for strategies that look at all of them.
+
+A median or Krum cannot work from a sum. So each verified update becomes a row of one file, the *spool*. At the commit,
+the strategy reads the same few columns of every row at a time, and memory does not grow with the number of clients.
+"""
 
 import math
 import tempfile
@@ -55,7 +59,8 @@ class Spool:
         for begin, values in pieces(upload, self._begins):
             self._file.seek(VALUE_BYTES * (spool_row * self._elements + begin))
             write_all(self._file.write, values.data.cast("B"))
-        self._rows[client], self._weights[client] = spool_row, weight
+        self._rows[client] = spool_row
+        self._weights[client] = weight
 
     @property
     def judgements(self) -> list[Judgement]:
@@ -100,7 +105,8 @@ class Spool:
         """
         rows = np.empty((len(positions), count), dtype=np.float32)
         for row, position in zip(rows, positions, strict=True):
-            spool_row, size = self._rows[self.clients[position]], VALUE_BYTES * count
+            spool_row = self._rows[self.clients[position]]
+            size = VALUE_BYTES * count
             first = VALUE_BYTES * (spool_row * self._elements + begin)
             for block in read_blocks(self._file, first, first + size, size):
                 row[:] = np.frombuffer(block, dtype="<f4")

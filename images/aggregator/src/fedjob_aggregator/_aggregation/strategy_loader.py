@@ -1,4 +1,8 @@
-"""Create the strategy of a round, and refuse it if it does not fit the round's settings."""
+"""Create the strategy of a round, and refuse it if it does not fit the round's settings.
+
+This runs when the operator opens a round. The *sum rule* tells a process with several clients how to weight, clip and
+round their updates, so that it can upload one sum with the same result.
+"""
 
 import math
 
@@ -21,7 +25,8 @@ def load_for_round(spec: RoundSpec, own: OwnClass | None = None) -> Strategy | A
         Refusal: ``bad-request``, also if the round could end with fewer updates than the strategy needs.
     """
     (own or OwnClass()).check(spec.strategy.name)
-    strategy, name = load(spec.strategy), spec.strategy.name
+    strategy = load(spec.strategy)
+    name = spec.strategy.name
     _check_privacy(spec, strategy)
     if not isinstance(strategy, RobustStrategy) or spec.base is None:
         return strategy
@@ -39,14 +44,15 @@ def load_for_round(spec: RoundSpec, own: OwnClass | None = None) -> Strategy | A
 
 
 def _check_privacy(spec: RoundSpec, strategy: Strategy | Algorithm) -> None:
-    name, traits = spec.strategy.name, as_algorithm(strategy).traits
+    name = spec.strategy.name
+    traits = as_algorithm(strategy).traits
     if secure_aggregation(spec.privacy) and traits.reads_each_site:
-        found = f"strategy {name} needs each update, which privacy.secureAggregation hides"
-        raise Refusal(ErrorCode.BAD_REQUEST, f"{found}; use a strategy that takes a mean")
+        problem = f"strategy {name} needs each update, which privacy.secureAggregation hides"
+        raise Refusal(ErrorCode.BAD_REQUEST, f"{problem}; use a strategy that takes a mean")
     is_plain_mean = not (traits.has_site_code or traits.reads_each_site) and spec.weighting is Weighting.UNIFORM
     if differential(spec.privacy, PrivacyUnit.CLIENT) and not is_plain_mean:
-        found = f"differential privacy for clients needs a mean with equal weights, not {name} with {spec.weighting}"
-        raise Refusal(ErrorCode.BAD_REQUEST, f"{found}; use FedAvg with weighting Uniform")
+        problem = f"differential privacy for clients needs a mean with equal weights, not {name} with {spec.weighting}"
+        raise Refusal(ErrorCode.BAD_REQUEST, f"{problem}; use FedAvg with weighting Uniform")
 
 
 def sum_rule(spec: RoundSpec, strategy: Strategy | Algorithm, layout: Layout | None = None) -> SumRule | None:

@@ -1,4 +1,9 @@
-"""The totals of one attempt, whatever its channels are. Used by the writer alone, one step at a time."""
+"""The totals of one attempt at a round, for any algorithm and any kind of upload.
+
+The float32 tensors of an upload are weighted, and its float64 tensors are added exactly as they are. An upload is one
+client's answer, the *partial sum* of several, or a *masked input* of a secure sum. Only the aggregator's writer uses
+this, one step at a time.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -18,14 +23,15 @@ from fedjob_protocol.algorithms import UPDATE, AlgorithmError, Totals
 
 def masked_bytes(layout: Layout) -> tuple[int, int]:
     """Return the lengths of the two parts of a masked input. A part that has values ends with a check."""
-    weighted, exact = layout.weighted.elements, layout.exact.elements
+    weighted = layout.weighted.elements
+    exact = layout.exact.elements
     return weighted and SUM_BYTES * (weighted + 1), exact and WIDE_BYTES * (exact + 1)
 
 
 def exact_tensors(upload: VerifiedUpload) -> dict[str, Array]:
     """Return the float64 tensors of an upload."""
     arrays: dict[str, Array] = {}
-    for place in (each for each in upload.header.placements if each.spec.dtype is DType.F64):
+    for place in (placement for placement in upload.header.placements if placement.spec.dtype is DType.F64):
         blocks = upload.staged.blocks(upload.header.data_begin + place.begin, upload.header.data_begin + place.end)
         arrays[place.spec.name] = np.frombuffer(b"".join(map(bytes, blocks)), "<f8").reshape(place.spec.shape)
     return arrays
@@ -38,7 +44,8 @@ class AttemptTotals:
     """
 
     def __init__(self, layout: Layout, updates: WeightedSums | Spool) -> None:
-        self.layout, self.updates = layout, updates
+        self.layout = layout
+        self.updates = updates
         self._exact = ExactSums(layout.exact, () if layout.keeps_updates else layout.per_site)
         self._masked = b""
         self._is_final: bool | None = False

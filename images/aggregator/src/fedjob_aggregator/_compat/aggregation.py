@@ -74,7 +74,8 @@ class Summing:
 
     def __init__(self, store: CheckpointStore, strategy: Newton) -> None:
         layout = _newton_layout(store)
-        self._store, self._strategy = store, strategy
+        self._store = store
+        self._strategy = strategy
         self._totals = AttemptTotals(layout, WeightedSums(layout.weighted, KernelChoice()))
         self.judgements: list[Judgement] = []
         self.fit: Fit | None = None

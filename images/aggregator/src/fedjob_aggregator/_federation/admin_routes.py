@@ -1,4 +1,8 @@
-"""The routes of the coordinator's port."""
+"""The routes on which a federation's coordinator manages its hub.
+
+The ``fedjob`` command invites and removes sites here, and the operator announces jobs. Sites use another port. Each
+route parses its request, and leaves the decision to `AdminService`.
+"""
 
 from typing import Final, TypeVar
 
@@ -31,7 +35,8 @@ T = TypeVar("T")
 
 def federation_routes(service: AdminService) -> APIRouter:
     """Return the routes that manage sites and keys."""
-    router, site = APIRouter(tags=[TAG]), parameter("site", "path", "Name of the site.", kind="string")
+    router = APIRouter(tags=[TAG])
+    site = parameter("site", "path", "Name of the site.", kind="string")
 
     @router.get(routes.FEDERATION_PATH, **described(FederationView))
     async def get_federation(_request: Request) -> Response:
@@ -79,7 +84,8 @@ def job_routes(service: AdminService) -> APIRouter:
     async def announce(request: Request) -> Response:
         """Announce a job or renew its lease, and return the decisions of its sites."""
         uid = _part(request, "job", _UID, "use its metadata.uid")
-        told, tag = await read_message(request, Announcement), request.query_params.get("seen")
+        told = await read_message(request, Announcement)
+        tag = request.query_params.get("seen")
         return answer(await while_connected(request, service.announce(uid, told, tag, wait_seconds(request))))
 
     @router.delete(routes.JOB_PATH, **described_as(None, parameters=[JOB]))
@@ -91,7 +97,8 @@ def job_routes(service: AdminService) -> APIRouter:
     @router.put(routes.FILE_PATH, **described(JobView, body={"content": BYTES}, parameters=[JOB, FILE]))
     async def put_file(request: Request) -> Response:
         """Store a file for the sites of an announced job."""
-        uid, name = request.path_params["job"], _part(request, "file", _FILE, f"use one of {', '.join(JobFile)}")
+        uid = request.path_params["job"]
+        name = _part(request, "file", _FILE, f"use one of {', '.join(JobFile)}")
         await receive(service.state, uid, name, request.stream())
         return answer(service.job(uid))
 

@@ -1,4 +1,8 @@
-"""The requests of the coordinator. Each method raises `Refusal`."""
+"""Perform the requests of a federation's coordinator at the hub: manage sites, keys and jobs.
+
+The operator *announces* a job as a lease, which it has to renew. So a deleted job frees its sites without a finalizer.
+The *catalogue* lists the data that the sites offer. Each method raises `Refusal`.
+"""
 
 import asyncio
 import logging
@@ -26,13 +30,16 @@ class AdminService:
     """Serves the operator and the commands of ``fedjob``; ``tls`` is that of the public port."""
 
     def __init__(self, state: HubState, tls: PublicTls | None) -> None:
-        self.state, self._tls = state, tls
+        self.state = state
+        self._tls = tls
         self._fetching: dict[str, asyncio.Task[str | None]] = {}
 
     def view(self) -> FederationView:
         """Describe the federation."""
-        state, identity = self.state, self.state.keyring.identity
-        members, now = state.with_contacts(), state.timing.wall_clock()
+        state = self.state
+        identity = self.state.keyring.identity
+        members = state.with_contacts()
+        now = state.timing.wall_clock()
         return FederationView(
             name=identity.federation,
             id=identity.id,
@@ -56,7 +63,8 @@ class AdminService:
 
     def keep_only(self, names: Iterable[str]) -> None:
         """List these sites, and remove all others."""
-        state, before = self.state, self.state.members
+        state = self.state
+        before = self.state.members
         state.save_members(before.keep_only(names))
         for site in sorted(before.sites.keys() ^ state.members.sites.keys()):
             state.log("site removed" if site in before.sites else "site listed", site=site, list=state.members.number)
@@ -72,7 +80,9 @@ class AdminService:
 
     def invite(self, site: str) -> Invitation:
         """Return a new invitation, of which only the hash is kept."""
-        state, secret, now = self.state, secrets.token_urlsafe(32), self.state.timing.wall_clock()
+        state = self.state
+        secret = secrets.token_urlsafe(32)
+        now = self.state.timing.wall_clock()
         state.save_members(state.members.invite(site, secret, now))
         state.log("site invited", site=site)
         state.settle()
@@ -117,7 +127,8 @@ class AdminService:
         await cancel_all(list(self._fetching.values()))
 
     def _record(self, uid: str, told: Announcement) -> None:
-        state, now = self.state, self.state.timing.wall_clock()
+        state = self.state
+        now = self.state.timing.wall_clock()
         if told.state is JobState.ACTIVE and sum(job.uid != uid for job in state.active_jobs()) >= MAX_JOBS:
             raise Refusal(ErrorCode.UNAVAILABLE, f"the hub has {MAX_JOBS} active jobs, its limit; wait for one to end")
         if (job := state.jobs.get(uid)) is None:

@@ -2,6 +2,9 @@
 
 A job gets all its available sites at once or none, so two jobs never wait for each other. A job that only waits for
 places reserves them, so later jobs cannot starve it.
+
+A site may limit how many jobs it runs at once; each takes one *place* there. The federation's hub calls the pure
+function `admit` again after its jobs or sites have changed.
 """
 
 from collections import Counter

@@ -1,4 +1,4 @@
-"""Parts of the OpenAPI document that both ports share."""
+"""Parts of the OpenAPI document of a federation's hub, shared by the routes for sites and for the coordinator."""
 
 from collections.abc import Mapping
 from typing import Any, Final

@@ -1,4 +1,8 @@
-"""Receive the files of jobs, from the coordinator or from an aggregator, without holding them in memory."""
+"""Receive the files of jobs, from the coordinator or from an aggregator, without holding them in memory.
+
+A federation's hub keeps each job's code, final model and report, so that sites can fetch them. A file arrives under a
+scratch name, and counts only once the job's record lists it.
+"""
 
 import asyncio
 import hashlib
@@ -19,6 +23,7 @@ from fedjob_protocol._codes.routes import TOKEN_HEADER
 from fedjob_protocol._federation.jobs import FileInfo, JobFile
 from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol._privacy.tls import TlsError, verified
+from fedjob_protocol._storage.durable import rename_over, sync_descriptor, sync_folder
 from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES
 
 MAX_REPORT_BYTES: Final = 64 << 20
@@ -35,26 +40,31 @@ async def receive(state: HubState, uid: str, name: JobFile, blocks: AsyncIterato
         try:
             with open(scratch, "wb", opener=partial(os.open, mode=0o600)) as file:  # noqa: ASYNC230 - it is empty
                 info = await _copy(blocks, file, name, limit or limits.get(name, MAX_REPORT_BYTES))
-            now = state.job(uid)
-            if now.digest != job.digest or (job.has_ended and not now.has_ended):
+            current_job = state.job(uid)
+            if current_job.digest != job.digest or (job.has_ended and not current_job.has_ended):
                 raise Refusal(ErrorCode.UNAVAILABLE, f"job {job.name} has changed while {name} arrived; send it again")
-            if (new := now.add_file(info)) is not now:
-                scratch.replace(state.folder.file(uid, info))
-                state.save_job(new)
+            updated_job = current_job.add_file(info)
+            if updated_job is not current_job:
+                # Not `replacing`: the name follows from the content, and the sync must not block the event loop.
+                target = state.folder.file(uid, info)
+                rename_over(scratch, target)
+                sync_folder(target.parent)  # before the job's record names the file
+                state.save_job(updated_job)
         finally:
             scratch.unlink(missing_ok=True)
     state.settle()
 
 
 async def _copy(blocks: AsyncIterator[bytes], file: IO[bytes], name: JobFile, limit: int) -> FileInfo:
-    digest, size = hashlib.sha256(), 0
+    digest = hashlib.sha256()
+    size = 0
     while (block := await _next_block(blocks, name)) is not None:
         if (size := size + len(block)) > limit:
             raise Refusal(ErrorCode.TOO_LARGE, f"{name} has more than {limit} bytes, which is its limit")
         digest.update(block)
         await asyncio.to_thread(file.write, block)
     file.flush()
-    await asyncio.to_thread(os.fsync, file.fileno())
+    await asyncio.to_thread(sync_descriptor, file.fileno())
     return FileInfo(name=name.value, digest=f"sha256:{digest.hexdigest()}", size=size)
 
 

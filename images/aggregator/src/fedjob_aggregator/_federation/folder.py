@@ -1,4 +1,8 @@
-"""The folder of a hub. Each record is one file with a checksum, and is replaced as a whole."""
+"""The folder of a hub. Each record is one file with a checksum, and is replaced as a whole.
+
+The hub is the server of a federation. It stores its keys and sites, each site's *offer* of data, and each job with its
+files, and reads them all when it starts. A log lists the changes for people.
+"""
 
 import json
 import logging
@@ -77,7 +81,8 @@ class HubFolder:
     """A locked folder. Reading raises `FolderError` or `OSError`, and writing `Refusal`."""
 
     def __init__(self, path: Path, *, lock_seconds: float = LOCK_SECONDS) -> None:
-        self.path, self.scratch = path, path / "scratch"
+        self.path = path
+        self.scratch = path / "scratch"
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._lock = FileLock(path / LOCK_FILE)
         try:
@@ -93,7 +98,7 @@ class HubFolder:
         """Return keys and sites of the federation with this name; ``None`` if the folder is new."""
         file = self.path / HUB_FILE
         if not file.exists():
-            if any((self.path / each).exists() for each in (LOG_FILE, OFFERS_FOLDER, JOBS_FOLDER)):
+            if any((self.path / entry).exists() for entry in (LOG_FILE, OFFERS_FOLDER, JOBS_FOLDER)):
                 raise FolderError(Reason.CHECKPOINT_LOST, f"{file} is missing, with the hub's keys; {_RESTORE}")
             return None
         with suppress(ValueError, LookupError, TypeError, RecursionError):  # the checksum reports damage
@@ -101,8 +106,8 @@ class HubFolder:
                 problem = f"{file} has format {number}, but fedjob {__version__} reads format {FORMAT}"
                 raise FolderError(Reason.UNSUPPORTED_FORMAT, f"{problem}; nothing was changed; upgrade fedjob")
         record = _read(file, _HUB, _RESTORE)
-        if (found := record.keyring.identity.federation) != name:
-            problem = f"{self.path} belongs to the federation {found}, not to {name}"
+        if (stored_name := record.keyring.identity.federation) != name:
+            problem = f"{self.path} belongs to the federation {stored_name}, not to {name}"
             raise FolderError(Reason.FOREIGN_VOLUME, f"{problem}; keep that name, or use another folder")
         return record
 

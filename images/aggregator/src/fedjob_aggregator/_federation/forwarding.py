@@ -1,4 +1,9 @@
-"""Forward the requests of a job's members to its aggregator. Only listed routes and headers pass."""
+"""Forward the requests of a job's members to its aggregator. Only listed routes and headers pass.
+
+Sites can reach only the federation's hub. A *member* is the client that a site runs for one job, and its *pass* is its
+credential for that job. The hub keeps nothing of a transfer, so its restart costs only the pieces that are on their
+way.
+"""
 
 import asyncio
 import logging
@@ -83,7 +88,8 @@ class Forwarder:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Forward a request, or refuse it."""
-        request, answer = Request(scope, receive), None
+        request = Request(scope, receive)
+        answer = None
         try:
             job, target = _target(scope)
             shown = _pass_of(request)
@@ -116,7 +122,8 @@ class Forwarder:
         if target == routes.REGISTER_PATH:
             headers[routes.TOKEN_HEADER.lower()] = passage.token
         self._upstreams = self._upstreams or Upstreams()
-        url, name = passage.url.rstrip("/") + target, "the job's aggregator"
+        url = passage.url.rstrip("/") + target
+        name = "the job's aggregator"
         forwarded = partial(Forwarded, request.method, url, headers, authority=passage.authority, name=name)
         await self._upstreams.pass_on(request, forwarded, send)
 
@@ -126,7 +133,8 @@ class _Answer:
 
     def __init__(self, send: Send, check: Callable[[], object]) -> None:
         self.has_begun = False
-        self._send, self._check = send, check
+        self._send = send
+        self._check = check
 
     async def __call__(self, message: Message) -> None:
         is_start = message["type"] == "http.response.start"
@@ -143,7 +151,8 @@ class _Answer:
 
 def _target(scope: Scope) -> tuple[str, str]:
     """Return the job of a request, and its path and query at the aggregator."""
-    query, pattern = scope["query_string"], _TARGETS.get(scope["method"])
+    query = scope["query_string"]
+    pattern = _TARGETS.get(scope["method"])
     asked = (scope["raw_path"] + (b"?" + query if query else b"")).decode("latin-1")
     if pattern is None or (match := pattern.fullmatch(asked)) is None:
         raise Refusal(ErrorCode.NOT_FOUND, f"{scope['method']} {quote(asked)} is not a route of members")

@@ -1,4 +1,9 @@
-"""A job at a hub: its announcements, the decisions of its sites, and who may fetch which file. Time is an argument."""
+"""A job at a hub: its announcements, the decisions of its sites, and who may fetch which file. Time is an argument.
+
+The hub is the server of a federation. The operator *announces* a job there, with its *analysis*: the description of
+what it would do at the sites. Each site decides on exactly that analysis. Everything here is pure; the hub's state
+stores the results.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -116,8 +121,9 @@ class HubJob:
 
     def decision_of(self, site: str, members: Membership) -> SiteDecision | None:
         """Return a site's decision, unless an earlier holder of its name has made it."""
-        found, own = self.decisions.get(site), members.joined.get(site)
-        return found if found and own and found.since == own.since else None
+        decision = self.decisions.get(site)
+        enrolment = members.joined.get(site)
+        return decision if decision and enrolment and decision.since == enrolment.since else None
 
     def verdict(self, site: str, members: Membership) -> tuple[Verdict, str]:
         """Return where a site stands, and why."""
@@ -133,8 +139,8 @@ class HubJob:
         return self._own_verdict(site, members)
 
     def _own_verdict(self, site: str, members: Membership) -> tuple[Verdict, str]:
-        found = self.decision_of(site, members)
-        decision = found.decision if found and found.decision.analysis == self.digest else None
+        decided = self.decision_of(site, members)
+        decision = decided.decision if decided and decided.decision.analysis == self.digest else None
         if decision and decision.verdict is Verdict.REJECTED:  # whatever the keys are
             return decision.verdict, decision.message
         if site in self.other_units:
@@ -167,14 +173,15 @@ class HubJob:
 
     def files_for(self, site: str, members: Membership, *, accepts_code: bool) -> tuple[FileInfo, ...]:
         """Return the files that one of its sites may fetch."""
-        found, code = self.decision_of(site, members), self.stored.get(JobFile.CODE)
-        results = self.results if found and found.approved == self.digest else ()
+        decided = self.decision_of(site, members)
+        code = self.stored.get(JobFile.CODE)
+        results = self.results if decided and decided.approved == self.digest else ()
         return (code, *results) if code and accepts_code else results
 
     def owes(self, site: str, members: Membership) -> bool:
         """Return whether a site has yet to fetch the results."""
-        found = self.decision_of(site, members)
-        return bool(found and not found.has_results and found.approved == self.digest and self.results)
+        decided = self.decision_of(site, members)
+        return bool(decided and not decided.has_results and decided.approved == self.digest and self.results)
 
     def announce(self, told: Announcement, now: datetime) -> "HubJob":
         """Apply an announcement."""
@@ -249,7 +256,7 @@ def _without_results(job: HubJob) -> HubJob:
 
 
 def _with_files(job: HubJob, files: Mapping[JobFile, FileInfo]) -> HubJob:
-    decisions = {site: replace(each, has_results=False) for site, each in job.decisions.items()}
+    decisions = {site: replace(decision, has_results=False) for site, decision in job.decisions.items()}
     return replace(job, files=files, decisions=decisions, is_pruned=False)
 
 

@@ -1,4 +1,8 @@
-"""The keys of a hub, and the chain of its identities, each signed by the one before."""
+"""The keys of a hub, and the chain of its identities, each signed by the one before.
+
+An *identity* is what sites know of the federation's hub: its address and its keys. When the hub moves or rotates its
+keys, a site that trusts an earlier identity can follow the chain to the current one.
+"""
 
 import secrets
 from dataclasses import dataclass, field, replace
@@ -26,8 +30,10 @@ class Keyring:
     @classmethod
     def create(cls, name: str, url: str, *, has_authority: bool) -> "Keyring":
         """Return the keys of a new federation; ``has_authority`` if the sites see the hub's own certificate."""
-        secret, authority = secrets.token_hex(32), HubAuthority.create()
-        key, shown = IdentityKey(secret.encode()).public, authority.certificate if has_authority else None
+        secret = secrets.token_hex(32)
+        authority = HubAuthority.create()
+        key = IdentityKey(secret.encode()).public
+        shown = authority.certificate if has_authority else None
         first = HubIdentity(federation=name, id=key, url=url, key=key, authority=shown)
         return cls(secret=secret, authority=authority, history=(first,))
 
@@ -44,7 +50,7 @@ class Keyring:
     @property
     def hosts(self) -> tuple[str, ...]:
         """The names for its certificate. Sites learn of a new address at an earlier one."""
-        return tuple(dict.fromkeys(urlsplit(each.url).hostname or "" for each in reversed(self.history)))
+        return tuple(dict.fromkeys(urlsplit(identity.url).hostname or "" for identity in reversed(self.history)))
 
     def move(self, url: str, *, has_authority: bool) -> "Keyring":
         """Return the keyring for an address and a kind of TLS; this same object if neither has changed."""

@@ -1,4 +1,8 @@
-"""Challenges, and the credentials of agents and members. Nothing is remembered about a caller without a site's key."""
+"""Challenges, and the credentials of agents and members. Nothing is remembered about a caller without a site's key.
+
+A site's *agent* logs in at the federation's hub by signing a *challenge*, and gets a credential. A *member* is the
+client that the agent starts for one job; its *pass* is valid only for that job.
+"""
 
 import hmac
 import secrets
@@ -22,7 +26,8 @@ class Logins:
     """Issues challenges that carry their own expiry, and remembers the used ones until then."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        self._clock, self._began = clock, clock()
+        self._clock = clock
+        self._began = clock()
         self._secret = secrets.token_hex(32)  # a restart forgets the used challenges, so it ends all
         self._used: dict[str, float] = {}
 
@@ -38,7 +43,8 @@ class Logins:
         Raises:
             Refusal: ``bad-token``: it needs a new one. ``forbidden``: this key is not the site's.
         """
-        now, text = self._clock() - self._began, request.challenge
+        now = self._clock() - self._began
+        text = request.challenge
         expiry = float(text.partition("/")[0]) if same_secret(self._sealed(text.partition(":")[0]), text) else now
         if expiry <= now or text in self._used:
             raise Refusal(ErrorCode.BAD_TOKEN, "the challenge was used or has expired; ask for a new one")

@@ -1,4 +1,8 @@
-"""The sites of a federation: invitations, joining, changes of keys, and removal. Times and secrets are arguments."""
+"""The sites of a federation: invitations, joining, changes of keys, and removal. Times and secrets are arguments.
+
+The coordinator lists a name and invites it. A site joins with that invitation and its public key, which gives it an
+*enrolment*. Everything here is pure; the hub's state stores the results.
+"""
 
 import hashlib
 from collections.abc import Iterable, Mapping
@@ -67,7 +71,10 @@ class Membership:
     @cached_property
     def keys(self) -> KeyList:
         """The newest list of keys."""
-        sites = tuple(SiteKey(name=name, key=own.key, successions=own.successions) for name, own in self.joined.items())
+        sites = tuple(
+            SiteKey(name=name, key=enrolment.key, successions=enrolment.successions)
+            for name, enrolment in self.joined.items()
+        )
         return KeyList(hub=self.hub, number=self.number, sites=sites)
 
     @cached_property
@@ -95,16 +102,16 @@ class Membership:
         """Describe a site for the coordinator."""
         site = self.sites[name]
         until = site.invited_until if site.is_invited(now) else None
-        if (own := site.enrolment) is None:
+        if (enrolment := site.enrolment) is None:
             state = SiteState.LEFT if site.has_left else SiteState.INVITED if until else SiteState.LISTED
             return SiteView(name=name, state=state, invited_until=until)
         return SiteView(
             name=name,
             state=SiteState.CONNECTED if is_connected else SiteState.ABSENT,
-            key=own.key,
-            version=own.version,
-            last_contact=own.last_contact,
-            has_confirmed=own.confirmed == self.keys_digest,
+            key=enrolment.key,
+            version=enrolment.version,
+            last_contact=enrolment.last_contact,
+            has_confirmed=enrolment.confirmed == self.keys_digest,
             invited_until=until,
         )
 
@@ -121,7 +128,9 @@ class Membership:
 
     def join(self, request: Join, secret: str, now: datetime) -> "Membership":
         """Use up an invitation; ``secret`` is for the site's credentials."""
-        name, shown, before = request.site, _hashed(request.secret), self.joined.get(request.site)
+        name = request.site
+        shown = _hashed(request.secret)
+        before = self.joined.get(request.site)
         if not is_signed_by(request.key, join_statement(self.hub, name, request.secret), request.signature):
             raise Refusal(ErrorCode.FORBIDDEN, f"the request is not signed by its key for this federation; {_REMEDY}")
         if before and same_secret(before.invitation, shown):
@@ -152,8 +161,8 @@ class Membership:
     def update(self, enrolments: Mapping[str, Enrolment], *, uses_invitation: bool = False) -> "Membership":
         """Replace the enrolments of listed sites."""
         changed = {
-            name: replace(ListedSite() if uses_invitation else self.sites[name], enrolment=own)
-            for name, own in enrolments.items()
+            name: replace(ListedSite() if uses_invitation else self.sites[name], enrolment=enrolment)
+            for name, enrolment in enrolments.items()
         }
         return self._with({**self.sites, **changed})
 
@@ -161,7 +170,7 @@ class Membership:
         if len(sites) > MAX_SITES:
             raise Refusal(ErrorCode.BAD_REQUEST, f"a federation has at most {MAX_SITES} sites; remove one first")
         keys = {name: site.enrolment.key for name, site in sites.items() if site.enrolment}
-        is_new_list = keys != {name: own.key for name, own in self.joined.items()}
+        is_new_list = keys != {name: enrolment.key for name, enrolment in self.joined.items()}
         return replace(self, sites=sites, number=self.number + is_new_list)
 
     def _check_invitation(self, name: str, shown: str, now: datetime) -> None:
@@ -178,7 +187,7 @@ class Membership:
 
     def _check_unused(self, key: str, names: Iterable[str], code: ErrorCode = ErrorCode.FORBIDDEN) -> None:
         for name in names:
-            if key in (self.joined[name].key, *(each.old for each in self.joined[name].successions)):
+            if key in (self.joined[name].key, *(succession.old for succession in self.joined[name].successions)):
                 raise Refusal(code, f"{name} has or had this key; each site needs its own key, in its own --state-dir")
 
 

@@ -1,4 +1,8 @@
-"""The polls of a site's agent, from which the hub knows whether the site is connected."""
+"""The polls of a site's agent, from which the hub knows whether the site is connected.
+
+A site opens no port. Its *agent* keeps a request waiting at the federation's hub, which answers it early when there is
+news.
+"""
 
 import asyncio
 import math
@@ -35,7 +39,8 @@ class Presence:
         self.check(poll.boot_id)
         if self.boot_id is not None and self.boot_id != poll.boot_id:
             self.replaced.append(self.boot_id)
-        self.boot_id, self.last_contact = poll.boot_id, now
+        self.boot_id = poll.boot_id
+        self.last_contact = now
         self.polls += 1
         self.changed.set()
         return self.polls

@@ -1,4 +1,7 @@
-"""A hub with its two ports, served by one event loop."""
+"""Start and run the hub, the server of a federation, for ``fedjob-aggregator hub``.
+
+One event loop serves two ports: a public one for the sites, and one for the coordinator and the operator.
+"""
 
 import asyncio
 import logging
@@ -61,13 +64,16 @@ class HubServer:
     ) -> None:
         settings.check()
         pod = PodTls.read(environment, is_required=settings.require_tls)
-        admin_tls, self._tls, self._ready = pod.serving() if pod else None, _public_tls(settings), ready
+        admin_tls = pod.serving() if pod else None
+        self._tls = _public_tls(settings)
+        self._ready = ready
         self._token = environment.get(TOKEN_VARIABLE) or secrets.token_hex(32)
         timing = timing or Timing(lease_seconds=settings.lease_seconds or LEASE_SECONDS)
         with ExitStack() as opened:  # the folder comes last: a start that fails must not change the hub's identity
             self._listen(settings, opened, has_pod_tls=pod is not None)
             opened.callback((folder := HubFolder(settings.folder)).close)
-            name, url = settings.name, settings.public_url
+            name = settings.name
+            url = settings.public_url
             self.state = HubState(folder, name, url, has_authority=settings.has_authority, timing=timing)
             if self._tls:
                 self._tls.load(self.state)
@@ -75,7 +81,8 @@ class HubServer:
                 access = HubAccess(url=self._admin_url, token=self._token)
                 write_durably(folder.path / ACCESS_FILE, [access.model_dump_json(by_alias=True).encode()])
             self.close = opened.pop_all().close
-        sites, self._admin = SiteService(self.state), AdminService(self.state, self._tls)
+        sites = SiteService(self.state)
+        self._admin = AdminService(self.state, self._tls)
         self._forwarder = Forwarder(sites.admit)
         public = [agent_routes(sites), login_routes(sites), _probes()]
         self._site_app = Application(TITLE, public, lambda *_: None, is_documented=False)  # each route checks
@@ -91,7 +98,8 @@ class HubServer:
             check_reach(settings.admin_host, "the coordinator's port is not encrypted", is_insecure=settings.insecure)
         self.public_socket = opened.enter_context(listen(settings.public_host, settings.public_port))
         admin = listen(settings.admin_host, settings.admin_port, option="--admin-port")
-        self.admin_socket, self._admin_url = opened.enter_context(admin), base_url(admin, has_tls=has_pod_tls)
+        self.admin_socket = opened.enter_context(admin)
+        self._admin_url = base_url(admin, has_tls=has_pod_tls)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve a request to the public port."""

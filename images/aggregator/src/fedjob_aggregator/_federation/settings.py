@@ -87,7 +87,10 @@ class HubSettings(CommandSettings):
     @property
     def public_port(self) -> int:
         """Its number."""
-        return self.port if self.port is not None else urlsplit(self.url).port or (443 if self.is_https else 80)
+        if self.port is not None:
+            return self.port
+        default_port = 443 if self.is_https else 80
+        return urlsplit(self.url).port or default_port
 
     def check(self) -> None:
         """Raise `HubSettingsError` unless the options can be used together."""

@@ -1,4 +1,9 @@
-"""The routes of the public port, apart from those that are forwarded."""
+"""The routes on which sites reach a federation's hub.
+
+A site's *agent* joins, logs in, publishes its offer of data, polls for jobs, and fetches their files. This port is
+public, so the routes that precede a login are kept apart. The traffic of running jobs is forwarded, and has no routes
+here.
+"""
 
 from typing import Final, TypeVar
 
@@ -30,8 +35,10 @@ M = TypeVar("M", bound=BaseModel)
 
 def login_routes(service: SiteService) -> APIRouter:
     """Return the routes whose bodies are read before the caller is known."""
-    router, state = APIRouter(tags=[TAG]), service.state
-    logins, rate = Logins(state.timing.clock), RateLimit(state.timing.clock)
+    router = APIRouter(tags=[TAG])
+    state = service.state
+    logins = Logins(state.timing.clock)
+    rate = RateLimit(state.timing.clock)
 
     async def read(request: Request, kind: type[M]) -> M:
         rate.count(request.client.host if request.client else "")
@@ -71,7 +78,9 @@ def login_routes(service: SiteService) -> APIRouter:
 
 def agent_routes(service: SiteService) -> APIRouter:
     """Return the routes of agents that have logged in."""
-    router, state, rate = APIRouter(tags=[TAG]), service.state, RateLimit(service.state.timing.clock)
+    router = APIRouter(tags=[TAG])
+    state = service.state
+    rate = RateLimit(service.state.timing.clock)
     wait = parameter("wait", "query", f"Seconds to wait for a new notice, at most {POLL_SECONDS:g}.")
 
     def counted(request: Request) -> str:

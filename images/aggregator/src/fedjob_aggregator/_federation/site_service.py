@@ -1,4 +1,8 @@
-"""The requests of sites. Each method raises `Refusal`; ``shown`` is the caller's credential."""
+"""Perform the requests of sites at a federation's hub.
+
+A site's *agent* polls for jobs, and reports its decisions on them. It starts a *member*, an ordinary client, for each
+job that runs. Each method raises `Refusal`; ``shown`` is the caller's credential.
+"""
 
 import math
 import secrets
@@ -38,15 +42,17 @@ class SiteService:
 
     def leave(self, shown: str) -> None:
         """End a site's membership."""
-        state, site = self.state, self.site_of(shown)
+        state = self.state
+        site = self.site_of(shown)
         state.save_members(state.members.leave(site))
         state.log("site left", site=site, list=state.members.number)
         state.settle()
 
     def change_key(self, shown: str, change: Succession) -> None:
         """Replace a site's key between its jobs."""
-        state, own = self.state, self.state.members.joined.get(claimed_site(shown))
-        if own and own.successions[-1:] == (change,):
+        state = self.state
+        enrolment = self.state.members.joined.get(claimed_site(shown))
+        if enrolment and enrolment.successions[-1:] == (change,):
             return  # the answer was lost, and the change has ended the credential
         site = self.site_of(shown)
         if running := [job.name for job in state.active_jobs() if job.needs_key_of(site, state.members)]:
@@ -58,10 +64,12 @@ class SiteService:
 
     async def poll(self, shown: str, poll: AgentPoll, seconds: float) -> Notice:
         """Record an agent's state, and wait for a notice that it has not seen."""
-        state, site = self.state, self.site_of(shown)
-        if claimed := HUB_VERDICTS.intersection(each.verdict for each in poll.decisions.values()):
+        state = self.state
+        site = self.site_of(shown)
+        if claimed := HUB_VERDICTS.intersection(decision.verdict for decision in poll.decisions.values()):
             raise Refusal(ErrorCode.BAD_REQUEST, f"decisions: only the hub gives the verdict {min(claimed)}")
-        presence, clock = state.presence[site], state.timing.clock
+        presence = state.presence[site]
+        clock = state.timing.clock
         number = presence.begin(poll, state.timing.wall_clock())
         presence.connected_until = -math.inf if poll.is_stopping else clock() + seconds + LOST_SECONDS
         self._record(site, poll)
@@ -97,7 +105,8 @@ class SiteService:
 
     def admit(self, uid: str, member_pass: str) -> Passage:
         """Return the way to a job's aggregator for one request of a member."""
-        job, members = self.state.job(uid), self.state.members
+        job = self.state.job(uid)
+        members = self.state.members
         site = authenticate(members, member_pass, job)
         if job.has_ended:
             raise Refusal(ErrorCode.FORBIDDEN, f"job {job.name} has ended")
@@ -108,9 +117,10 @@ class SiteService:
         return Passage(url=job.aggregator.url, authority=job.aggregator.authority, token=job.aggregator.tokens[site])
 
     def _record(self, site: str, poll: AgentPoll) -> None:
-        state, own = self.state, self.state.members.joined[site]
-        told = replace(own, version=poll.version, confirmed=poll.confirmed, max_jobs=poll.max_jobs)
-        if told != own:
+        state = self.state
+        enrolment = self.state.members.joined[site]
+        told = replace(enrolment, version=poll.version, confirmed=poll.confirmed, max_jobs=poll.max_jobs)
+        if told != enrolment:
             state.save_members(state.members.update({site: told}))
         for uid, decision in poll.decisions.items():
             job = state.jobs.get(uid)  # an agent may know of a job that is pruned
@@ -125,7 +135,8 @@ class SiteService:
     def _notice(self, site: str) -> Notice:
         state = self.state
         jobs = job_notices(state.jobs.values(), site, state.members, accepts_code=self._accepts_code(site))
-        number, keys = state.keyring.identity.number, state.members.keys_digest
+        number = state.keyring.identity.number
+        keys = state.members.keys_digest
         return tagged(Notice(tag=UNTAGGED, hub=number, keys=keys, invited=state.invited, jobs=jobs))
 
     def _accepts_code(self, site: str) -> bool:

@@ -48,8 +48,11 @@ class HubState:
     """
 
     def __init__(self, folder: HubFolder, name: str, url: str, *, has_authority: bool, timing: Timing) -> None:
-        self.folder, self.timing = folder, timing
-        record, self._offers, self.jobs = folder.read(name), folder.read_offers(), folder.read_jobs()
+        self.folder = folder
+        self.timing = timing
+        record = folder.read(name)
+        self._offers = folder.read_offers()
+        self.jobs = folder.read_jobs()
         folder.prepare()
         self.keyring = record.keyring if record else Keyring.create(name, url, has_authority=has_authority)
         self.members = record.members if record else Membership(hub=self.keyring.identity.id)
@@ -60,8 +63,11 @@ class HubState:
         self._compared: dict[str, object] = {}
         self.job_changed: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
         self.renewed_at = dict.fromkeys(self.jobs, timing.clock())
-        self._is_settled, self._is_stopping, self._tidied_at = False, False, -math.inf
-        before, moved = self.keyring, self.keyring.move(url, has_authority=has_authority)
+        self._is_settled = False
+        self._is_stopping = False
+        self._tidied_at = -math.inf
+        before = self.keyring
+        moved = self.keyring.move(url, has_authority=has_authority)
         if record is None:
             self.save_keyring(self.keyring, "federation created")
         elif moved is not before:
@@ -82,12 +88,13 @@ class HubState:
 
     def offer_of(self, site: str) -> SiteOffer | None:
         """Return a site's offer, unless an earlier holder of its name has made it."""
-        found, own = self._offers.get(site), self.members.joined.get(site)
-        return found.offer if found and own and found.since == own.since else None
+        record = self._offers.get(site)
+        enrolment = self.members.joined.get(site)
+        return record.offer if record and enrolment and record.since == enrolment.since else None
 
     def with_contacts(self) -> Membership:
         """Return the sites with the times of their latest polls."""
-        heard = {site: each.last_contact for site, each in self.presence.items() if each.last_contact}
+        heard = {site: presence.last_contact for site, presence in self.presence.items() if presence.last_contact}
         joined = self.members.joined
         return self.members.update({site: replace(joined[site], last_contact=at) for site, at in heard.items()})
 
@@ -98,7 +105,8 @@ class HubState:
     def save_keyring(self, keyring: Keyring, change: str) -> None:
         """Store a new identity of the hub."""
         self.folder.write(HubRecord(keyring=keyring, members=self.members))
-        self.keyring, identity = keyring, keyring.identity
+        self.keyring = keyring
+        identity = keyring.identity
         self.log(change, url=identity.url, key=identity.key, number=identity.number)
         self._wake(self.presence)
 
@@ -107,7 +115,9 @@ class HubState:
         if members == self.members:
             return False
         self.folder.write(HubRecord(keyring=self.keyring, members=members))
-        before, self.members, self._is_settled = self.members, members, False
+        before = self.members
+        self.members = members
+        self._is_settled = False
         for site in tuple(self.presence):
             if site not in members.joined or members.joined[site].secret != before.joined[site].secret:
                 self.presence.pop(site).wake()
@@ -122,7 +132,8 @@ class HubState:
         record = OfferRecord(since=self.members.enrolment(site).since, offer=offer)
         if record != self._offers.get(site):
             self.folder.write_offer(site, record)
-            self._offers[site], self._is_settled = record, False
+            self._offers[site] = record
+            self._is_settled = False
             self.log("offer changed", site=site, data=list(offer.data))
             self._wake([site])
 
@@ -132,7 +143,8 @@ class HubState:
         if job == before:
             return
         self.folder.write_job(job)
-        self.jobs[job.uid], self._is_settled = job, False
+        self.jobs[job.uid] = job
+        self._is_settled = False
         if before is None or (before.state, before.digest) != (job.state, job.digest):
             self.log(f"job {job.state.lower()}", job=job.name, uid=job.uid, analysis=job.digest)
         self._wake({*job.analysis.sites, *(before or job).analysis.sites} if concerned is None else concerned)
@@ -140,17 +152,19 @@ class HubState:
     def refresh_connected(self) -> None:
         """Notice the sites that have come or gone."""
         now = self.timing.clock()
-        connected = frozenset(site for site, each in self.presence.items() if now < each.connected_until)
+        connected = frozenset(site for site, presence in self.presence.items() if now < presence.connected_until)
         if connected != self.connected:
-            self.connected, self._is_settled = connected, False
+            self.connected = connected
+            self._is_settled = False
 
     def settle(self) -> None:
         """Draw the consequences of the latest changes. If the disk fails, the next call continues."""
         if self._is_settled:
             return
         self._compared = {job.uid: self._compare(job) for job in self.active_jobs()}
-        active, members = self.active_jobs(), self.members
-        limits = {site: own.max_jobs for site, own in members.joined.items() if own.max_jobs}
+        active = self.active_jobs()
+        members = self.members
+        limits = {site: enrolment.max_jobs for site, enrolment in members.joined.items() if enrolment.max_jobs}
         self.grants = admit([job.demand(members) for job in active], limits, self.connected)
         # Places are given up first, so that a crash leaves no site above its limit.
         for job in active:
@@ -166,7 +180,8 @@ class HubState:
 
     def tick(self) -> None:
         """Apply the passing of time: to invitations, connections, leases and old jobs."""
-        now, lease = self.timing.clock(), self.timing.lease_seconds
+        now = self.timing.clock()
+        lease = self.timing.lease_seconds
         self._refresh_invited()
         self.refresh_connected()
         for job in self.active_jobs():

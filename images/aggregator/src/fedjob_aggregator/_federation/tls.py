@@ -1,4 +1,4 @@
-"""TLS of the public port, whose certificate changes while the hub serves."""
+"""TLS for the port on which sites reach a federation's hub. Its certificate can change while the hub serves."""
 
 import logging
 import ssl
@@ -22,7 +22,8 @@ class PublicTls:
     """
 
     def __init__(self, files: tuple[Path, Path] | None = None) -> None:
-        self._files, self.is_own = files, files is None
+        self._files = files
+        self.is_own = files is None
         self._source: object = _content(files) if files else None
         self._problem = ""
         self.context = self._current = _serving(*files) if files else ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -31,7 +32,8 @@ class PublicTls:
 
     def load(self, state: HubState) -> None:
         """Give new connections a new certificate if one is due; raise `OSError` if that fails."""
-        now, keyring = state.timing.wall_clock(), state.keyring
+        now = state.timing.wall_clock()
+        keyring = state.keyring
         period = now.timestamp() // RENEWAL_TIME.total_seconds()
         source = _content(self._files) if self._files else (keyring.identity.number, period)
         if source == self._source:
@@ -44,7 +46,8 @@ class PublicTls:
             write_durably(file, [keyring.authority.issue(keyring.hosts, now).encode()])
             self._current = _serving(file, file)
             file.unlink()
-        self._source, self._problem = source, ""
+        self._source = source
+        self._problem = ""
 
     def renew(self, state: HubState) -> None:
         """Do as `load`, but only warn: certificate and key may be replaced one after the other."""

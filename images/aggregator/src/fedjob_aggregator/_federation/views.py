@@ -1,4 +1,8 @@
-"""The jobs as a site and as the coordinator see them. Tags follow from the content, so a restart changes none."""
+"""Describe the jobs of a federation's hub to a site, and to the coordinator.
+
+A view has a *tag*, by which a polling caller tells whether anything has changed. Tags follow from the content, so a
+restart of the hub changes none.
+"""
 
 from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
@@ -33,7 +37,7 @@ def listed(jobs: Iterable[HubJob], owed: AbstractSet[str] = frozenset()) -> list
 
 def job_notices(jobs: Iterable[HubJob], site: str, members: Membership, *, accepts_code: bool) -> tuple[JobNotice, ...]:
     """Describe a site's jobs for its agent."""
-    own = [job for job in jobs if site in job.analysis.sites]
+    site_jobs = [job for job in jobs if site in job.analysis.sites]
     return tuple(
         JobNotice(
             uid=job.uid,
@@ -46,7 +50,7 @@ def job_notices(jobs: Iterable[HubJob], site: str, members: Membership, *, accep
             member_pass=site_credential(members, site, job) if job.runs_at(site, members) else None,
             files=job.files_for(site, members, accepts_code=accepts_code),
         )
-        for job in listed(own, {job.uid for job in own if job.owes(site, members)})
+        for job in listed(site_jobs, {job.uid for job in site_jobs if job.owes(site, members)})
     )
 
 
@@ -54,7 +58,8 @@ def job_view(job: HubJob, members: Membership, connected: AbstractSet[str], busy
     """Describe a job for the coordinator."""
 
     def participation(site: str) -> Participation:
-        (verdict, message), decided = job.verdict(site, members), job.decision_of(site, members)
+        (verdict, message) = job.verdict(site, members)
+        decided = job.decision_of(site, members)
         return Participation(
             name=site,
             verdict=verdict,

@@ -1,4 +1,8 @@
-"""Authorization: which holder of a credential may use which route."""
+"""Authorization: which holder of a credential may use which route.
+
+The operator has a token of its own. Every other credential names its *holder*, such as ``client/3``, and is verified
+with a key. So a client can upload only under its own index.
+"""
 
 import hmac
 import re
@@ -74,8 +78,10 @@ class Access:
         member_index: Callable[[str], int | None],
         polling_index: Callable[[str], int | None] | None = None,
     ) -> None:
-        self._token, self._key = token, key
-        self._member_index, self._polling_index = member_index, polling_index or member_index
+        self._token = token
+        self._key = key
+        self._member_index = member_index
+        self._polling_index = polling_index or member_index
 
     def check(self, method: str, path: str, headers: Headers) -> None:
         """Check the credential of a request, or its ``Host`` if the aggregator has no token.

@@ -1,6 +1,9 @@
 """Join the pieces of an upload into the body that a single request would have had.
 
 The upload runs as a task of its own, through the same admission, staging and verification as any other.
+
+Pieces pass a proxy's limit on requests, and survive a broken connection. They are joined here and not at a federation's
+hub, so that sites without a hub gain too.
 """
 
 import asyncio

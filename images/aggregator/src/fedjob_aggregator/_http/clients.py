@@ -1,4 +1,8 @@
-"""Registration of members, the operator's requests to them, and the replacement of clients."""
+"""Registration of members, the operator's requests to them, and the replacement of clients.
+
+A *member* is a client that was started elsewhere, and only connects out. It registers, polls for the operator's
+requests, and posts its answers on these routes.
+"""
 
 import secrets
 from http import HTTPStatus
@@ -52,7 +56,8 @@ MAX_GENERATION: Final = 1_000_000
 
 def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
     """Return the routes of members; ``desk`` on a server of training sessions."""
-    router, registrations = APIRouter(tags=["clients"]), service.registrations
+    router = APIRouter(tags=["clients"])
+    registrations = service.registrations
     wait = parameter("wait", "query", f"Seconds to wait while there are no requests, at most {POLL_SECONDS:g}.")
     name = parameter("request", "path", "Id of the request.", kind="string")
 
@@ -84,7 +89,7 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
         number = state.current.round if state.current is not None else None
         if number is None and state.last is not None:
             number = state.last.record.round
-        found = PollAnswer(
+        poll_answer = PollAnswer(
             client=registrations.index_of(message.boot_id),
             round=number,
             connected=registrations.about_connected(),
@@ -92,7 +97,7 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
             requests=requests,
             piece_bytes=PIECE_BYTES,
         )
-        return answer(found)
+        return answer(poll_answer)
 
     @router.put(ANSWER_PATH, **described(None, takes=MemberAnswer, parameters=[name], status=204))
     async def take_answer(request: Request) -> Response:
@@ -107,7 +112,8 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
 
 def clients_routes(service: Service) -> APIRouter:
     """Return the routes by which the operator manages clients."""
-    router, registrations = APIRouter(tags=["v1"]), service.registrations
+    router = APIRouter(tags=["v1"])
+    registrations = service.registrations
     generation = parameter("generation", "query", "Number of earlier replacements of this index; default 0.")
     path = parameter("path", "path", "Path of the member's API, such as `v1/info`.", kind="string")
 
@@ -141,9 +147,11 @@ def clients_routes(service: Service) -> APIRouter:
             body=(await read_body(request, MAX_REQUEST_CHARACTERS)).decode(),
         )
         asking = registrations.relay.ask(registrations.reachable(client_of(request)), passed)
-        found = await while_connected(request, asking)
-        status = found.status if found.status >= HTTPStatus.BAD_REQUEST else HTTPStatus.OK  # others may have no body
-        return Response(found.body, status, media_type="application/json")
+        member_answer = await while_connected(request, asking)
+        status = (
+            member_answer.status if member_answer.status >= HTTPStatus.BAD_REQUEST else HTTPStatus.OK
+        )  # others may have no body
+        return Response(member_answer.body, status, media_type="application/json")
 
     for method in ("GET", "PUT", "POST"):
         route = f"{MEMBER_PATH}/{{path:path}}"

@@ -1,4 +1,8 @@
-"""Forward the requests of members to the leader, so that they can use the address of any aggregator."""
+"""Forward the requests of members to the leader, so that they can use the address of any aggregator.
+
+A job may have several aggregators, of which only the *leader* runs rounds. A *member* is a client outside the cluster,
+which cannot choose among them.
+"""
 
 from collections.abc import Callable
 from functools import partial

@@ -1,4 +1,8 @@
-"""Pass a member's request on, with bounded memory, and end it when the member's connection ends."""
+"""Pass a member's request on, with bounded memory, and end it when the member's connection ends.
+
+A *member* is a client outside the cluster. A federation's hub passes its requests to the aggregator of its job, the
+*upstream*.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -71,7 +75,8 @@ class _Blocks:
     """The body of a request, as it arrives."""
 
     def __init__(self, request: Request) -> None:
-        self._request, self._ended = request, asyncio.Event()
+        self._request = request
+        self._ended = asyncio.Event()
 
     def __aiter__(self) -> Self:
         return self

@@ -1,4 +1,8 @@
-"""The routes of the queries within a round."""
+"""The routes of the queries within a round.
+
+A *query* is an algorithm's question to all sites, and a *party* is a process that answers for its clients. The response
+to an answer is the next query, so each query costs a party one request.
+"""
 
 from http import HTTPStatus
 from typing import Any, Final
@@ -53,7 +57,9 @@ _PARAMETERS: Final = [
 
 def query_routes(service: Service) -> APIRouter:
     """Return the routes of parties."""
-    router, pieces, desk = APIRouter(tags=["v1"]), PiecewiseUploads(), service.queries
+    router = APIRouter(tags=["v1"])
+    pieces = PiecewiseUploads()
+    desk = service.queries
 
     async def following(sender: Sender, number: int, seconds: float) -> Response:
         if (query := await desk.following(sender, number, seconds)) is None:
@@ -87,14 +93,17 @@ def query_routes(service: Service) -> APIRouter:
 
 
 def _message_of(request: Request) -> tuple[Sender, int]:
-    name, headers = request.path_params["clients"], dict(request.headers.raw)
+    name = request.path_params["clients"]
+    headers = dict(request.headers.raw)
     clients = named_range(name) or range(first := whole_number(name, "the client", MAX_CLIENT), first + 1)
     try:
-        given = Session.model_validate({field: headers.get(header) for field, header in _SESSION_HEADERS.items()})
+        session = Session.model_validate({field: headers.get(header) for field, header in _SESSION_HEADERS.items()})
     except ValidationError as error:
         raise Refusal(ErrorCode.BAD_REQUEST, describe(error)) from None
-    reference = TaskReference(job_uid=given.job_uid, term=given.term, attempt=given.attempt, boot_id=given.boot_id)
-    sender = Sender(round=round_of(request), reference=reference, clients=clients, session=given.session)
+    reference = TaskReference(
+        job_uid=session.job_uid, term=session.term, attempt=session.attempt, boot_id=session.boot_id
+    )
+    sender = Sender(round=round_of(request), reference=reference, clients=clients, session=session.session)
     return sender, whole_number(request.path_params["number"], "the query", MAX_QUERIES)
 
 

@@ -144,7 +144,8 @@ class DirectBody(asyncio.BufferedProtocol):
             self._http.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
             cycle.waiting_for_100_continue = False
             cycle.keep_alive = self._keeps_alive
-        early, cycle.body = memoryview(cycle.body), bytearray()
+        early = memoryview(cycle.body)
+        cycle.body = bytearray()
         while early and self._reception is not None:
             space = self._reception.space()
             count = min(len(space), len(early))
@@ -219,7 +220,8 @@ class Encrypted:
 
     async def serve(self, server: uvicorn.Server) -> "asyncio.Task[NoReturn]":
         """Add the socket to a running server; return the task that renews the certificate."""
-        context, loop = self.context(), asyncio.get_running_loop()
+        context = self.context()
+        loop = asyncio.get_running_loop()
         protocol = partial(AggregatorProtocol, server.config, server.server_state, server.lifespan.state)
         server.servers.append(await loop.create_server(protocol, sock=self.listening, ssl=context))
         return loop.create_task(self.renew(context))

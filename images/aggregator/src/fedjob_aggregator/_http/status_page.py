@@ -110,10 +110,11 @@ def plain_mean(body: bytes) -> dict[str, float]:
         entries = AggregateRequest.model_validate_json(body).clients
     except ValidationError as error:
         raise Refusal(ErrorCode.BAD_REQUEST, describe(error)) from None
-    given = sum(entry.num_examples is not None for entry in entries)
-    if given not in {0, len(entries)}:
+    num_weighted = sum(entry.num_examples is not None for entry in entries)
+    if num_weighted not in {0, len(entries)}:
         raise Refusal(
-            ErrorCode.BAD_REQUEST, f"num_examples must be in all entries or in none, it is in {given} of {len(entries)}"
+            ErrorCode.BAD_REQUEST,
+            f"num_examples must be in all entries or in none, it is in {num_weighted} of {len(entries)}",
         )
     weights = [1 if entry.num_examples is None else entry.num_examples for entry in entries]
     if not sum(weights):
@@ -219,7 +220,8 @@ def health_routes(service: Service) -> APIRouter:
 
 def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
     """Return the routes of an aggregator that is not part of a job; ``desk`` on a server of training sessions."""
-    router, registrations = APIRouter(tags=["simple"]), service.registrations
+    router = APIRouter(tags=["simple"])
+    registrations = service.registrations
 
     @lru_cache(2 * SHOWN_ROUNDS)
     def logged_row(number: int) -> Cells:
@@ -272,7 +274,8 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
 
 def roster_routes(service: Service) -> APIRouter:
     """Return the list of a job's members. Its aggregator may be public, so the list needs a token."""
-    router, registrations = APIRouter(tags=["simple"]), service.registrations
+    router = APIRouter(tags=["simple"])
+    registrations = service.registrations
 
     @router.get(routes.REGISTER_PATH, **described(ListedClients))
     async def clients(request: Request) -> Response:

@@ -1,4 +1,8 @@
-"""The ``/v1`` API: parse a request, call the service, answer."""
+"""The ``/v1`` API: parse a request, call the service, answer.
+
+The operator opens and watches rounds here, and posts their evaluations. Clients download models and upload updates.
+Credentials are checked before a route runs.
+"""
 
 import asyncio
 from collections.abc import Mapping
@@ -258,7 +262,8 @@ def _add_reading_routes(router: APIRouter, service: Service) -> None:
     @router.get(routes.MODEL_PATH, **described(None, parameters=[which]))
     async def read_model(request: Request) -> Response:
         """Return a committed model as safetensors. Supports `Range`, `If-Range` and `If-None-Match`."""
-        name, opened = request.path_params["which"], service.state.current
+        name = request.path_params["which"]
+        opened = service.state.current
         if name == routes.INITIAL and opened is not None and opened.spec.initial_model is not None:
             return await _initial_model(opened.spec.initial_model, request)
         info = service.find(name)
@@ -316,7 +321,8 @@ def _add_reading_routes(router: APIRouter, service: Service) -> None:
 
 
 def _shared_state(service: Service, request: Request) -> Response:
-    name, store = request.path_params["which"], service.store
+    name = request.path_params["which"]
+    store = service.store
     if (info := service.find(name)) is not None:
         with suppress(FileNotFoundError):  # pruned in the meantime
             _, metadata = tensors_in(store, checkpoint_name(info.round), info.bytes)

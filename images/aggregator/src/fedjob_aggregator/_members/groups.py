@@ -1,4 +1,8 @@
-"""Groups of members, and the tokens that admit to them."""
+"""Groups of members, and the tokens that admit to them.
+
+A *member* is a client that was started elsewhere. It registers with the token of a group, and gets one of that group's
+client indices.
+"""
 
 import hmac
 from dataclasses import dataclass, field

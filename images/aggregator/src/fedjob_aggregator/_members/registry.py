@@ -3,6 +3,9 @@
 A member keeps its index until another client needs it, even while it is lost, so that it has the same data when it
 returns. It is recognised by its secret, never by its address. The number of members is limited, in total and, where no
 token is required, per host, so that a flood can neither fill the memory nor displace others.
+
+Members are the clients that were started outside the job, and register with its aggregator. The operator learns from
+this registry which of them are connected.
 """
 
 import asyncio
@@ -113,15 +116,19 @@ class Registrations:
     ) -> None:
         self.relay = Relay()
         self._groups = self._first_groups = tuple(replace(group, key=key) for group in groups)
-        self._max_clients, self._max_per_host = max_clients, max_per_host
+        self._max_clients = max_clients
+        self._max_per_host = max_per_host
         self._key = key
         self._file = folder / REGISTERED_FILE
         self._disk = Disk()
-        self._wall_clock, self._clock = wall_clock, clock
+        self._wall_clock = wall_clock
+        self._clock = clock
         self._writing = asyncio.Lock()
-        self._counted_at, self._count = -math.inf, 0
+        self._counted_at = -math.inf
+        self._count = 0
         self._warned_at = -math.inf
-        self._began, self._changed = clock(), asyncio.Event()
+        self._began = clock()
+        self._changed = asyncio.Event()
         self._load(self._expected(self._read()))
 
     def _load(self, entries: Iterable[Registration]) -> None:
@@ -235,7 +242,8 @@ class Registrations:
             Refusal: ``bad-request``: it names neither itself nor its address. ``bad-token``. ``unavailable``: there is
                 no room. ``replaced``: another program has replaced it.
         """
-        now, url = self._clock(), None if request.client_url is None else request.client_url.rstrip("/")
+        now = self._clock()
+        url = None if request.client_url is None else request.client_url.rstrip("/")
         secret = None if request.secret is None else hashlib.sha256(request.secret.encode()).hexdigest()
         identity = secret or request.boot_id or url
         if not identity:
@@ -382,7 +390,8 @@ class Registrations:
         Raises:
             Refusal: ``not-found``: it has to register again.
         """
-        now, entry = self._clock(), self._entry(boot_id)
+        now = self._clock()
+        entry = self._entry(boot_id)
         if entry is None or not self._check_token(entry):
             raise Refusal(ErrorCode.NOT_FOUND, "this client is not registered; it has to register again")
         entry = replace(
@@ -417,7 +426,7 @@ class Registrations:
     def members(self) -> tuple[Member, ...]:
         """Return the clients with an index, by index."""
         now = self._clock()
-        found = [
+        members = [
             Member(
                 client=entry.index,
                 boot_id=entry.boot_id,
@@ -429,7 +438,7 @@ class Registrations:
             for entry in self._entries.values()
             if entry.index is not None and entry.boot_id is not None
         ]
-        return tuple(sorted(found, key=lambda member: member.client))
+        return tuple(sorted(members, key=lambda member: member.client))
 
     def reachable(self, index: int) -> str:
         """Return the boot id of a member that is not lost.
@@ -441,7 +450,8 @@ class Registrations:
         if member is None:
             raise Refusal(ErrorCode.UNAVAILABLE, f"no client {index} is registered")
         if member.is_lost:
-            name = entry.name if (entry := self._entry(member.boot_id)) and entry.name else f"client {index}"
+            entry = self._entry(member.boot_id)
+            name = entry.name if entry and entry.name else f"client {index}"
             raise Refusal(ErrorCode.UNAVAILABLE, f"{name} has stopped or lost its connection")
         return member.boot_id
 
@@ -454,7 +464,8 @@ class Registrations:
         """Return the number of connected clients, which is counted at most once per second."""
         now = self._clock()
         if now - self._counted_at >= 1.0:
-            self._counted_at, self._count = now, self.connected()
+            self._counted_at = now
+            self._count = self.connected()
         return self._count
 
     def shown(self) -> list[ListedClient]:
@@ -530,7 +541,8 @@ class Registrations:
             await self._keep()
 
     def _expected(self, members: Iterable[KnownMember]) -> list[Registration]:
-        now, at = self._clock(), self._wall_clock()
+        now = self._clock()
+        at = self._wall_clock()
         return [Registration(**dict(member), heard=now, since=at, is_expected=True) for member in members]
 
     def _read(self) -> tuple[KnownMember, ...]:

@@ -1,4 +1,8 @@
-"""Relay the operator's requests to members, which only connect out."""
+"""Relay the operator's requests to members, which only connect out.
+
+A *member* is a client that was started elsewhere; its *boot id* identifies its process. The operator's request waits in
+`Relay.ask`, until the member has polled it with `Relay.fetch` and replied with `Relay.answer`.
+"""
 
 import asyncio
 from dataclasses import dataclass
@@ -64,12 +68,12 @@ class Relay:
             until -= until % TOGETHER_SECONDS
         try:
             async with asyncio.timeout_at(until):
-                while not (found := self._new(boot_id)):
+                while not (requests := self._new(boot_id)):
                     woken.clear()
                     await woken.wait()
                     if self._polls.get(boot_id) is not woken:
                         return ()
-                return found
+                return requests
         except TimeoutError:
             return ()
         finally:
@@ -99,7 +103,7 @@ class Relay:
 
     def _new(self, boot_id: str) -> tuple[MemberRequest, ...]:
         waiting = self._waiting.get(boot_id, {}).values()
-        return tuple(each.request for each in waiting if not each.has_arrived)[:MAX_REQUESTS]
+        return tuple(pending.request for pending in waiting if not pending.has_arrived)[:MAX_REQUESTS]
 
     def _wake(self, boot_id: str) -> None:
         if poll := self._polls.get(boot_id):

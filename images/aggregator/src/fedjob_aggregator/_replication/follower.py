@@ -80,7 +80,8 @@ class _VerifiedConnection(http.client.HTTPConnection):
     def __init__(self, url: str, authority: str) -> None:
         parts = urlsplit(url)
         super().__init__(parts.hostname or "", parts.port, timeout=CONNECT_SECONDS)
-        self._url, self._authority = url, authority
+        self._url = url
+        self._authority = authority
 
     @override
     def connect(self) -> None:
@@ -94,7 +95,8 @@ class Peer:
     """Client of a leader's API. Every method raises `PeerError` if there is no usable answer."""
 
     def __init__(self, url: str, token: str | None, authority: str | None = None) -> None:
-        self._url, parts = url, urlsplit(url)
+        self._url = url
+        parts = urlsplit(url)
         self._headers = {PROTOCOL_HEADER: str(PROTOCOL_VERSION), "Accept-Encoding": "identity"}
         if token is not None:
             self._headers[TOKEN_HEADER] = token
@@ -120,7 +122,9 @@ class Peer:
         with self._answer("GET", COPY_PATH.format(file=Path(name).name)) as response:
             if response.length != info.bytes:
                 raise PeerError(f"the response has {response.length} bytes, expected {info.bytes}")
-            hasher, memory, left = Digest(), memoryview(bytearray(BLOCK_BYTES)), info.bytes
+            hasher = Digest()
+            memory = memoryview(bytearray(BLOCK_BYTES))
+            left = info.bytes
             while left:
                 count = response.readinto(memory[: min(left, BLOCK_BYTES)])
                 if not count:
@@ -203,7 +207,8 @@ class ReplicaStore(CheckpointStore):
             PeerError: The leader does not send what it holds.
             OSError: The storage failed.
         """
-        newest, record = holdings.newest, holdings.record
+        newest = holdings.newest
+        record = holdings.record
         if newest is None or record is None:
             if self.newest is not None:
                 self._replace(log_ends=-1, committed=None, previous=None, pending=None, best=None)
@@ -233,20 +238,24 @@ class ReplicaStore(CheckpointStore):
             record: Record of its newest round.
             closed: Its last complete record.
         """
-        own = [info for info in (self.manifest.committed, self.manifest.previous) if info is not None]
+        stored_checkpoints = [info for info in (self.manifest.committed, self.manifest.previous) if info is not None]
         theirs = {record.round: record}
-        if own and own[0].digest == record.digest:
-            del own[1:]  # only the record may differ
-        elif own:
-            theirs |= {item.round: item for item in peer.records(own[-1].round).rounds}
-        shared = (info for info in own if info.round in theirs and theirs[info.round].digest == info.digest)
+        if stored_checkpoints and stored_checkpoints[0].digest == record.digest:
+            del stored_checkpoints[1:]  # only the record may differ
+        elif stored_checkpoints:
+            theirs |= {item.round: item for item in peer.records(stored_checkpoints[-1].round).rounds}
+        shared = (
+            info for info in stored_checkpoints if info.round in theirs and theirs[info.round].digest == info.digest
+        )
         kept = next(shared, None)
         last = -1 if kept is None else kept.round
         ends = min(self.log.last_round, last, closed)
-        while own and ends >= own[-1].round and self.log.record(ends) != theirs.get(ends):
+        while stored_checkpoints and ends >= stored_checkpoints[-1].round and self.log.record(ends) != theirs.get(ends):
             ends -= 1
         if ends < last - 1:
-            kept, last, ends = None, -1, -1
+            kept = None
+            last = -1
+            ends = -1
         if kept != self.manifest.committed:
             _log.warning("dropping the checkpoints after round %d: the leader has others", last)
         if (kept, ends) != (self.manifest.committed, self.log.last_round):
@@ -355,7 +364,8 @@ class Follower:
         if self._task is None:
             return
         self.stop()
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         await asyncio.wait([task])
         await self._writer.perform(self._store.settle_log)
 
@@ -396,7 +406,8 @@ class Follower:
             best=best.digest if best else None,
         )
         holdings = peer.report(self._name, progress, HEARTBEAT_SECONDS)
-        seen, expected = (holdings.term, holdings.boot_id), (leadership.term, leadership.leader_boot_id)
+        seen = (holdings.term, holdings.boot_id)
+        expected = (leadership.term, leadership.leader_boot_id)
         if seen != expected:
             raise PeerError(f"term and boot id of the leader are {seen}, expected {expected}")
         return holdings

@@ -117,7 +117,8 @@ class Replica:
     def appoint(self, leadership: Leadership) -> None:
         """Apply a new message of the operator."""
         if not (self.is_leader and leadership.leader == self.name):
-            self._heard, self._since = {}, self._clock()
+            self._heard = {}
+            self._since = self._clock()
         self.leadership = leadership
 
     # Standbys
@@ -176,7 +177,8 @@ class Replica:
 
     def counts(self, state: State, *, closed: bool = False) -> bool:
         """Return whether enough aggregators hold the newest checkpoint; with ``closed``, its complete record, too."""
-        newest, needed = self.store.newest, self._needed
+        newest = self.store.newest
+        needed = self._needed
         is_stamped = newest is not None and (newest.term == state.term or needed == 1)
         return self.leads(state) and is_stamped and self._holders(closed=closed) >= needed
 
@@ -191,7 +193,8 @@ class Replica:
 
     def _waits_for_record(self, round_number: int, state: State) -> bool:
         """Return whether a round is evaluated here, but not yet on enough standbys."""
-        last, newest = state.last, self.store.newest
+        last = state.last
+        newest = self.store.newest
         if last is None or newest is None or not round_number == last.record.round == newest.round:
             return False
         is_evaluated = last.state is RoundState.EVALUATED and last.record.expects_evaluation
@@ -225,7 +228,8 @@ class Replica:
 
     def overview(self, answer: AggregatorState, state: State, view: Callable[[int], RoundView]) -> AggregatorState:
         """Complete the answer of ``GET /v1/state``; ``view`` returns the view of a round."""
-        leadership, following = self.leadership, state.committed + 1
+        leadership = self.leadership
+        following = state.committed + 1
         replica = ReplicaView(
             name=self.name,
             role=ReplicaRole.LEADER if self.leads(state) else ReplicaRole.STANDBY,

@@ -1,4 +1,10 @@
-"""Decide whether an upload may start. The machine repeats these checks when the upload has arrived."""
+"""Decide whether a client's request belongs to the open attempt at a round, and may count in it.
+
+The service calls the ``admit`` functions before it reads a body, so that a useless upload is refused at once. The state
+machine repeats the checks when the upload has arrived. A request names its *attempt*, the operator's *term*, which
+rises when another operator takes over, and the aggregator's *boot id*, which changes with each start. A *party* is a
+process that answers for one or several clients. All functions are pure, and raise `Refusal`.
+"""
 
 from dataclasses import dataclass
 
@@ -30,12 +36,13 @@ class Sender:
     round: int
     reference: TaskReference
     clients: range
-    """Those of its credential."""
+    """The clients for which its credential is valid."""
     session: str
+    """The identifier of its process, which changes when it restarts."""
 
     @property
     def party(self) -> int:
-        """Its index."""
+        """The index of the party, which is that of its first client."""
         return self.clients[0]
 
 
@@ -80,8 +87,7 @@ def admit_sum(state: State, round_number: int, reference: TaskReference) -> Atte
         Refusal: As `admit`; ``bad-request``: the attempt takes single updates only.
     """
     check_job(state, reference.job_uid)
-    if round_number <= state.committed:
-        raise Refusal(ErrorCode.ROUND_CLOSED, f"round {round_number} is committed")
+    check_uncommitted(state, round_number)
     current = check_reference(state, round_number, None, reference)
     check_plain(current)
     if current.sum_rule is None:
@@ -98,8 +104,7 @@ def admit_masked(state: State, round_number: int, party: int, reference: TaskRef
         Refusal: As `admit`.
     """
     check_job(state, reference.job_uid)
-    if round_number <= state.committed:
-        raise Refusal(ErrorCode.ROUND_CLOSED, f"round {round_number} is committed")
+    check_uncommitted(state, round_number)
     current = check_reference(state, round_number, None, reference)
     if current.parties is not None and current.parties.offered.get(party) == digest:
         return None
@@ -108,7 +113,7 @@ def admit_masked(state: State, round_number: int, party: int, reference: TaskRef
 
 
 def masking_parties(current: Attempt, party: int) -> Parties:
-    """Return the parties if the attempt waits for the masked input of one."""
+    """Return the parties of a secure sum, if it waits for the masked input of this party."""
     parties = current.parties
     if parties is None or current.state is not RoundState.MASKING:
         raise closed_refusal(current)
@@ -131,9 +136,10 @@ def open_queries(state: State, sender: Sender) -> tuple[Attempt, Queries]:
 
 
 def check_respondent(state: State, sender: Sender) -> tuple[Attempt, Queries]:
-    """Return `open_queries` if the sender is the process that has joined."""
+    """Return the attempt and its queries, if the sender is the same process that has joined them."""
     current, queries = open_queries(state, sender)
-    if (joined := queries.parties.get(sender.party)) is None or joined.session != sender.session:
+    joined = queries.parties.get(sender.party)
+    if joined is None or joined.session != sender.session:
         raise Refusal(ErrorCode.NOT_A_PARTICIPANT, f"this process has not joined the queries as party {sender.party}")
     return current, queries
 
@@ -149,12 +155,12 @@ def admit_answer(state: State, sender: Sender, number: int) -> int | None:
 
 
 def check_queried(current: Attempt) -> None:
-    """Refuse a closing answer before the end of the queries."""
+    """Refuse the upload that ends a client's round while the round's queries are still going on."""
     if current.queries is not None and not current.queries.have_ended:
         if not current.accepts:
             raise closed_refusal(current)
-        found = f"round {current.round} has queries, which come before this upload"
-        raise Refusal(ErrorCode.ROUND_CONFLICT, f"{found}; use the same version for operator and clients")
+        problem = f"round {current.round} has queries, which come before this upload"
+        raise Refusal(ErrorCode.ROUND_CONFLICT, f"{problem}; use the same version for operator and clients")
 
 
 def check_plain(current: Attempt) -> None:
@@ -168,6 +174,28 @@ def check_job(state: State, job_uid: str) -> None:
     """Refuse a request for another job."""
     if state.job_uid != job_uid:
         raise Refusal(ErrorCode.WRONG_JOB, f"this aggregator serves job {state.job_uid}, not {quote(job_uid)}")
+
+
+def check_uncommitted(state: State, round_number: int) -> None:
+    """Refuse a request for a round that is committed."""
+    if round_number <= state.committed:
+        raise Refusal(ErrorCode.ROUND_CLOSED, f"round {round_number} is committed")
+
+
+def find_attempt(state: State, round_number: int, attempt: int) -> Attempt | None:
+    """Return the current attempt if it is the one with these numbers."""
+    current = state.current
+    if current is not None and current.round == round_number and current.spec.attempt == attempt:
+        return current
+    return None
+
+
+def require_attempt(state: State, round_number: int, attempt: int) -> Attempt:
+    """Return the attempt of an upload that has arrived; refuse the upload if that attempt has been replaced."""
+    current = find_attempt(state, round_number, attempt)
+    if current is None:
+        raise Refusal(ErrorCode.ROUND_CLOSED, f"attempt {attempt} of round {round_number} is over")
+    return current
 
 
 def check_reference(

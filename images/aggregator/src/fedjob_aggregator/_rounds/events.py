@@ -1,4 +1,17 @@
-"""Events for the round state machine, and the commands that it returns."""
+"""Events for the round state machine, and the commands that it returns.
+
+An event is either a *request* of the operator or of a client, or a *fact*: the outcome of a command, or a timer. The
+service performs *commands*, mostly in the *writer*, the thread that owns sums and files. To *fold* is to add an update
+to the sums. A plain round goes like this:
+
+    event            commands
+    Open             StopUploads, StartAttempt
+    Offer            Fold
+    the last Folded  StopUploads, WriteCheckpoint
+    Committed
+    Evaluate         KeepRecord
+    RecordClosed
+"""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -32,7 +45,7 @@ class Claim:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Open:
-    """``PUT /v1/rounds/{r}``."""
+    """The operator opens an attempt at a round: ``PUT /v1/rounds/{r}``."""
 
     round: int
     spec: RoundSpec
@@ -44,7 +57,7 @@ class Open:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportFailure:
-    """``PUT /v1/rounds/{r}/failures/{client}``."""
+    """A client has failed in this attempt: ``PUT /v1/rounds/{r}/failures/{client}``."""
 
     round: int
     client: int
@@ -53,7 +66,7 @@ class ReportFailure:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evaluate:
-    """``PUT /v1/rounds/{r}/evaluation``."""
+    """The operator posts the metrics of a committed model: ``PUT /v1/rounds/{r}/evaluation``."""
 
     round: int
     evaluation: EvaluationReport
@@ -79,7 +92,7 @@ class OfferSum:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OfferReady:
-    """``PUT /v1/rounds/{r}/ready/{party}``, with a valid signature."""
+    """A party of a secure sum has its input, and a valid signature: ``PUT /v1/rounds/{r}/ready/{party}``."""
 
     round: int
     report: ReadyReport
@@ -99,7 +112,7 @@ class OfferMasked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Unmask:
-    """``PUT /v1/rounds/{r}/seeds``."""
+    """The operator brings the seeds that unmask a secure sum: ``PUT /v1/rounds/{r}/seeds``."""
 
     round: int
     seeds: Seeds
@@ -160,7 +173,7 @@ class QueryPosed:
     round: int
     attempt: int
     values: int | None
-    """In an answer; ``None``: its queries have ended."""
+    """The number of values in an answer, or ``None`` if the queries have ended."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -207,7 +220,7 @@ class CommitFailed:
     is_definitive: bool = False
     """True if the strategy failed: it would fail again with the same updates."""
     reason: Reason = Reason.STRATEGY_FAILED
-    """Of a definitive failure."""
+    """The reason with which the clients fail, if the failure is definitive."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -259,7 +272,7 @@ class AddSum:
     attempt: int
     clients: tuple[int, ...]
     weight: int
-    """Of all its updates."""
+    """The total weight of the updates in the partial sum."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -273,7 +286,7 @@ class AddMasked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AddAnswer:
-    """Add an answer to the total of the current query. If that fails, `NextQuery` does."""
+    """Add an answer to the total of the current query. The following `NextQuery` reports a failure to do so."""
 
     round: int
     attempt: int
@@ -287,7 +300,7 @@ class NextQuery:
     attempt: int
     number: int
     roster: Roster | None = None
-    """To send with it."""
+    """The parties of a secure sum with their keys, to send with the first query."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

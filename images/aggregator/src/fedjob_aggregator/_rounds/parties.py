@@ -1,4 +1,9 @@
-"""The parties of an attempt that is a secure sum. Pure; `fedjob_aggregator._rounds.machine` moves them on."""
+"""The progress of a secure sum within one attempt at a round, as a part of the state machine's state.
+
+A *party* is a process that masks the updates of its clients. It first states that it is ready. The parties that are
+ready when the round closes are the *roster*. Each then uploads its masked input, and at last the operator brings the
+*seeds* that unmask the total.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -16,7 +21,7 @@ class Parties:
     """Progress of the parties, by their index."""
 
     least: int
-    """Parties with examples that the roster needs."""
+    """The fewest parties with examples that the roster needs."""
     ready: Mapping[int, Ready] = field(default_factory=dict)
     offered: Mapping[int, str] = field(default_factory=dict)
     """Digests of the masked inputs that are added, or being added."""
@@ -46,8 +51,13 @@ def announced(
     reports: Mapping[int, TrainingReport] | None = None,
 ) -> dict[int, Contribution]:
     """Return the records of a party's clients, before its input has arrived."""
-    return {
-        client: Contribution(
+    contributions = {}
+    for client, examples in ready.examples.items():
+        training = {}
+        if reports and client in reports:
+            training = dict(reports[client])
+        training["spending"] = ready.spending
+        contributions[client] = Contribution(
             client=client,
             name=participants[client].name,
             examples=examples,
@@ -55,7 +65,6 @@ def announced(
             digest=NO_DIGEST,
             received_seconds=seconds,
             transfer_seconds=0.0,
-            **dict((reports or {}).get(client, ())) | {"spending": ready.spending},
+            **training,
         )
-        for client, examples in ready.examples.items()
-    }
+    return contributions

@@ -1,7 +1,7 @@
-"""The queries of an attempt. Pure; `fedjob_aggregator._rounds.machine` moves them on.
+"""The progress of the queries within one attempt at a round, as a part of the state machine's state.
 
-All parties join, and then answer query after query. A party stays one run of one process from its joining to its
-closing answer, so all its answers are of the same rows. If it restarts, the attempt ends.
+A *query* is an algorithm's question to all sites, and a *party* is a process that answers for its clients. All parties
+join, answer query after query, and then upload the *closing answer*, as in a round without queries.
 """
 
 from collections.abc import Mapping
@@ -28,11 +28,11 @@ class Queries:
     number: int = 0
     """The current query, from 1; 0 while the parties join."""
     values: int | None = 0
-    """In an answer to it; ``None`` once the queries have ended."""
+    """The number of values in an answer to the current query, or ``None`` once the queries have ended."""
     answered: frozenset[int] = frozenset()
-    """The parties whose message with that number has arrived."""
+    """The parties that have answered the current query, or that have joined before the first one."""
     is_computing: bool = False
-    """True from the last of these messages to the next query."""
+    """True while all parties wait for the aggregator to compute the next query."""
     restarted: int | None = None
     """The party whose restart has ended the attempt."""
 
@@ -44,7 +44,8 @@ class Queries:
     @property
     def roster(self) -> tuple[Ready, ...]:
         """The statements of the parties of a secure sum, in order."""
-        return tuple(ready for party in sorted(self.parties) if (ready := self.parties[party].ready))
+        statements = [self.parties[party].ready for party in sorted(self.parties)]
+        return tuple(ready for ready in statements if ready is not None)
 
     @property
     def waiting_clients(self) -> set[int]:
@@ -53,4 +54,7 @@ class Queries:
 
     def answer_bytes(self, *, is_masked: bool) -> int:
         """Return the length of an answer to the current query."""
-        return VALUE_BYTES * ((self.values or 0) + is_masked)
+        num_values = self.values or 0
+        if is_masked:
+            num_values += 1  # the zero that shows whether the masks have cancelled
+        return VALUE_BYTES * num_values

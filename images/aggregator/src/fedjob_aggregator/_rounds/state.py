@@ -1,4 +1,8 @@
-"""The state of the rounds: the last committed round and the current attempt."""
+"""The state of the rounds: the last committed round and the current attempt.
+
+The service holds one immutable `State`, and the state machine returns the next one for each event. Only committed
+rounds survive a restart. To *fold* is to add an update to the round's sums, which the *writer* thread does.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -38,10 +42,10 @@ class Attempt:
     round: int
     spec: RoundSpec
     participants: Mapping[int, Participant]
-    """By client index, like the mappings below."""
+    """The selected clients. This mapping and those below are by client index."""
     state: RoundState
     started: float
-    """Monotonic seconds."""
+    """The time at which the attempt opened, in seconds of the monotonic clock."""
     started_at: datetime
     folding: Mapping[int, Contribution] = field(default_factory=dict)
     """Verified updates that the writer is adding to the sums."""
@@ -49,7 +53,7 @@ class Attempt:
     """Updates in the sums."""
     failed: Mapping[int, FailedClient] = field(default_factory=dict)
     refused: tuple[RefusedUpdate, ...] = ()
-    """The last `KEPT_REFUSALS`."""
+    """The latest refused uploads."""
     closing: CloseReason | None = None
     """Reason why no more reports are accepted. Folds in progress finish before the round closes."""
     storage: StorageProblem | None = None
@@ -62,7 +66,7 @@ class Attempt:
 
     @property
     def deadline(self) -> float:
-        """Monotonic seconds."""
+        """The time at which the attempt stops waiting, in seconds of the monotonic clock."""
         return self.started + self.spec.deadline_seconds
 
     @property
@@ -99,7 +103,7 @@ class State:
     """Identity of this run of the program."""
     job_uid: str | None = None
     term: int = 0
-    """The highest term seen."""
+    """The highest term seen. The term rises when another operator takes over, and lower ones are refused."""
     last: LastRound | None = None
     best: ModelReference | None = None
     """The best model, if one is kept; a round may start from it."""

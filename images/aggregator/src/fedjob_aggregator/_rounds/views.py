@@ -1,12 +1,16 @@
-"""Build the views and records of rounds from the state of the machine. Pure."""
+"""Build the views and records of rounds from the state of the machine. Pure.
+
+A *view* answers the operator's question about a round, and is not stored. A *record* is written once for each committed
+round, into the round log. The record of a private job leaves out the details of single clients.
+"""
 
 from collections.abc import Iterable
 from datetime import datetime
 from operator import attrgetter
 from typing import Final
 
-from fedjob_aggregator._rounds.machine import Attempt, State
 from fedjob_aggregator._rounds.parties import NO_DIGEST
+from fedjob_aggregator._rounds.state import Attempt, State
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._messages.report_privacy import disclosed
 from fedjob_protocol._numerics.tensor_description import ModelDescription
@@ -104,28 +108,32 @@ def make_record(  # noqa: PLR0913 - the parts of a record
     """Return the record of a committed attempt; ``judgements`` are the strategy's, ``spending`` that of its noise."""
     spec = attempt.spec
     assert attempt.closing is not None
-    contributors = [attempt.folded[client] for client in sorted(attempt.folded)]
-    contributors = [item.model_copy(update={"meaning": None}) if item.meaning else item for item in contributors]
+    contributors = [_without_signature(attempt.folded[client]) for client in sorted(attempt.folded)]
     if spec.privacy is not None and attempt.round:
         judgements = ()
-        contributors = [
-            _without_details(disclosed(item, spec.privacy), is_masked=attempt.parties is not None)
-            for item in contributors
-        ]
+        is_masked = attempt.parties is not None
+        contributors = [_without_details(disclosed(item, spec.privacy), is_masked=is_masked) for item in contributors]
+    all_judgements = sorted([*judgements, *_limited(contributors, spec)], key=attrgetter("client"))
+    has_gone_back = spec.base is not None and spec.base.digest != info.parent  # to the best model
+    survey = None
+    provenance = None
+    if spec.survey is not None:
+        survey = spec.survey.model_copy(update={"provenance": None})
+        provenance = spec.survey.provenance
     return RoundRecord(
         round=attempt.round,
         attempt=spec.attempt,
         resample=spec.resample,
         term=spec.term,
         parent=info.parent,
-        base=spec.base if spec.base and spec.base.digest != info.parent else None,
+        base=spec.base if has_gone_back else None,
         digest=info.digest,
         model_bytes=info.bytes,
         participants=sorted(attempt.participants),
         contributors=contributors,
         refused=list(attempt.refused),
         failed=[attempt.failed[client] for client in sorted(attempt.failed)],
-        judgements=sorted([*judgements, *_limited(contributors, spec)], key=attrgetter("client"))[:MAX_JUDGEMENTS],
+        judgements=all_judgements[:MAX_JUDGEMENTS],
         examples=sum(contribution.examples for contribution in contributors),
         started_at=attempt.started_at,
         committed_at=committed_at,
@@ -134,8 +142,8 @@ def make_record(  # noqa: PLR0913 - the parts of a record
         close_reason=attempt.closing,
         expects_evaluation=spec.expects_evaluation,
         fingerprint=fingerprint,
-        survey=spec.survey and spec.survey.model_copy(update={"provenance": None}),
-        provenance=spec.survey.provenance if spec.survey else None,
+        survey=survey,
+        provenance=provenance,
         fit=fit,
         conclusion=conclusion,
         results=results or None,
@@ -143,6 +151,13 @@ def make_record(  # noqa: PLR0913 - the parts of a record
         spending=spending or most_spent(item.spending for item in contributors),
         seal=seal_of(attempt.parties.roster) if attempt.parties else None,
     )
+
+
+def _without_signature(item: Contribution) -> Contribution:
+    """Remove the hashes of a client's classes and base model, which serve only to compare the clients."""
+    if item.meaning is None:
+        return item
+    return item.model_copy(update={"meaning": None})
 
 
 def _without_details(item: Contribution, *, is_masked: bool) -> Contribution:
@@ -153,9 +168,11 @@ def _without_details(item: Contribution, *, is_masked: bool) -> Contribution:
 
 def _limited(contributors: Iterable[Contribution], spec: RoundSpec) -> list[Judgement]:
     """Return the judgements of updates that count with fewer examples than they have."""
-    limit = spec.max_weight if spec.weighting is Weighting.EXAMPLES else None
+    limit = spec.max_weight
+    if limit is None or spec.weighting is not Weighting.EXAMPLES:
+        return []
     return [
         Judgement(client=item.client, verdict=Verdict.LIMITED, evidence={"examples": item.examples, "limit": limit})
         for item in contributors
-        if limit is not None and item.examples > limit
+        if item.examples > limit
     ]

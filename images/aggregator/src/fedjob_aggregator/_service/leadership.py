@@ -1,4 +1,8 @@
-"""Lead or follow among several aggregators, as the operator decides."""
+"""Lead or follow among several aggregators, as the operator decides.
+
+The *leader* runs the job's rounds, and each *standby* copies its checkpoints. `Service` adds the change between these
+roles to the service of rounds, and is the object that the routes call.
+"""
 
 import asyncio
 
@@ -65,7 +69,8 @@ class Service(RoundService):
 
     async def _lead(self, replica: Replica, leadership: Leadership) -> None:
         """Lead in a term; if a round is held on top of the committed one, it counts once it is acknowledged."""
-        store, base = replica.store, leadership.committed
+        store = replica.store
+        base = leadership.committed
         if not replica.has_led:
             replica.check_base(base)
         await self._await_steps([self._writer.perform(lambda: store.stamp(leadership.term))])
@@ -73,7 +78,8 @@ class Service(RoundService):
             return
         replica.has_led = True
         replica.begin_waiting()
-        record, newest = store.record, store.newest
+        record = store.record
+        newest = store.newest
         is_ahead = newest is not None and (base is None or newest.round > base.round)
         self._resume(store.log.record(newest.round - 1) if is_ahead and newest is not None else record)
         if store.tensors is not None:

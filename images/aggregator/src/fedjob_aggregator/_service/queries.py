@@ -1,4 +1,9 @@
-"""Put the queries of the current attempt to its parties, as the round machine directs. On the event loop."""
+"""Put the queries of the current attempt to its parties, as the round machine directs. On the event loop.
+
+A *query* is an algorithm's question to all sites within a round, and a *party* is a process that answers for its
+clients. The state machine decides which answers count. This module holds the bytes, and the requests that wait for the
+next query.
+"""
 
 import asyncio
 import logging
@@ -66,11 +71,16 @@ class QueryDesk:
         receiver: UploadReceiver,
         metrics: MetricsRecorder,
     ) -> None:
-        self._state, self._apply, self._writer, self._receiver, self._metrics = state, apply, writer, receiver, metrics
+        self._state = state
+        self._apply = apply
+        self._writer = writer
+        self._receiver = receiver
+        self._metrics = metrics
         self._query = EncodedQuery(b"", "")
         self._total: QueryTotal | None = None
         self._offered: Sink | None = None
-        self._changed, self._is_stopping = asyncio.Event(), False
+        self._changed = asyncio.Event()
+        self._is_stopping = False
 
     def join(self, sender: Sender, joining: Joining) -> None:
         """Take a party's first message."""
@@ -122,7 +132,9 @@ class QueryDesk:
 
     def add(self) -> None:
         """Add the answer that was offered. The writer keeps the order, so it is added before the total is read."""
-        answer, total, self._offered = self._offered, self._total, None
+        answer = self._offered
+        total = self._total
+        self._offered = None
         assert answer is not None
         assert total is not None
         if answer.total_bytes <= INLINE_ANSWER_BYTES:
@@ -133,11 +145,13 @@ class QueryDesk:
 
     def ask(self, command: NextQuery) -> None:
         """Let the algorithm compute the next query."""
-        total, self._total = self._total if command.number > 1 else None, None
+        total = self._total if command.number > 1 else None
+        self._total = None
         self._writer.next_query(total).add_done_callback(partial(self._asked, command))
 
     def _asked(self, command: NextQuery, asked: "asyncio.Future[Query | None]") -> None:
-        current, key = self._state().current, {"round": command.round, "attempt": command.attempt}
+        current = self._state().current
+        key = {"round": command.round, "attempt": command.attempt}
         if asked.cancelled():
             return
         if error := asked.exception():
@@ -149,6 +163,7 @@ class QueryDesk:
         elif current is not None and (current.round, current.spec.attempt) == (command.round, command.attempt):
             query = asked.result()
             data = encode_query(command.number, query, command.roster)
-            self._query, self._total = EncodedQuery(data, xxh3_of(data)), QueryTotal(query) if query else None
+            self._query = EncodedQuery(data, xxh3_of(data))
+            self._total = QueryTotal(query) if query else None
             self._apply(QueryPosed(**key, values=count_of(query) if query else None))
             self.wake()

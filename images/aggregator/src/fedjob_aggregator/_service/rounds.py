@@ -152,7 +152,8 @@ class RoundService:
         return view if self._replica is None else self._replica.extended(view, self.state)
 
     def _view(self, round_number: int) -> RoundView:
-        state, last = self.state, self.state.last
+        state = self.state
+        last = self.state.last
         if state.current is not None and state.current.round == round_number:
             return current_view(state, state.current, time.monotonic())
         if last is not None and last.record.round == round_number:
@@ -302,7 +303,8 @@ class RoundService:
         self.check_leads()
 
     async def _claim(self, job_uid: str, term: int) -> None:
-        claim, manifest = Claim(job_uid=job_uid, term=term), self.store.manifest
+        claim = Claim(job_uid=job_uid, term=term)
+        manifest = self.store.manifest
         step(self.state, claim)  # may refuse it, before anything is written
         if (manifest.job_uid, manifest.term) != (job_uid, term):
             await self._await_steps([self._writer.perform(lambda: self.store.claim(job_uid, term))])
@@ -387,7 +389,8 @@ class RoundService:
         try:
             if attempt := admit_masked(self.state, round_number, party, headers.reference, headers.digest):
                 upload = await self._receiver.receive_masked(party, headers, attempt, body, incoming)
-                size, number = upload.staged.total_bytes, attempt.spec.attempt
+                size = upload.staged.total_bytes
+                number = attempt.spec.attempt
                 offer = OfferMasked(round=round_number, attempt=number, party=party, digest=headers.digest, bytes=size)
                 await self._fold(offer, upload)
         except Refusal as refusal:
@@ -400,7 +403,8 @@ class RoundService:
 
     async def _fold(self, offer: Offered, upload: VerifiedUpload | VerifiedSum | MaskedUpload) -> Attempt:
         """Offer an upload and wait until it is in the sums; return the attempt as it was after the offer."""
-        self._offered, foldings = upload, []
+        self._offered = upload
+        foldings = []
         try:
             foldings = self._apply(offer)
         finally:

@@ -243,7 +243,8 @@ class CheckpointStore:
         info = CheckpointInfo(round=round_number, digest=digest, parent=parent, bytes=total_bytes)
         record = make_record(info)
         self._update_manifest(committed=info, previous=committed, pending=record, stamp=self.manifest.term)
-        self.tensors, self._inherited = tensors, (digest, inheritable(metadata))
+        self.tensors = tensors
+        self._inherited = (digest, inheritable(metadata))
         self._prune()
         return record
 
@@ -264,7 +265,8 @@ class CheckpointStore:
         self, name: str, tensors: TensorSchema, metadata: Mapping[str, str], data: Iterable[bytes | memoryview]
     ) -> tuple[str, int]:
         """Write a file with tensors, and return its digest and size."""
-        head, digest = header_bytes(tensors, metadata), Digest()
+        head = header_bytes(tensors, metadata)
+        digest = Digest()
 
         def blocks() -> Iterator[bytes | memoryview]:
             for block in chain([head], data):
@@ -275,7 +277,8 @@ class CheckpointStore:
         return digest.digest(), len(head) + tensors.total_bytes
 
     def _keep_best(self, record: RoundRecord) -> None:
-        committed, best = self.manifest.committed, self.manifest.best
+        committed = self.manifest.committed
+        best = self.manifest.best
         is_new = best is None or best.digest != record.digest
         if record.best and is_new and committed is not None and committed.digest == record.digest:
             self._update_manifest(best=committed)
@@ -305,7 +308,9 @@ class CheckpointStore:
 
     def _repair(self) -> None:
         """Make log and manifest agree: after a crash either may be one step behind."""
-        log, last, pending = self.log, self.last_round, self.manifest.pending
+        log = self.log
+        last = self.last_round
+        pending = self.manifest.pending
         if pending is not None and log.last_round < last and not pending.expects_evaluation:
             log.append(pending)
         if last >= 0 and log.last_round == last:

@@ -198,9 +198,11 @@ class StagingArea:
             OSError: It does not fit into memory, and the file cannot be created.
         """
         if self._spare is not None and len(self._spare) >= total_bytes:
-            memory, self._spare = self._spare, None
+            memory = self._spare
+            self._spare = None
         elif self._used + total_bytes <= self._budget:
-            memory, self._spare = np.empty(total_bytes, dtype=np.uint8).data, None
+            memory = np.empty(total_bytes, dtype=np.uint8).data
+            self._spare = None
         else:
             file = tempfile.TemporaryFile(dir=self._folder, buffering=0)  # noqa: SIM115 - closed by the sink
             block_bytes = min(DISK_BLOCK_BYTES, total_bytes)

@@ -1,4 +1,4 @@
-"""The log of the clients' latest failures."""
+"""The log of the clients' latest failures, which keeps their messages readable after their pods are gone."""
 
 import logging
 from collections import deque

@@ -37,7 +37,7 @@ class ProvenanceHistory:
             Discrepancy.CODE_CHANGED: self._new_code,
             Discrepancy.CODE_DIFFERS: dict.fromkeys(self._with_other_code()),
         }
-        return {kind.value: tuple(sorted(islice(each, MAX_LISTED))) for kind, each in clients.items() if each}
+        return {kind.value: tuple(sorted(islice(indices, MAX_LISTED))) for kind, indices in clients.items() if indices}
 
     def _note_record(self, record: RoundRecord) -> None:
         for surveyed in record.provenance or ():

@@ -1,4 +1,8 @@
-"""The log of committed rounds."""
+"""The log of committed rounds: one line of JSON for each, in the aggregator's folder.
+
+A record is appended once its round's evaluation has arrived or has been given up. Reports, the command line and standby
+aggregators read the log through the API.
+"""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -71,7 +75,8 @@ class RoundLogFile:
         ends = self._ends[: last_round + 1]
         with self._path.open("r+b", buffering=0) as file:
             file.truncate(ends[-1] if ends else 0)
-            self._ends, self._newest = ends, None
+            self._ends = ends
+            self._newest = None
             self._disk.sync(file.fileno())
 
     def record(self, round_number: int) -> RoundRecord | None:
@@ -91,7 +96,8 @@ class RoundLogFile:
     def page(self, since: int, limit: int) -> tuple[list[bytes], bool]:
         """Return at most ``limit`` lines from round ``since`` on, and whether there are more."""
         lines: list[bytes] = []
-        size, last = 0, self.last_round  # another thread may append in the meantime
+        size = 0
+        last = self.last_round  # another thread may append in the meantime
         for number in range(since, min(since + limit, last + 1)):
             line = self._line(number)
             size += len(line)

@@ -1,4 +1,8 @@
-"""Find the clients that have lost their state. A new process cannot know that, but the round log does."""
+"""Find the clients that have lost their state. A new process cannot know that, but the round log does.
+
+A trainer may keep state between rounds, such as its optimizer's. With each update, its client reports since which round
+it has that state (``stateSince``). A change of that number shows a loss, about which the operator warns.
+"""
 
 from collections.abc import Iterable
 
@@ -16,7 +20,8 @@ class StateHistory:
     def lost(self, log: RoundLogFile, contributors: Iterable[Contribution]) -> tuple[int, ...]:
         """Return the contributors of the next round whose state is not the one that they had in their last."""
         if self._next_round > log.last_round + 1:  # it was a standby, and has removed rounds
-            self._since, self._next_round = {}, 0
+            self._since = {}
+            self._next_round = 0
         # Most jobs have no state, and parse nothing.
         for record in log.records(self._next_round, lambda line: bool(self._since) or b'"stateSince"' in line):
             self._note(record)

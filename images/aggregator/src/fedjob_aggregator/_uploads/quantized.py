@@ -50,7 +50,8 @@ class NarrowCheck:
         if self._wide is None:
             self._check.values(header, begin, data)
             return
-        end, first = begin + len(data), bisect_right(header.placements, begin, key=lambda place: place.end)
+        end = begin + len(data)
+        first = bisect_right(header.placements, begin, key=lambda place: place.end)
         for place in islice(header.placements, first, None):
             if place.begin >= end:
                 break
@@ -60,7 +61,8 @@ class NarrowCheck:
 
     def _tensor(self, header: Header, place: Placement, element: int, data: memoryview) -> None:
         assert self._wide is not None
-        spec, width = place.spec, max(place.spec.dtype.bytes, 4)
+        spec = place.spec
+        width = max(place.spec.dtype.bytes, 4)
         if spec.name == SCALES:
             self._factors += data
             return

@@ -115,7 +115,8 @@ def _check_headers(headers: UploadHeaders, max_bytes: int, expected: str = SAFET
         )
     if headers.length is None or headers.transfer_encoding is not None:
         raise Refusal(ErrorCode.LENGTH_REQUIRED, "an update needs Content-Length and must not be chunked")
-    length, examples = int(headers.length), headers.examples
+    length = int(headers.length)
+    examples = headers.examples
     if length > max_bytes:
         raise Refusal(ErrorCode.TOO_LARGE, f"the body has {length} bytes, the limit is {max_bytes}")
     if not (examples.isascii() and examples.isdigit() and len(examples) <= 19) or int(examples) > MAX_EXAMPLES:
@@ -197,7 +198,8 @@ class InitialCheck:
         """Refuse bad values; ``begin`` is an offset in the data section."""
         end = begin + len(data)
         for placement in header.placements:
-            first, last = max(begin, placement.begin), min(end, placement.end)
+            first = max(begin, placement.begin)
+            last = min(end, placement.end)
             if first < last:
                 values = np.frombuffer(data[first - begin : last - begin], dtype=placement.spec.dtype.numpy)
                 finite = np.isfinite(values)
@@ -211,7 +213,8 @@ class SumsCheck:
 
     def __init__(self, expected: TensorSchema, weighted: DeltaCheck | None = None) -> None:
         self.max_header_bytes = max_header_bytes(expected)
-        self._expected, self._weighted = expected, weighted
+        self._expected = expected
+        self._weighted = weighted
         self._end = sum(spec.nbytes for spec in expected.tensors if spec.dtype is DType.F64)
 
     @property
@@ -261,7 +264,8 @@ class Verifier:
     """
 
     def __init__(self, check: Check, total_bytes: int, narrow: Collection[DType] = ()) -> None:
-        self._check, self._narrow = NarrowCheck(check) if narrow else check, narrow
+        self._check = NarrowCheck(check) if narrow else check
+        self._narrow = narrow
         self._total_bytes = total_bytes
         self._digest = Digest("xxh3-128")
         self._head = bytearray()
@@ -302,7 +306,8 @@ class Verifier:
 
     def _take_head(self, block: memoryview) -> memoryview:
         """Collect the header; return the part of the block after it."""
-        before, limit = len(self._head), self._check.max_header_bytes
+        before = len(self._head)
+        limit = self._check.max_header_bytes
         self._head += block[: LENGTH_BYTES + limit - before]
         if len(self._head) < min(LENGTH_BYTES, self._total_bytes):
             return block[:0]
@@ -376,7 +381,8 @@ class Reception:
 
     def discard(self) -> None:
         """Start no further work, and close the sink as soon as no thread uses it."""
-        self._is_discarded, self._error = True, None  # an error's traceback would hold a block
+        self._is_discarded = True
+        self._error = None  # an error's traceback would hold a block
         if self._working is None or self._working.cancel():
             self._sink.close()
 
@@ -464,16 +470,19 @@ class UploadReceiver:
     def expect(self, tensors: TensorSchema) -> None:
         """Prepare for updates of this model, before a round says what it asks for."""
         self._expect(tensors.as_delta())
-        self._masked_bytes, self._has_exact_sums = SUM_BYTES * (tensors.elements + 1), False
+        self._masked_bytes = SUM_BYTES * (tensors.elements + 1)
+        self._has_exact_sums = False
 
     def expect_answers(self, layout: Layout) -> None:
         """Prepare for the uploads of a round."""
         self._expect(layout.schema)
-        self._masked_bytes, self._has_exact_sums = sum(masked_bytes(layout)), bool(layout.exact.tensors)
+        self._masked_bytes = sum(masked_bytes(layout))
+        self._has_exact_sums = bool(layout.exact.tensors)
 
     def _expect(self, upload: TensorSchema) -> None:
         if upload != self._delta:
-            self._delta, self._max_delta_bytes = upload, LENGTH_BYTES + max_header_bytes(upload) + upload.total_bytes
+            self._delta = upload
+            self._max_delta_bytes = LENGTH_BYTES + max_header_bytes(upload) + upload.total_bytes
             self._area.expect(self._max_delta_bytes)
             self._kernels.prepare(upload.total_bytes)
 
@@ -525,7 +534,8 @@ class UploadReceiver:
         most = SUM_BYTES * self._delta.elements + MAX_ENTRY_BYTES * min(len(clients), len(attempt.participants))
         length, _ = _check_headers(headers, most, SUM_MEDIA_TYPE)
         async with self._turn(clients, incoming):
-            started, verifier = time.monotonic(), SumVerifier(self._delta.elements, attempt.sum_rule, clients)
+            started = time.monotonic()
+            verifier = SumVerifier(self._delta.elements, attempt.sum_rule, clients)
             entries, staged = await self._verified(headers.digest, verifier, length, body, incoming)
         seconds = time.monotonic() - started
         updates = tuple(_contribution(entry, attempt, seconds) for entry in entries)
@@ -626,16 +636,20 @@ class UploadReceiver:
 
     async def _watch(self, reception: Reception, incoming: Incoming) -> None:
         """Cancel an upload that receives nothing for a whole interval although there is room for more."""
-        seen, had_room = 0, False
+        seen = 0
+        had_room = False
         while reception.received_bytes != seen or not had_room:
-            seen, had_room = reception.received_bytes, bool(reception.space())
+            seen = reception.received_bytes
+            had_room = bool(reception.space())
             await asyncio.sleep(self._idle_seconds)
         detail = f"nothing arrived for {self._idle_seconds:g} s after {seen} bytes"
         incoming.interrupt(Refusal(ErrorCode.TRUNCATED, detail))
 
     async def _watch_pieces(self, reception: Reception, incoming: Incoming) -> None:
         """Cancel an upload whose pieces have stopped; much sooner if another one waits for its place."""
-        seen, silence, step = 0, 0.0, self._idle_seconds / 4
+        seen = 0
+        silence = 0.0
+        step = self._idle_seconds / 4
         while silence < self._idle_seconds * (0.5 if len(self._incoming) > self._max_uploads else _PAUSE_FACTOR):
             await asyncio.sleep(step)
             silence = silence + step if reception.received_bytes == seen and reception.space() else 0.0

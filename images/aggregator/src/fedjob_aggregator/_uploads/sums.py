@@ -1,4 +1,8 @@
-"""Verify uploads of integers while they arrive: partial sums (`_messages.partial_sums`) and masked inputs."""
+"""Verify uploads of integers while they arrive.
+
+A *partial sum* has the added updates of the clients of one *host* process, and then a list of them. A *masked input* is
+a part of a secure sum. The receiver calls ``feed`` for each block of the body, and ``finish`` at its end.
+"""
 
 import numpy as np
 from pydantic import ValidationError
@@ -25,7 +29,8 @@ class SumVerifier:
 
     def __init__(self, elements: int, rule: SumRule, clients: range) -> None:
         self._missing_bytes = SUM_BYTES * elements
-        self._rule, self._clients = rule, clients
+        self._rule = rule
+        self._clients = clients
         self._digest = Digest("xxh3-128")
         self._largest = 0
         self._tail = bytearray()

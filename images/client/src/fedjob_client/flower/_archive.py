@@ -4,7 +4,6 @@ Flower's own format, protobuf, ends at 2 GB, and would repeat the model in the m
 """
 
 import json
-import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
@@ -15,6 +14,7 @@ from zipfile import BadZipFile, ZipFile
 from flwr.app import Array, ArrayRecord, ConfigRecord, MetricRecord, RecordDict
 
 from fedjob_client.errors import DataError
+from fedjob_protocol._storage.durable import DEFAULT_MODE, replacing
 
 CONTAINERS: Final[Mapping[str, Any]] = {
     kind.__name__: kind for kind in (RecordDict, ArrayRecord, ConfigRecord, MetricRecord, dict)
@@ -30,18 +30,14 @@ def save(file: Path, entries: Mapping[str, Any]) -> None:
     """
     blobs: dict[bytes, str] = {}
     texts = {f"{name}.json": json.dumps(_encoded(value, blobs)) for name, value in entries.items()}
-    new = file.with_suffix(".new")
+    temporary = file.with_suffix(".new")
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
-        with new.open("wb") as stream:
-            with ZipFile(stream, "w") as archive:
-                for name, text in texts.items():
-                    archive.writestr(name, text)
-                for data, name in blobs.items():
-                    archive.writestr(name, data)
-            stream.flush()
-            os.fsync(stream.fileno())
-        new.replace(file)
+        with replacing(file, temporary=temporary, mode=DEFAULT_MODE) as stream, ZipFile(stream, "w") as archive:
+            for name, text in texts.items():
+                archive.writestr(name, text)
+            for data, name in blobs.items():
+                archive.writestr(name, data)
     except OSError as error:
         raise DataError(f"cannot write {file}: {error.strerror or error}") from error
 
