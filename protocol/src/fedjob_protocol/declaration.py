@@ -82,6 +82,8 @@ class ModelTraits(Message):
     """It takes missing values and categories as they are, so its tables get `Preparation.is_raw`."""
     has_open_label: bool = False
     """The label decides between classes and values, instead of `outcome`."""
+    uses_all_cores: bool = False
+    """Its results do not depend on its threads, so a client without ``--threads`` gives it all cores."""
     is_forest: bool = False
     """It takes gaps and categories as they are. The label decides between classes and values, instead of `outcome`."""
 

@@ -149,10 +149,10 @@ def listen(host: str, port: int, *, option: str = "--port") -> socket.socket:
 def check_reach(host: str, problem: str, *, is_insecure: bool) -> None:
     """Raise `CannotListenError` if other machines can reach the host, unless the user accepted the ``problem``."""
     try:
-        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        resolved = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except OSError:
         return  # `listen` reports it
-    addresses = [ipaddress.ip_address(str(item[4][0]).partition("%")[0]) for item in found]
+    addresses = [ipaddress.ip_address(str(item[4][0]).partition("%")[0]) for item in resolved]
     if not is_insecure and not all(address.is_loopback for address in addresses):
         raise CannotListenError(
             f"{host} is reachable from other machines, and {problem}; --insecure ({INSECURE_VARIABLE}=1) allows this"

@@ -263,9 +263,9 @@ def _with_files(job: HubJob, files: Mapping[JobFile, FileInfo]) -> HubJob:
 def _check(told: Announcement, term: int) -> None:
     sites = told.analysis.sites
     if told.term < term:
-        found = f"term {told.term} is over: the job was announced in term {term}"
+        stale_term = f"term {told.term} is over: the job was announced in term {term}"
         remedy = "if it was restored from a backup and runs nowhere else, restart it until it has reached that term"
-        raise Refusal(ErrorCode.STALE_TERM, f"{found}; {remedy}")
+        raise Refusal(ErrorCode.STALE_TERM, f"{stale_term}; {remedy}")
     if len(set(sites)) < len(sites):
         raise Refusal(ErrorCode.BAD_REQUEST, "analysis.sites: a site is listed twice")
     if told.analysis.min_sites > len(sites):

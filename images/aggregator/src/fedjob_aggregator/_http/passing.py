@@ -1,7 +1,7 @@
 """Pass a member's request on, with bounded memory, and end it when the member's connection ends.
 
-A *member* is a client outside the cluster. A federation's hub passes its requests to the aggregator of its job, the
-*upstream*.
+A *member* is a client outside the cluster. A federation's hub, or a standby aggregator, passes its requests to the
+aggregator that leads its job: the *upstream*.
 """
 
 import asyncio
