@@ -10,7 +10,7 @@ from pydantic import Field
 
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._records.local_baseline import BaselineConfig
-from fedjob_protocol._registry.algorithm_traits import study_of, traits_of
+from fedjob_protocol._registry.algorithm_traits import parameters_for_sites, traits_of
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
 from fedjob_protocol._tables.csv_columns import CsvColumns
 from fedjob_protocol._tables.fit import NEWTON
@@ -222,7 +222,9 @@ class ClientConfig(Message):
     @property
     def site_algorithm(self) -> StrategySettings:
         """The algorithm as far as a client needs it. All strategies that take plain updates are the same to it."""
-        return self.algorithm or (StrategySettings(name=NEWTON) if self.newton else _PLAIN_UPDATES)
+        if self.algorithm is not None:
+            return self.algorithm
+        return StrategySettings(name=NEWTON) if self.newton else _PLAIN_UPDATES
 
     @property
     def traits(self) -> Traits:
@@ -233,10 +235,13 @@ class ClientConfig(Message):
     @staticmethod
     def naming(settings: StrategySettings) -> dict[str, Any]:
         """Return the fields that name an algorithm, in the form that the oldest client with it knows."""
-        if study := study_of(settings.name, settings.parameters):
-            settings = settings.model_copy(update={"parameters": study.for_sites()})
-        is_released = settings.name == NEWTON or not traits_of(settings.name, settings.traits).has_site_code
-        return {"newton": settings.name == NEWTON, "algorithm": None if is_released else settings}
+        parameters = parameters_for_sites(settings.name, settings.parameters)
+        if parameters is not settings.parameters:
+            settings = settings.model_copy(update={"parameters": parameters})
+        if settings.name == NEWTON:
+            return {"newton": True, "algorithm": None}
+        has_site_code = traits_of(settings.name, settings.traits).has_site_code
+        return {"newton": False, "algorithm": settings if has_site_code else None}
 
     def of_client(self, index: int) -> "ClientConfig":
         """Return the configuration that one of a host's clients would have in a process of its own."""

@@ -85,7 +85,7 @@ class ModelTraits(Message):
     uses_all_cores: bool = False
     """Its results do not depend on its threads, so a client without ``--threads`` gives it all cores."""
     is_forest: bool = False
-    """It takes gaps and categories as they are. The label decides between classes and values, instead of `outcome`."""
+    """A released name for `takes_raw_inputs` with `has_open_label`. Programs decide by those two."""
 
     # `make generate` reads the others from the code that implements them.
     is_regression: bool = False

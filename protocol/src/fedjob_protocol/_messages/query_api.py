@@ -43,7 +43,7 @@ class Joining(Message):
     """Of a secure sum: its signed, fresh key."""
 
 
-class Session(Message):
+class QuerySession(Message):
     """The headers that tie a party's request to one attempt, and to one run of its process."""
 
     job_uid: str

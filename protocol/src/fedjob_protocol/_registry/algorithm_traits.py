@@ -1,7 +1,11 @@
-"""The traits and the formula of a job's algorithm, known without importing it."""
+"""Facts about a job's algorithm that programs need without importing it.
+
+Its *traits* tell the engine how to run it, for example whether it trains or needs all sites. Those of built-in
+algorithms come from a generated table, which also has the classes of their parameters.
+"""
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, Protocol, cast, runtime_checkable
 
 from fedjob_protocol._registry.builtin import STRATEGIES, TRAITS, WORKLOAD_OF_ALGORITHM
 from fedjob_protocol._schemas.study_parameters import StudyParameters
@@ -15,6 +19,22 @@ may use words such as ``model``, ``subset`` and ``depth`` for something else."""
 def traits_of(name: str, declared: Traits | None) -> Traits:
     """Return the traits of a built-in algorithm, else those in the manifest, else those of a strategy with a mean."""
     return TRAITS.get(name) or declared or AVERAGING
+
+
+@runtime_checkable
+class _HasSiteForm(Protocol):
+    """Parameters of a built-in algorithm that sites get in another form than the manifest has."""
+
+    def for_sites(self) -> Mapping[str, Any]:
+        """Return the parameters to send."""
+
+
+def parameters_for_sites(name: str, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the parameters of an algorithm as sites get them; raise `ValidationError` if they cannot be converted."""
+    kind = STRATEGIES.get(name)
+    if kind is None or not issubclass(kind, _HasSiteForm):
+        return parameters
+    return cast("_HasSiteForm", kind.model_validate(parameters)).for_sites()
 
 
 def study_of(name: str, parameters: Mapping[str, Any]) -> StudyParameters | None:

@@ -35,13 +35,13 @@ from fedjob_protocol._messages.query_api import (
     QUERY_MEDIA_TYPE,
     SESSION_HEADER,
     Joining,
-    Session,
+    QuerySession,
 )
 from fedjob_protocol._privacy.credentials import named_range
 from fedjob_protocol._steps.queries import MAX_QUERIES
 
 _BYTES: Final = {"schema": {"type": "string", "format": "binary"}}
-_SESSION_HEADERS: Final = {field: f"fedjob-{field.replace('_', '-')}".encode() for field in Session.model_fields}
+_SESSION_HEADERS: Final = {field: f"fedjob-{field.replace('_', '-')}".encode() for field in QuerySession.model_fields}
 _PARAMETERS: Final = [
     ROUND,
     parameter("clients", "path", "Index of the client, or the range of a host, such as `250-499`.", kind="string"),
@@ -97,7 +97,9 @@ def _message_of(request: Request) -> tuple[Sender, int]:
     headers = dict(request.headers.raw)
     clients = named_range(name) or range(first := whole_number(name, "the client", MAX_CLIENT), first + 1)
     try:
-        session = Session.model_validate({field: headers.get(header) for field, header in _SESSION_HEADERS.items()})
+        session = QuerySession.model_validate(
+            {field: headers.get(header) for field, header in _SESSION_HEADERS.items()}
+        )
     except ValidationError as error:
         raise Refusal(ErrorCode.BAD_REQUEST, describe(error)) from None
     reference = TaskReference(
