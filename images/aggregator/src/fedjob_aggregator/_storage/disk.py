@@ -4,8 +4,10 @@ A sink is filled on the event loop and drained, block by block, by one worker th
 bytes can be read again by the thread that folds.
 """
 
+import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
@@ -34,8 +36,9 @@ class Disk:
         """
         temporary = path.with_name(path.name + TEMPORARY_SUFFIX)
         with replacing(path, temporary=temporary, mode=mode, sync=self.sync, rename=self.rename) as file:
+            write_unbuffered = partial(os.write, file.fileno())
             for block in blocks:
-                write_all(file.write, block)
+                write_all(write_unbuffered, block)
 
     def sync(self, descriptor: int) -> None:
         """Make the content of a file durable."""
