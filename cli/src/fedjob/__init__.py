@@ -75,9 +75,11 @@ else:
         if name == "__version__":
             return importlib.import_module("fedjob_protocol._codes.routes").__version__
         homes = "_errors", "_api.run", "_api.job", "_api.functions", "_api.federation", "_api.flower"
-        for home in homes if name in __all__ else ():
-            if name in (found := vars(importlib.import_module(f"fedjob.{home}"))):
-                return found[name]
+        if name in __all__:
+            for home in homes:
+                members = vars(importlib.import_module(f"fedjob.{home}"))
+                if name in members:
+                    return members[name]
         return old_names.moved(__name__, name)
 
     def __dir__() -> list[str]:

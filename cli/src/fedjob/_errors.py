@@ -1,13 +1,19 @@
-"""The errors of the library."""
+"""The errors that the Python API raises and the command line prints.
+
+Each has a message, a *reason* of one word for programs, a *remedy* for people, and an exit code: 2 if the user's input
+is wrong, otherwise 1.
+"""
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from traceback import extract_tb
+from traceback import StackSummary, walk_tb
 from typing import IO, TYPE_CHECKING, Any, Final
 
 import click
 from typing_extensions import override
+
+from fedjob_protocol._codes.packages import is_our_module
 
 if TYPE_CHECKING:
     from fedjob._api.run import Run
@@ -15,7 +21,6 @@ if TYPE_CHECKING:
 
 EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2
-_PACKAGE: Final = str(Path(__file__).parent)
 
 
 class FedjobError(click.ClickException):  # programs for release 0.1.0 catch that class
@@ -36,8 +41,10 @@ class FedjobError(click.ClickException):  # programs for release 0.1.0 catch tha
         self, message: str, *, reason: str = "", remedy: str = "", traceback: str = "", exit_code: int | None = None
     ) -> None:
         super().__init__("\n".join(filter(None, (message, remedy, traceback))))
-        self.message, self.traceback = message, traceback  # type: ignore[misc] # as above
-        self.reason, self.remedy = reason or self.reason, remedy or self.remedy
+        self.message = message  # type: ignore[misc] # as above
+        self.traceback = traceback
+        self.reason = reason or self.reason
+        self.remedy = remedy or self.remedy
         self.exit_code = self.exit_code if exit_code is None else exit_code
 
     @override
@@ -46,8 +53,10 @@ class FedjobError(click.ClickException):  # programs for release 0.1.0 catch tha
 
     def _render_traceback_(self) -> list[str]:
         """Return the lines for IPython: the caller's frames without ours, and the text."""
-        frames = [each for each in extract_tb(self.__traceback__)[1:] if not each.filename.startswith(_PACKAGE)]
-        return [*(f"line {each.lineno}: {each.line}" for each in frames), f"{type(self).__name__}: {self}"]
+        frames = list(walk_tb(self.__traceback__))[1:]
+        callers = [(frame, line) for frame, line in frames if not is_our_module(frame.f_globals.get("__name__") or "")]
+        lines = [f"line {caller.lineno}: {caller.line}" for caller in StackSummary.extract(iter(callers))]
+        return [*lines, f"{type(self).__name__}: {self}"]
 
     @override
     def format_message(self) -> str:
@@ -66,13 +75,16 @@ class FedjobError(click.ClickException):  # programs for release 0.1.0 catch tha
 class UsageError(FedjobError):
     """An argument is wrong, or names something that does not exist. Nothing was started or changed."""
 
-    reason, remedy, exit_code = "InvalidArgument", "Correct the argument.", EXIT_USAGE  # type: ignore[misc] # as above
+    reason = "InvalidArgument"
+    remedy = "Correct the argument."
+    exit_code = EXIT_USAGE  # type: ignore[misc] # as above
 
 
 class ManifestError(UsageError):
     """A job is not valid, or cannot run in the chosen place."""
 
-    reason, remedy = "InvalidSpec", "Correct the fields that the message names."
+    reason = "InvalidSpec"
+    remedy = "Correct the fields that the message names."
     problems: "tuple[Problem, ...]"
     """All problems in the order of the manifest, each with `path` and `message`."""
 
@@ -92,25 +104,29 @@ class ManifestError(UsageError):
 class DataError(FedjobError):
     """Data cannot be read, downloaded or used together."""
 
-    reason, remedy = "DataError", "Correct the file, or the parameters of the data set."
+    reason = "DataError"
+    remedy = "Correct the file, or the parameters of the data set."
 
 
 class StorageError(FedjobError):
     """A file or an object cannot be read or written."""
 
-    reason, remedy = "StorageError", "Check the path, your permissions and the free space."
+    reason = "StorageError"
+    remedy = "Check the path, your permissions and the free space."
 
 
 class ResultError(FedjobError):
     """A model, report or log does not exist, or is damaged."""
 
-    reason, remedy = "NoResult", "See the state of the job with `describe`, and check its files with `verify`."
+    reason = "NoResult"
+    remedy = "See the state of the job with `describe`, and check its files with `verify`."
 
 
 class ProgramError(FedjobError):
     """Your trainer, your Flower app or a program of fedjob failed outside a round."""
 
-    reason, remedy = "ProgramError", "Correct the code or the input that the message names."
+    reason = "ProgramError"
+    remedy = "Correct the code or the input that the message names."
 
 
 class ClusterError(FedjobError):
@@ -119,7 +135,8 @@ class ClusterError(FedjobError):
     For a refusal, `reason` is the reason that the API server gave, such as `NotFound`.
     """
 
-    reason, remedy = "ClusterError", "Check the cluster and your permissions with `doctor`."
+    reason = "ClusterError"
+    remedy = "Check the cluster and your permissions with `doctor`."
 
 
 class JobFailedError(FedjobError):
@@ -133,13 +150,15 @@ class JobFailedError(FedjobError):
 class JobStoppedError(FedjobError):
     """The job was stopped before its last round."""
 
-    reason, remedy = "Stopped", "Continue it with `resume`."
+    reason = "Stopped"
+    remedy = "Continue it with `resume`."
 
 
 class WaitTimeoutError(FedjobError):
     """The job did not finish in time. It keeps running."""
 
-    reason, remedy = "Timeout", "Wait again, or find the cause with `describe`."
+    reason = "Timeout"
+    remedy = "Wait again, or find the cause with `describe`."
 
 
 class FedjobWarning(UserWarning):

@@ -1,4 +1,8 @@
-"""Keyword arguments that several functions share, and the values that they become."""
+"""The keyword arguments that several functions of the Python API share.
+
+`RunArguments` become a `Plan`, the options of a run on this machine. `ClusterArguments` become a `Cluster`, the
+connection to one namespace. Python does not check the names of such arguments, so these functions do.
+"""
 
 import os
 from collections.abc import Callable, Iterable
@@ -48,35 +52,36 @@ class ClusterArguments(TypedDict, total=False):
     """The kubeconfig file. Default: `KUBECONFIG`, or `~/.kube/config`."""
 
 
-def plan_of(home: Path, code: Code, folder: StrPath | None, given: RunArguments, *, resume: bool) -> Plan:
+def plan_of(home: Path, code: Code, folder: StrPath | None, arguments: RunArguments, *, resume: bool) -> Plan:
     """Return the options of a run. Its paths are absolute, since the caller may change its folder meanwhile."""
-    _check_names(given, RunArguments.__optional_keys__)
-    certificate, key = absolute(given.get("tls_cert")), absolute(given.get("tls_key"))
+    _check_names(arguments, RunArguments.__optional_keys__)
+    certificate = absolute(arguments.get("tls_cert"))
+    key = absolute(arguments.get("tls_key"))
     return Plan(
         home=home,
         code=code,
         folder=absolute(folder),
         runs=RUNS.absolute(),
         resume=resume,
-        events=absolute(given.get("tensorboard")),
-        mlflow=given.get("mlflow"),
-        include=patterns_of(given.get("include", ())),
-        listen=parse_address(given["listen"]) if given.get("listen") else None,
-        environment=Security(tls_cert=certificate, tls_key=key, insecure=given.get("insecure")).environment(),
+        events=absolute(arguments.get("tensorboard")),
+        mlflow=arguments.get("mlflow"),
+        include=patterns_of(arguments.get("include", ())),
+        listen=parse_address(arguments["listen"]) if arguments.get("listen") else None,
+        environment=Security(tls_cert=certificate, tls_key=key, insecure=arguments.get("insecure")).environment(),
     )
 
 
-def patterns_of(given: StrPath | Iterable[StrPath]) -> tuple[str, ...]:
+def patterns_of(patterns: StrPath | Iterable[StrPath]) -> tuple[str, ...]:
     """Return one glob pattern or several as texts."""
-    return tuple(map(str, [given] if isinstance(given, str | os.PathLike) else given))
+    return tuple(map(str, [patterns] if isinstance(patterns, str | os.PathLike) else patterns))
 
 
-def cluster_of(given: ClusterArguments) -> Cluster:
+def cluster_of(arguments: ClusterArguments) -> Cluster:
     """Return the selected cluster."""
-    _check_names(given, ClusterArguments.__optional_keys__)
-    file = absolute(given.get("kubeconfig"))
+    _check_names(arguments, ClusterArguments.__optional_keys__)
+    file = absolute(arguments.get("kubeconfig"))
     return Cluster(
-        namespace=given.get("namespace"), context=given.get("context"), kubeconfig=str(file) if file else None
+        namespace=arguments.get("namespace"), context=arguments.get("context"), kubeconfig=str(file) if file else None
     )
 
 
@@ -85,7 +90,7 @@ def absolute(path: StrPath | None) -> Path | None:
     return None if path is None else local_path(path).absolute()
 
 
-def _check_names(given: Iterable[str], known: frozenset[str]) -> None:
-    if unknown := sorted({*given} - known):
+def _check_names(names: Iterable[str], known: frozenset[str]) -> None:
+    if unknown := sorted({*names} - known):
         hint = "fields of the job are changed with `replace`"
         raise UsageError(f"there is no argument {unknown[0]}; there are {', '.join(sorted(known))}, and {hint}")

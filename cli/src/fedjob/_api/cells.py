@@ -1,6 +1,8 @@
 """Turn a class of a notebook or a script into the source of a module, with the globals that it uses.
 
-The module has no other statement of the notebook, so a script needs no ``__main__`` guard. Nothing is pickled.
+`Job` does this for a trainer or an algorithm that the clients' processes could not import. The class travels as source,
+since a pickle cannot be reviewed and may take data along. The module has no other statement of the notebook, so a
+script needs no ``__main__`` guard. Whatever the source would not reproduce is refused.
 """
 
 import abc
@@ -53,7 +55,8 @@ def module_source(trainer: Any) -> str:
 
 class _Module:
     def __init__(self, title: str, namespace: dict[str, Any]) -> None:
-        self._title, self._globals = title, namespace
+        self._title = title
+        self._globals = namespace
         self._known = {"__name__", "__doc__"}
         self.imports: set[str] = set()
         self.parts: list[str] = []
@@ -62,8 +65,8 @@ class _Module:
 
     def check_current(self, value: Any) -> None:
         first, *others = value.__qualname__.split(".")
-        found = functools.reduce(lambda owner, name: getattr(owner, name, None), others, self._globals.get(first))
-        if value.__module__ in MAIN and found is not value:
+        current = functools.reduce(lambda owner, name: getattr(owner, name, None), others, self._globals.get(first))
+        if value.__module__ in MAIN and current is not value:
             raise refusal(self._title, f"{value.__qualname__} was defined again; run the cells that use it again")
 
     def add(self, name: str) -> None:
@@ -71,16 +74,17 @@ class _Module:
             return
         self._known.add(name)
         value = self._globals[name]
-        home, own = getattr(value, "__module__", None), getattr(value, "__qualname__", "<")
+        home = getattr(value, "__module__", None)
+        defined_name = getattr(value, "__qualname__", "<")
         if inspect.ismodule(value) and value.__name__ not in MAIN:
             self.imports.add(f"import {value.__name__}" + ("" if value.__name__ == name else f" as {name}"))
         elif (text := self._constant(value)) is not None:
             self.parts.append(f"{name} = {text}")
-        elif home in MAIN and own == name:
+        elif home in MAIN and defined_name == name:
             self._define(value)
-        elif home in MAIN and self._globals.get(own) is value:
-            self.add(own)
-            self.parts.append(f"{name} = {own}")
+        elif home in MAIN and self._globals.get(defined_name) is value:
+            self.add(defined_name)
+            self.parts.append(f"{name} = {defined_name}")
         elif statement := self._import_of(name, value):
             self.imports.add(statement)
         else:
@@ -90,7 +94,7 @@ class _Module:
         """Add an instance of one of the notebook's dataclasses, if all its attributes are constants."""
         kind = type(value)
         is_own = dataclasses.is_dataclass(kind) and kind.__module__ in MAIN
-        texts = {key: self._constant(each) for key, each in getattr(value, "__dict__", {}).items()} if is_own else {}
+        texts = {key: self._constant(item) for key, item in getattr(value, "__dict__", {}).items()} if is_own else {}
         if not texts or None in texts.values():
             raise refusal(self._title, f"it uses the global {name}, of type {kind.__name__}")
         self.check_current(kind)
@@ -122,10 +126,18 @@ class _Module:
 
     def _import_of(self, name: str, value: Any) -> str | None:
         statements = (node for _, tree in self._cells for node in ast.walk(tree) if isinstance(node, ast.ImportFrom))
-        origins = [(node.module, a.name) for node in statements for a in node.names if (a.asname or a.name) == name]
-        for home, own in (*origins, (getattr(value, "__module__", None), getattr(value, "__qualname__", name))):
-            if home and home not in MAIN and getattr(sys.modules.get(home), own, None) is value:
-                return f"from {home} import {own}" + ("" if own == name else f" as {name}")
+        origins = [
+            (node.module, alias.name)
+            for node in statements
+            for alias in node.names
+            if (alias.asname or alias.name) == name
+        ]
+        for home, defined_name in (
+            *origins,
+            (getattr(value, "__module__", None), getattr(value, "__qualname__", name)),
+        ):
+            if home and home not in MAIN and getattr(sys.modules.get(home), defined_name, None) is value:
+                return f"from {home} import {defined_name}" + ("" if defined_name == name else f" as {name}")
         return None
 
     @functools.cached_property
@@ -139,7 +151,7 @@ class _Module:
 
     def _define(self, value: Any) -> None:
         text, node = self._find(value)
-        first = min(each.lineno for each in (node, *node.decorator_list))
+        first = min(inner.lineno for inner in (node, *node.decorator_list))
         source = ast.unparse(node) if node.col_offset else "\n".join(text.split("\n")[first - 1 : node.end_lineno])
         eager = _globals_of(symtable.symtable(ast.unparse(_without_bodies(node)), "", "exec"))
         used = _globals_of(symtable.symtable(source, "", "exec"))
@@ -147,7 +159,7 @@ class _Module:
         for name in sorted(used - later):
             self.add(name)
         self.pending += sorted(later)
-        for attribute in (each for each in ast.walk(node) if isinstance(each, ast.Attribute)):
+        for attribute in (inner for inner in ast.walk(node) if isinstance(inner, ast.Attribute)):
             root, _, rest = ast.unparse(attribute).partition(".")
             package = self._globals.get(root)
             if inspect.ismodule(package) and (submodule := f"{package.__name__}.{rest}") in sys.modules:
@@ -163,13 +175,15 @@ class _Module:
             text = "".join(linecache.getlines(codes[0].co_filename))
             cells = [(text, _parsed(text))]
         for text, tree in cells:
-            found = [node for node in ast.walk(tree) if isinstance(node, Definition) and node.name == value.__name__]
+            definitions = [
+                node for node in ast.walk(tree) if isinstance(node, Definition) and node.name == value.__name__
+            ]
             if codes:
-                ends = [node for node in found if codes[0].co_firstlineno <= (node.end_lineno or 0)]
-                found = sorted(ends, key=lambda node: node.lineno)[:1]
-            if len(found) == 1:
-                return text, found[0]
-            if found:
+                ends = [node for node in definitions if codes[0].co_firstlineno <= (node.end_lineno or 0)]
+                definitions = sorted(ends, key=lambda node: node.lineno)[:1]
+            if len(definitions) == 1:
+                return text, definitions[0]
+            if definitions:
                 raise refusal(self._title, f"{value.__name__} is defined twice in one cell")
         raise refusal(self._title, f"this interpreter has not kept the source of {value.__name__}")
 
@@ -180,12 +194,13 @@ class _Module:
             return
         for base in value.__bases__:
             self.check_current(base)
-        methods = {each.name: each for each in node.body if isinstance(each, ast.FunctionDef)}
-        assigned = {ast.unparse(each) for each in node.body if isinstance(each, ast.Assign)}
+        methods = {statement.name: statement for statement in node.body if isinstance(statement, ast.FunctionDef)}
+        assigned = {ast.unparse(statement) for statement in node.body if isinstance(statement, ast.Assign)}
         scope = symtable.symtable(ast.unparse(node), "", "exec").get_children()[-1]
         is_plain = type(value) in {type, abc.ABCMeta} and not node.decorator_list and not issubclass(value, tuple)
         for name, member in vars(value).items():
-            code, text = _code_of(member), None if name.startswith("__") else self._constant(member)
+            code = _code_of(member)
+            text = None if name.startswith("__") else self._constant(member)
             if name in methods and code and _is_part(code, value):
                 self._check_defaults(member, methods[name])
             elif text is not None:
@@ -227,17 +242,17 @@ def _is_part(code: CodeType, value: Any) -> bool:
 
 def _without_bodies(node: Definition) -> Definition:
     node = copy.deepcopy(node)
-    for each in ast.walk(node):
-        if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef):
-            each.body = [ast.Pass()]
+    for inner in ast.walk(node):
+        if isinstance(inner, ast.FunctionDef | ast.AsyncFunctionDef):
+            inner.body = [ast.Pass()]
     return node
 
 
 def _globals_of(scope: symtable.SymbolTable) -> set[str]:
     is_function = isinstance(scope, symtable.Function)  # in a class, `rate = rate` reads a global
-    own = {
-        each.get_name()
-        for each in scope.get_symbols()
-        if each.is_referenced() and (each.is_global() or not is_function)
+    names = {
+        symbol.get_name()
+        for symbol in scope.get_symbols()
+        if symbol.is_referenced() and (symbol.is_global() or not is_function)
     }
-    return own.union(*map(_globals_of, scope.get_children()))
+    return names.union(*map(_globals_of, scope.get_children()))

@@ -1,4 +1,8 @@
-"""A federation, as its coordinator sees it."""
+"""The class `Federation` of the Python API: the commands of ``fedjob federation`` as methods.
+
+The *coordinator* uses it to invite sites, to read the *catalogue* of the data that they offer, and to draft jobs from
+that. Each call asks the federation's server, the *hub*.
+"""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -38,7 +42,8 @@ class Federation:
     """Name of the federation."""
 
     def __init__(self, name: str, **where: Unpack[ClusterArguments]) -> None:
-        self.name, self._where = name, where
+        self.name = name
+        self._where = where
         self._hub = running_hub(name, cluster_of(where) if where else None)
 
     def sites(self) -> Records[FederationView]:

@@ -1,4 +1,4 @@
-"""A Flower app."""
+"""The class `FlowerApp` of the Python API, which runs an unchanged Flower project or turns it into a `Job`."""
 
 import json
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""Functions that need no job."""
+"""The functions of the Python API that need no `Job`: open and list runs, check a cluster, download data."""
 
 import os
 from pathlib import Path

@@ -1,4 +1,9 @@
-"""A job before it runs."""
+"""The class `Job` of the Python API: create a manifest, change and check it, and start it.
+
+A job keeps its manifest twice: as the *document* that the user wrote, without defaults, and as the validated resource.
+Its *code* is the folder of the user's modules, with the classes from notebook cells as source. Starting it returns a
+`Run`.
+"""
 
 import copy
 import os
@@ -69,18 +74,19 @@ class _Shortcuts(NamedTuple):
     vectorize: bool | None
 
 
-def _table_parameters(given: Mapping[str, Any]) -> dict[str, Any]:
+def _table_parameters(parameters: Mapping[str, Any]) -> dict[str, Any]:
     """Return parameters as a manifest has them, where a single name may stand for a list."""
-    data: dict[str, Any] = merged({}, given, DATA_SETS[TABLE])
+    data: dict[str, Any] = merged({}, parameters, DATA_SETS[TABLE])
     for listed in data.keys() & {"positive", "ignore", "categorical", "describe"}:
         data[listed] = data[listed] if isinstance(data[listed], list) else [data[listed]]
     return data
 
 
-def split_parameters(given: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+def split_parameters(parameters: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the parameters of the tables, and those of the study."""
-    _refuse_fields(given, "tables")
-    data, of_study = _table_parameters(given), {*field_names(StudyParameters)} - {"positive"}
+    _refuse_fields(parameters, "tables")
+    data = _table_parameters(parameters)
+    of_study = {*field_names(StudyParameters)} - {"positive"}
     study = {to_camel(key): data.pop(key) for key in [*data] if to_camel(key) in of_study}
     return data, study
 
@@ -140,7 +146,8 @@ class Job:
     ) -> None:
         start = {"model": {"name": "own"}} if trainer else {}
         self._document: dict[str, Any] = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {}, "spec": start}
-        self.folder, self.notes = local_path(folder).resolve(), ()
+        self.folder = local_path(folder).resolve()
+        self.notes = ()
         self._code = Code(self.folder)
         if clients is None and not {"client_groups", "clientGroups"} & spec.keys():
             raise UsageError("a job needs clients=N, or client_groups=[…]; to read a manifest, use Job.from_yaml")
@@ -151,7 +158,8 @@ class Job:
     def from_dict(cls, document: Mapping[str, Any], *overrides: str, folder: StrPath = ".") -> Self:
         """Create a job from a whole manifest. `overrides` are changes as for `--set`, such as `"spec.rounds=3"`."""
         job = cls.__new__(cls)
-        job.folder, job.notes = local_path(folder).resolve(), ()
+        job.folder = local_path(folder).resolve()
+        job.notes = ()
         job._code = Code(job.folder)
         job._accept(apply_overrides(job_document(dict(document), "the manifest"), overrides))
         return job
@@ -203,7 +211,7 @@ class Job:
         if not all(isinstance(file, str | os.PathLike) for file in files):
             raise UsageError("tables are files, since each client reads its own; save a DataFrame with to_parquet")
         if sites is not None and not (
-            isinstance(sites, Mapping) and all(isinstance(at, Mapping) for at in sites.values())
+            isinstance(sites, Mapping) and all(isinstance(value, Mapping) for value in sites.values())
         ):
             raise UsageError('sites has the parameters of each site by its name, as in {"south": {"ignore": ["ward"]}}')
         request = TablesRequest(
@@ -214,7 +222,7 @@ class Job:
             clients=clients,
             privacy=privacy,
             study=study,
-            sites={site: _table_parameters(own) for site, own in (sites or {}).items()},
+            sites={site: _table_parameters(values) for site, values in (sites or {}).items()},
         )
         return cls._drafted(draft_tables(request), name, local_baseline=local_baseline)
 
@@ -289,7 +297,8 @@ class Job:
     @classmethod
     def _drafted(cls, draft: Draft, name: str, *, local_baseline: bool) -> Self:
         document = with_baseline(draft.document, is_wanted=local_baseline)
-        job, survey = cls.from_dict(document).replace(name=name), draft.rehearsal.survey
+        job = cls.from_dict(document).replace(name=name)
+        survey = draft.rehearsal.survey
         job.notes = (*findings(survey), *(f"note: {note}" for note in draft.notes))
         for line in (*survey.warnings, *(f"the job would fail: {error}" for error in survey.errors)):
             warn(line)
@@ -344,7 +353,7 @@ class Job:
 
     def _change(self, overrides: Sequence[str], shortcuts: _Shortcuts, spec: Any) -> None:
         name, trainer, clients, clients_per_round, clients_per_pod, vectorize = shortcuts
-        if not all(isinstance(each, str) for each in overrides):
+        if not all(isinstance(change, str) for change in overrides):
             raise UsageError('changes are keyword arguments, such as rounds=3, or texts, such as "spec.rounds=3"')
         if "strategy" in spec:
             spec["strategy"], self._code = locate_strategy(spec["strategy"], self._code)
@@ -363,9 +372,14 @@ class Job:
         for group in groups:
             if clients_per_pod is not None and group.get("external") is None:
                 group["clientsPerPod"] = merged(None, clients_per_pod, None)
-            if (own := trainer or group.get("trainer")) is not None:
-                group["trainer"], self._code = (own, self._code) if isinstance(own, str) else locate(own, self._code)
+            self._set_trainer(group, trainer or group.get("trainer"))
         self._accept(apply_overrides(document, overrides))
+
+    def _set_trainer(self, group: dict[str, Any], trainer: object) -> None:
+        if isinstance(trainer, str):
+            group["trainer"] = trainer
+        elif trainer is not None:
+            group["trainer"], self._code = locate(trainer, self._code)
 
     def _accept(self, document: dict[str, Any]) -> None:
         self._job = check_document(document)
@@ -410,8 +424,8 @@ class Job:
             problems.append(Problem("spec.clientGroups", f"{UNCHECKED_CATALOGUE}: {error.message}"))
         if job.spec.strategy.traits and not self.spec.strategy.traits:
             inform(f"note: for kubectl apply, write below spec.strategy: `{traits_line(job.spec.strategy.traits)}`")
-        if found := self.budget():
-            tell(found)
+        if budget := self.budget():
+            tell(budget)
         for line in privacy_warnings(job.spec):
             warn(f"warning: {line}")
         return problems

@@ -1,4 +1,4 @@
-"""Results in the form of a table."""
+"""The class `Records`, in which the Python API returns rounds, predictions and other tables, without pandas."""
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
@@ -28,7 +28,8 @@ class Records(list[dict[str, Any]], Generic[Details]):
         self, rows: Iterable[dict[str, Any]], details: Details, notes: Iterable[str] = (), index: Any = None
     ) -> None:
         super().__init__(rows)
-        self.details, self.notes = details, tuple(notes)
+        self.details = details
+        self.notes = tuple(notes)
         self._index = index
 
     @property
@@ -61,7 +62,7 @@ class Records(list[dict[str, Any]], Generic[Details]):
 
 def round_row(record: RoundRecord) -> dict[str, Any]:
     """Return the record of a round. A metric with the name of another column gets the prefix ``metrics/``."""
-    own = {
+    columns = {
         "updates": len(record.contributors),
         "examples": record.examples,
         "refused": len(record.refused),
@@ -72,5 +73,5 @@ def round_row(record: RoundRecord) -> dict[str, Any]:
         "digest": record.digest,
     }
     metrics = sorted((record.metrics or {}).items())
-    named = {f"metrics/{name}" if name in {"round", *own} else name: value for name, value in metrics}
-    return {"round": record.round, **named, **own}
+    named = {f"metrics/{name}" if name in {"round", *columns} else name: value for name, value in metrics}
+    return {"round": record.round, **named, **columns}

@@ -1,4 +1,8 @@
-"""A job that has started, on this machine or on a cluster."""
+"""The class `Run` of the Python API: follow a started job, control it, and read its results.
+
+Its *source* is the folder of a run on this machine, or a job on a cluster; both are read through the same methods. If
+this process has started the job, a *runner* is the thread that runs it.
+"""
 
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -66,7 +70,8 @@ class Run:
     """A job on this machine or on a cluster, from `Job.run`, `Job.submit` or `open`. Calls read the current state."""
 
     def __init__(self, source: Source, *, code: Code | None = None) -> None:
-        self._source, self._code = source, code
+        self._source = source
+        self._code = code
         self._runner: Runner | None = None
         self._started: tuple[Start, Plan, RunArguments] | None = None
         self._page: PageServer | None = None
@@ -159,8 +164,8 @@ class Run:
                 in the local run.
         """
         if client is None and (alone or state_dir is not None):
-            given = option("--alone" if alone else "--state-dir")
-            raise UsageError(f"{given} is for the model of one client; name it with {option('--client')}")
+            flag = option("--alone" if alone else "--state-dir")
+            raise UsageError(f"{flag} is for the model of one client; name it with {option('--client')}")
         model = Model(self._source, None if checkpoint is None else str(checkpoint))
         if client is not None:
             model._become_own(
@@ -200,23 +205,29 @@ class Run:
             trainer_path: Folder of your trainer, for a run from `open`. Its code is executed on this machine.
         """
         code = self._code if trainer_path is None else Code(local_path(trainer_path).resolve())
-        pictures = tuple(map(location, [images] if isinstance(images, str | os.PathLike) else images))
-        status, given = self.status, (texts,) if isinstance(texts, str) else tuple(texts)
-        with input_file(inputs, by_name=bool(status.survey or (status.columns and status.columns.model.names))) as file:
+        image_files = tuple(map(location, [images] if isinstance(images, str | os.PathLike) else images))
+        status = self.status
+        all_texts = (texts,) if isinstance(texts, str) else tuple(texts)
+        has_named_columns = bool(status.survey or (status.columns and status.columns.model.names))
+        with input_file(inputs, by_name=has_named_columns) as file:
             wanted = Inputs(
-                inputs=file, images=pictures, image_size=image_size, is_inverted=invert, samples=samples, texts=given
+                inputs=file,
+                images=image_files,
+                image_size=image_size,
+                is_inverted=invert,
+                samples=samples,
+                texts=all_texts,
             )
             which = None if checkpoint is None else str(checkpoint)
-            file_of = model._data if isinstance(model, Model) else None if model is None else local_path(model)
-            found, names = prediction(self._source, wanted, which=which, code=code, model=file_of)
+            result, names = prediction(self._source, wanted, which=which, code=code, model=_model_input(model))
         index = getattr(inputs, "index", None) if hasattr(inputs, "columns") else None
-        return Records(prediction_rows(found, names), found, found.get("notes") or (), index)
+        return Records(prediction_rows(result, names), result, result.get("notes") or (), index)
 
     def verify(self) -> Verification:
         """Check that each round was committed once, and that the models are intact; raise `ResultError` if not."""
-        found = verification(self._source)
-        found.check()
-        return found
+        result = verification(self._source)
+        result.check()
+        return result
 
     def track(self, *, tensorboard: StrPath | None = None, mlflow: str | None = None) -> None:
         """Write the committed rounds to a folder for TensorBoard, or to an MLflow server."""
@@ -316,7 +327,9 @@ class Run:
     def _attach(self, start: Start, plan: Plan, options: RunArguments) -> None:
         runner = start(plan)
         self._source = RunFolder(runner.started().path)
-        self._runner, self._started, self._code = runner, (start, plan, options), plan.code
+        self._runner = runner
+        self._started = (start, plan, options)
+        self._code = plan.code
 
     def delete(self) -> list[str]:
         """Delete a stopped local run with its models, or a job on a cluster; return the volumes that are kept."""
@@ -336,18 +349,26 @@ class Run:
             job = self._source.load()
         except FedjobError as error:
             return f"<Run {self._source.target}: {error.message}>"
-        state, rounds = describe_source(self._source, job).state, max(job.status.rounds.committed, 0)
+        state = describe_source(self._source, job).state
+        rounds = max(job.status.rounds.committed, 0)
         return f"<Run {self._source.target}: {state}, {rounds_text(job.spec, rounds)} rounds>"
 
     def _repr_html_(self) -> str | None:
         if self._shown_in is not None and self._shown_in == running_cell():  # its live output is just above
             return None
         try:
-            job, history = self._source.load(), History(self._source)
+            job = self._source.load()
+            history = History(self._source)
         except FedjobError:
             return None
         history.update(job)
         return run_view(self._source, job, history.curves)
+
+
+def _model_input(model: Model | StrPath | None) -> bytes | Path | None:
+    if model is None:
+        return None
+    return model._data if isinstance(model, Model) else local_path(model)
 
 
 def launch(start: Start, plan: Plan, options: RunArguments, *, wait: bool, on_round: OnRound | None) -> Run:

@@ -1,4 +1,8 @@
-"""Find the name under which other processes import the class of a trainer or an algorithm."""
+"""Find the name ``module:Class`` under which other processes can import a trainer or an algorithm.
+
+`Job` calls this when it is given a class. The result includes the job's *code*: the folder to import from, and a
+generated module for each class from a notebook or a script.
+"""
 
 import hashlib
 import inspect
@@ -19,13 +23,13 @@ from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy
 
 def locate_strategy(section: object, code: Code) -> tuple[object, Code]:
     """Return the argument ``strategy`` with ``module:Class`` in place of a class, and the code that has it."""
-    given = section.get("name") if isinstance(section, Mapping) else section
-    if isinstance(given, Algorithm | MeanStrategy | RobustStrategy):
-        example = f'strategy={{"name": {type(given).__name__}, "parameters": {{…}}}}'
+    strategy = section.get("name") if isinstance(section, Mapping) else section
+    if isinstance(strategy, Algorithm | MeanStrategy | RobustStrategy):
+        example = f'strategy={{"name": {type(strategy).__name__}, "parameters": {{…}}}}'
         raise UsageError(f"the strategy is an object; pass its class, since each program creates its own: {example}")
-    if not inspect.isclass(given):
+    if not inspect.isclass(strategy):
         return section, code
-    name, code = locate(given, code, "algorithm")
+    name, code = locate(strategy, code, "algorithm")
     name = next((known for known in STRATEGIES if BUILT_IN[known][1] == name), name)
     return {**section, "name": name} if isinstance(section, Mapping) else name, code
 
@@ -39,7 +43,8 @@ def locate(trainer: object, code: Code, prefix: str = "trainer") -> tuple[str, C
     if not inspect.isclass(trainer) and not inspect.isfunction(trainer):
         kind = type(trainer).__name__
         raise UsageError(f"the trainer is an object of type {kind}; pass its class, since each client creates its own")
-    name, module = trainer.__qualname__, sys.modules.get(trainer.__module__)
+    name = trainer.__qualname__
+    module = sys.modules.get(trainer.__module__)
     if "<" in name:
         raise refusal(name, "it is defined inside a function")
     file = getattr(module, "__file__", None)

@@ -1,4 +1,8 @@
-"""Wait for a job, and follow its rounds."""
+"""Wait for a job on behalf of `Run.wait`, while calling back for each round and updating a notebook's display.
+
+The *source* is the folder of a run, or a job on a cluster. There is a *runner*, the thread that runs the job, only if
+this process has started it.
+"""
 
 import math
 import time
@@ -30,7 +34,8 @@ LOOK_SECONDS: Final = 0.25
 def wait_for(source: Source, runner: Runner | None, timeout: float | None, on_round: OnRound | None) -> None:
     """Return once a job is complete; see `Run.wait`."""
     deadline = time.monotonic() + (math.inf if timeout is None else timeout)
-    history, output = History(source, on_round), live_output()
+    history = History(source, on_round)
+    output = live_output()
     shown: tuple[float, object] = -math.inf, None
     try:
         with runner.attended() if runner else nullcontext():
@@ -47,9 +52,14 @@ def wait_for(source: Source, runner: Runner | None, timeout: float | None, on_ro
                 output(run_view(source, source.load(), history.curves))
     is_over = runner.has_ended() if runner else _has_stopped(job) or not source.is_running()
     if not is_over:
-        found = describe_source(source, job)
-        raise WaitTimeoutError(f"job {job.metadata.name} is {found.state} after {timeout:g} s: {found.cause}")
-    job = runner.result() if runner else job if _has_stopped(job) else source.load()
+        description = describe_source(source, job)
+        raise WaitTimeoutError(
+            f"job {job.metadata.name} is {description.state} after {timeout:g} s: {description.cause}"
+        )
+    if runner:
+        job = runner.result()
+    elif not _has_stopped(job):
+        job = source.load()
     if on_round:
         history.update(job, is_last=True)
     _judge(source, job)
@@ -89,7 +99,10 @@ class History:
     """The rounds of a job, read as they come."""
 
     def __init__(self, source: Source, on_round: OnRound | None = None) -> None:
-        self._source, self._on_round, self._uid, self._next = source, on_round, "", 1
+        self._source = source
+        self._on_round = on_round
+        self._uid = ""
+        self._next = 1
         self._reader = passive(source)
         self.curves: dict[str, dict[int, float]] = {}
         """Values by metric and round."""
@@ -97,7 +110,9 @@ class History:
     def update(self, job: FederatedJob, *, is_last: bool = False) -> None:
         """Read new rounds. Until the last call, the status stands in for a log that cannot be read."""
         if job.metadata.uid != self._uid:  # each stage of a Flower app is a job
-            self._uid, self._next, self.curves = job.metadata.uid, 1, {}
+            self._uid = job.metadata.uid
+            self._next = 1
+            self.curves = {}
         for row in job.status.recent_rounds:
             self._add(row.number, {metric.name: metric.value for metric in row.metrics})
         records: list[RoundRecord] = []

@@ -1,4 +1,4 @@
-"""``fedjob validate`` and ``try``."""
+"""``fedjob validate``, which checks a manifest, and ``fedjob try``, which trains one of its clients briefly."""
 
 import os
 import sys

@@ -1,4 +1,4 @@
-"""``fedjob describe``."""
+"""``fedjob describe``: print the state of a job, its cause, the next step and a timeline."""
 
 from dataclasses import asdict
 from typing import Final
@@ -17,13 +17,14 @@ def describe(target: str, cluster: Cluster | None) -> None:
     """Print what a run or a job on a cluster does, why, and what to do next."""
     source = source_of(target, cluster)
     job = source.load()
-    found, moments = describe_source(source, job), read_timeline(source, job)
+    description = describe_source(source, job)
+    moments = read_timeline(source, job)
     rows = [{"at": moment.at.isoformat(), "text": moment.text, "warning": moment.is_warning} for moment in moments]
     privacy = {"privacy": document} if (document := privacy_document(job)) else {}
     federation = {"federation": job.status.federation} if job.status.federation else {}
     answer(
-        {"job": job.metadata.name, **asdict(found), **privacy, **federation, "timeline": rows},
-        *(f"{name + ':':<10}{value}" for name, value in facts(job, found) if value),
+        {"job": job.metadata.name, **asdict(description), **privacy, **federation, "timeline": rows},
+        *(f"{name + ':':<10}{value}" for name, value in facts(job, description) if value),
         "\ntimeline (UTC)",
         *(
             f"{moment.at:%m-%d %H:%M:%S}  {'warning: ' if moment.is_warning else ''}{moment.text}"

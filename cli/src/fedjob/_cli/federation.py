@@ -1,4 +1,8 @@
-"""``fedjob federation invite``, ``show``, ``page``, ``remove`` and ``rotate``."""
+"""``fedjob federation invite``, ``show``, ``page``, ``remove`` and ``rotate``.
+
+Each sends the coordinator's request to the federation's server, the *hub*, on this machine or on a cluster, and prints
+the result with the next steps.
+"""
 
 import shlex
 import time
@@ -31,11 +35,16 @@ def cluster_options(cluster: Cluster | None) -> str:
 def invite(name: str, sites: Sequence[str], out: Path, cluster: Cluster | None) -> None:
     """Write invitations, and say how to pass them on."""
     written = []
-    for each in write_invitations(running_hub(name, cluster), sites, out):
-        say(f"wrote {each.file}" + (f"\nnote: {each.note}" if each.note else ""))
-        written.append(each)
+    for invitation in write_invitations(running_hub(name, cluster), sites, out):
+        say(f"wrote {invitation.file}" + (f"\nnote: {invitation.note}" if invitation.note else ""))
+        written.append(invitation)
     answer(
-        {"invitations": [{"site": each.site, "file": each.file, "expiresAt": each.expires_at} for each in written]},
+        {
+            "invitations": [
+                {"site": invitation.site, "file": invitation.file, "expiresAt": invitation.expires_at}
+                for invitation in written
+            ]
+        },
         "Send each site its own file by a channel that you trust, such as encrypted mail: anyone who has it can join",
         f"as that site. It works once, until {_cell(written[0].expires_at)}. The site then runs, with its own table:",
         f"  fedjob-client join {written[0].file.name} --data NAME=FILE",
@@ -46,7 +55,8 @@ def invite(name: str, sites: Sequence[str], out: Path, cluster: Cluster | None) 
 def show(name: str, cluster: Cluster | None) -> None:
     """Print sites, catalogue and jobs."""
     hub = running_hub(name, cluster)
-    view, catalogue = hub.view(), hub.catalogue()
+    view = hub.view()
+    catalogue = hub.catalogue()
     columns = [row | {"sites": "all"} if row["sites"] == [*catalogue.sites] else row for row in column_rows(catalogue)]
     answer(
         view.model_dump(mode="json", by_alias=True, exclude_none=True) | {"catalogue": catalogue},
@@ -104,7 +114,8 @@ def remove(name: str, sites: Sequence[str], cluster: Cluster | None) -> None:
     lines = [f"removed {', '.join(sites)} from {name}"]
     if had_joined and (others := sum(site.state in JOINED for site in view.sites)):
         lines.append("the list of keys has changed: the other sites compare `fedjob-client keys`, and confirm its code")
-        lines += [f"secure aggregation needs {MIN_PARTIES} sites, but {name} has {others}"] * (others < MIN_PARTIES)
+        if others < MIN_PARTIES:
+            lines.append(f"secure aggregation needs {MIN_PARTIES} sites, but {name} has {others}")
     answer(view, *lines)
 
 

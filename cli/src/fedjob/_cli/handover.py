@@ -1,4 +1,7 @@
-"""``fedjob submit --federation``."""
+"""``fedjob submit --federation``: start a federation's job so that it outlives this command.
+
+On this machine, the running ``fedjob federation serve`` takes the job over. With a cluster, it is submitted there.
+"""
 
 import os
 import shlex
@@ -27,7 +30,8 @@ def submit_to(
     options: SubmitOptions,
 ) -> int:
     """Hand a job to `fedjob federation serve`, or to the cluster that is named; return the exit code."""
-    job, home = load_manifest(file, overrides), home_of(file)
+    job = load_manifest(file, overrides)
+    home = home_of(file)
     check_federation(job, name)
     if cluster:
         return submit(cluster, file, overrides, watch_it=watch_it, options=options)

@@ -53,12 +53,12 @@ def init(
             with path.open("w" if force and is_replaceable(path) else "x", encoding="utf-8") as stream:
                 stream.write(text)
         except FileExistsError:
-            more = (
-                ", or replace it with --force"
-                if is_replaceable(path)
-                else " (--force replaces only a manifest)" * force
-            )
-            raise UsageError(f"{path} already exists; use another file, or remove it{more}") from None
+            message = f"{path} already exists; use another file, or remove it"
+            if is_replaceable(path):
+                message += ", or replace it with --force"
+            elif force:
+                message += " (--force replaces only a manifest)"
+            raise UsageError(message) from None
         except OSError as error:
             raise FedjobError(f"{path}: {error.strerror or error}") from error
         say(f"wrote {path}")

@@ -1,4 +1,8 @@
-"""``fedjob init --images`` and ``--texts``."""
+"""``fedjob init --images`` and ``--texts``, and ``--base`` for a federation.
+
+This module checks which options go together, has the library draft a manifest, and writes it with the draft's notes as
+comments. *Examples* are the images or texts; the *survey* is their comparison between the sites.
+"""
 
 import re
 import shlex

@@ -1,4 +1,9 @@
-"""``fedjob init --table`` and ``--federation``."""
+"""``fedjob init --table`` and ``--federation``.
+
+This module parses the options into a request, has the library draft a manifest, and writes it with the draft's notes as
+comments. The *survey* compares the sites' tables; if it has errors, nothing is written. For a federation, the sites'
+*catalogue* of columns replaces the files.
+"""
 
 import re
 import shlex
@@ -54,9 +59,8 @@ def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None 
     with _explained(file):
         draft = draft_tables(request)
     survey = draft.rehearsal.survey
-    for line in with_recode_hints(
-        findings(survey), [group["name"] for group in draft.document["spec"]["clientGroups"]]
-    ):
+    sites = [group["name"] for group in draft.document["spec"]["clientGroups"]]
+    for line in with_recode_hints(findings(survey), sites):
         say(line)
     if survey.errors:
         answer({"files": [], "errors": survey.errors})
@@ -128,7 +132,8 @@ def _remedy(file: Path, problem: str) -> str:
 
 def _request(options: Mapping[str, Any], folder: Path) -> TablesRequest:
     study = {to_camel(name): options[name] for name in _OF_STUDY if options[name] is not None}
-    study |= {"describe": _listed(options["describe"])} if options["describe"] else {}
+    if options["describe"]:
+        study["describe"] = _listed(options["describe"])
     data: dict[str, Any] = {
         name: cell(value) if isinstance(value, str) else [*map(cell, _listed(value))]
         for name, value in options.items()
@@ -136,7 +141,8 @@ def _request(options: Mapping[str, Any], folder: Path) -> TablesRequest:
     }
     sites: dict[str, dict[str, Any]] = {}
     for site, column, rules in map(_recoding, options["recode"]):
-        recoded = (sites.setdefault(site_of(site, options["tables"]), {}) if site else data).setdefault("recode", {})
+        parameters = sites.setdefault(site_of(site, options["tables"]), {}) if site else data
+        recoded = parameters.setdefault("recode", {})
         if column in recoded:
             raise UsageError(f"--recode names {column!r} twice for {site or 'all sites'}; put its rules in one {{…}}")
         recoded[column] = rules

@@ -1,4 +1,4 @@
-"""``fedjob lab``."""
+"""``fedjob lab``: start an aggregator and some clients without a job, so that a learner can call them with curl."""
 
 import os
 import signal

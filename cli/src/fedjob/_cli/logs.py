@@ -1,4 +1,4 @@
-"""``fedjob logs``."""
+"""``fedjob logs``: print the logs of a job's processes on this machine, or of its pods on a cluster."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The file that ``fedjob init`` writes."""
+"""Write the file of ``fedjob init``. Even ``--force`` replaces only a manifest, so a slip cannot destroy data."""
 
 from pathlib import Path
 from typing import Final
@@ -17,7 +17,9 @@ def check_new_manifest(file: Path, advice_for_data: str, *, force: bool = False)
             advice += ", or replace it with --force"
         elif file.suffix.lower() not in (".yaml", ".yml", ".json"):
             advice = advice_for_data
-        raise UsageError(f"{file} already exists; {advice}{' (--force replaces only a manifest)' * force}")
+        if force:
+            advice += " (--force replaces only a manifest)"
+        raise UsageError(f"{file} already exists; {advice}")
     if not (folder := file.parent.resolve()).is_dir():
         raise UsageError(f"there is no folder {file.parent}; create it first")
     return folder

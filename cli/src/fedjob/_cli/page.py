@@ -1,4 +1,4 @@
-"""``fedjob open``, and ``stop`` through the page."""
+"""``fedjob open``, which serves a web page of jobs, and ``fedjob stop``, which reaches a local run by its page."""
 
 import signal
 import time

@@ -1,4 +1,4 @@
-"""``fedjob partition``."""
+"""``fedjob partition``: print each client's share of the examples by class, and how much the shares differ."""
 
 import os
 from collections.abc import Sequence
@@ -21,14 +21,15 @@ SAMPLED_ROWS: Final = 21
 def show_partition(file: Path, overrides: Sequence[str], *, plot: Path | None) -> None:
     """Print the examples of each client, and draw them if ``plot`` is given."""
     os.environ["MPLBACKEND"] = "agg"  # a notebook sets a backend that may not be installed here
-    found = Job.from_yaml(file, *overrides).partition(plot=plot)
-    notes = (f"note: {note}" for note in found.notes)
-    answer(found.details, *notes, *_summary(found.details), *([] if plot is None else [f"wrote {plot}"]))
+    records = Job.from_yaml(file, *overrides).partition(plot=plot)
+    notes = (f"note: {note}" for note in records.notes)
+    answer(records.details, *notes, *_summary(records.details), *([] if plot is None else [f"wrote {plot}"]))
 
 
 def _summary(survey: Survey) -> tuple[Table, str]:
     """Return the table of clients, and a line about their differences."""
-    shares, shown = survey.clients, _shown(survey.clients)
+    shares = survey.clients
+    shown = _shown(survey.clients)
     classes = class_count(shares)
     if classes <= MAX_COLUMNS:
         columns = [str(label) for label in range(classes)]

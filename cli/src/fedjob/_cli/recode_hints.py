@@ -28,18 +28,26 @@ def _hint(line: str, known: Collection[str]) -> str:
         return ""
     # The survey does not tell the code, and cannot know the unit.
     if CHECK_UNIT in text:
-        advice, rule, unnamed = "with your factor for FACTOR", "factor: FACTOR", "SITE:"
+        advice = "with your factor for FACTOR"
+        rule = "factor: FACTOR"
+        unnamed = "SITE:"
     elif "such as 9, 999" in text:
-        advice, rule, unnamed = "if the code is 999", "missing: [999]", ""
+        advice = "if the code is 999"
+        rule = "missing: [999]"
+        unnamed = ""
     elif "such as 1900-01-01" in text:
         advice = "with that date as the file writes it"
         rule = 'missing: ["1900-01-01"]'
         unnamed = ""
     elif "under missing" in text:
-        advice, rule, unnamed = "with that value for VALUE", "missing: [VALUE]", "SITE:"
+        advice = "with that value for VALUE"
+        rule = "missing: [VALUE]"
+        unnamed = "SITE:"
     else:
-        advice, rule, unnamed = "with your values for OLD and NEW", "values: {OLD: NEW}", "SITE:"
+        advice = "with your values for OLD and NEW"
+        rule = "values: {OLD: NEW}"
+        unnamed = "SITE:"
     sites = (subject["sites"] or "").split(", ")
     prefixes = [f"{site}:" for site in sites] if all(site in known for site in sites) else [unnamed]
     options = (shlex.quote(f"{prefix}{subject['column']}={{{rule}}}") for prefix in prefixes)
-    return f"; {advice}, add {' '.join(f'--recode {each}' for each in options)}"
+    return f"; {advice}, add {' '.join(f'--recode {option}' for option in options)}"

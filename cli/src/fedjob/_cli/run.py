@@ -1,4 +1,8 @@
-"""``fedjob run``."""
+"""``fedjob run``: run a manifest or a Flower app on this machine, and print its progress and result.
+
+The options become a `Plan` for the engine, which runs the job in another thread. This module waits for it, stops it on
+Ctrl-C, and prints the command that continues an interrupted or failed run.
+"""
 
 import gc
 import shlex
@@ -83,7 +87,8 @@ def run(options: RunOptions, forks: ForkServer) -> int:
 
 
 def _start(options: RunOptions, forks: ForkServer) -> Runner:
-    file, home = options.file, home_of(options.file)
+    file = options.file
+    home = home_of(options.file)
     plan = Plan(
         home=home,
         code=Code(home),
@@ -121,7 +126,8 @@ class _RunTerminal(Terminal):
     @override
     @contextmanager
     def training(self, path: Path, /) -> Iterator[OnChange]:
-        started, folder = time.monotonic(), RunFolder(path)
+        started = time.monotonic()
+        folder = RunFolder(path)
         stage = stage_of(folder.load()) if self._options.file.is_dir() else 0
         url = folder.page_file.read_text(encoding="ascii")
         say(f"page: {url}")

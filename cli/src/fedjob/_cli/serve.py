@@ -1,4 +1,8 @@
-"""``fedjob federation serve``."""
+"""The main loop of ``fedjob federation serve``.
+
+It keeps the federation's server, the *hub*, running, serves the coordinator's page, and starts submitted jobs. It
+prints each change of the hub's *view*, the states of all sites and jobs.
+"""
 
 import shlex
 import time
@@ -22,15 +26,13 @@ ENTRIES_PER_SECOND: Final = 200
 """A large view is read less often, so that an idle hub stays idle."""
 
 
-def serve(process: HubProcess, given: HubOptions, *, opens_page: bool) -> NoReturn:
+def serve(process: HubProcess, requested: HubOptions, *, opens_page: bool) -> NoReturn:
     """Run page and submitted jobs beside a hub, until interrupted."""
     name = process.folder.name
     hub = Hub(name, LocalHub(process.folder))
     with closing(FederationPage(hub)) as page, closing(SubmittedJobs(process.folder)) as jobs:
-        view, remembered = (
-            _first_view(process, hub),
-            [flag for flag in process.options.flags()[1:] if flag not in given.flags()],
-        )
+        view = _first_view(process, hub)
+        remembered = [flag for flag in process.options.flags()[1:] if flag not in requested.flags()]
         answer(
             {"name": name, "url": view.url, "folder": process.folder.path, "page": page.url},
             f"serving {name} at {view.url}" + (f", as before with {shlex.join(remembered)}" if remembered else ""),
@@ -60,7 +62,8 @@ def _attend(process: HubProcess, hub: Hub, jobs: SubmittedJobs, view: Federation
         jobs.start_new()
         if time.monotonic() >= due:
             with suppress(FedjobError):  # a hub that has ended is reported above
-                before, view = view, hub.view()
+                before = view
+                view = hub.view()
                 for line in changes(before, view):
                     say(f"{utc_now():%Y-%m-%d %H:%M:%S}  {line}")
             due = time.monotonic() + max(VIEW_SECONDS, len(view.sites) * (len(view.jobs) + 1) / ENTRIES_PER_SECOND)

@@ -1,4 +1,4 @@
-"""``fedjob server``."""
+"""``fedjob server``: let clients register at one address, and run a training session for each request."""
 
 from fedjob._cli.output import answer, say
 from fedjob._cli.signals import interruptible
@@ -10,7 +10,8 @@ from fedjob_protocol._runtime.forkserver import ForkServer
 def run_server(options: ServerOptions, forks: ForkServer) -> None:
     """Serve until interrupted, with programs that `forks` starts. The next start resumes an unfinished session."""
     with open_server(options, forks) as server:
-        urls, folder = server.urls, options.folder or DEFAULT_FOLDER
+        urls = server.urls
+        folder = options.folder or DEFAULT_FOLDER
 
         async def serve() -> None:
             answer(

@@ -1,4 +1,4 @@
-"""Turn signals into interrupts."""
+"""Turn SIGTERM and its kin into `KeyboardInterrupt`, so that long-running commands clean up as after Ctrl-C."""
 
 import asyncio
 import gc

@@ -1,4 +1,4 @@
-"""Show runs and committed rounds as tables."""
+"""Print the tables of ``fedjob list``, for runs on this machine, and of ``fedjob rounds``."""
 
 import json
 import sys
@@ -75,16 +75,18 @@ def _created(job: FederatedJob) -> datetime:
 
 
 def _run(path: Path, job: FederatedJob, others: Iterable[FederatedJob]) -> dict[str, Any]:
-    own = dict(fields_of(dump(job)["spec"]))
+    its_fields = dict(fields_of(dump(job)["spec"]))
     alike = [dict(fields_of(dump(other)["spec"])) for other in others if other.metadata.name == job.metadata.name]
-    names = sorted({name for fields in alike for name in fields.keys() | own if fields.get(name) != own.get(name)})
+    names = sorted(
+        {name for fields in alike for name in fields.keys() | its_fields if fields.get(name) != its_fields.get(name)}
+    )
     return {
         "run": str(path),
         "phase": job.status.phase.value if is_finished(job.status) or RunFolder(path).is_running() else "Interrupted",
         "committed": job.status.rounds.committed,
         "rounds": job.spec.rounds,
         "metrics": {metric.name: metric.value for metric in job.status.metrics},
-        "differs": {name: own.get(name) for name in names},
+        "differs": {name: its_fields.get(name) for name in names},
     }
 
 

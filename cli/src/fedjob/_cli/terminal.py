@@ -42,7 +42,8 @@ def waiting(task: str) -> Iterator[OnBytes]:
         console=console,
         transient=True,
     )
-    row, has_ended = bar.add_task(task, total=None, size=""), threading.Event()
+    row = bar.add_task(task, total=None, size="")
+    has_ended = threading.Event()
 
     def show() -> None:
         if not has_ended.wait(QUIET_SECONDS) and _line.acquire(blocking=False):

@@ -1,4 +1,8 @@
-"""Requests to the API server of a cluster."""
+"""Send requests to a Kubernetes API server, and turn its refusals into errors with a remedy.
+
+Every command with ``--namespace`` goes through a `Cluster`, which logs in on first use. A *document* is an object as
+the server's JSON. Requests use urllib3, which works in any thread and beside a running event loop.
+"""
 
 import json
 import re
@@ -53,7 +57,9 @@ class Cluster:
     def __init__(
         self, *, namespace: str | None = None, context: str | None = None, kubeconfig: str | None = None
     ) -> None:
-        self.namespace, self.context, self._kubeconfig = namespace, context, kubeconfig
+        self.namespace = namespace
+        self.context = context
+        self._kubeconfig = kubeconfig
         self.named_context = context
 
     @override
@@ -66,7 +72,8 @@ class Cluster:
 
         login = Login(self._kubeconfig, self.context)
         if login.profile.context:  # a later login must not follow a change of the current context
-            self._kubeconfig, self.context = login.profile.files, login.profile.context
+            self._kubeconfig = login.profile.files
+            self.context = login.profile.context
         weakref.finalize(self, login.close)
         return login
 

@@ -1,4 +1,8 @@
-"""Check whether a cluster can run jobs, and say what to fix."""
+"""The checks of ``fedjob doctor``: whether a cluster can run jobs, and what to fix.
+
+Each check gives a `Finding`. One that the user lacks the permission for is skipped, not failed. No check changes the
+cluster: jobs are only created as dry runs.
+"""
 
 import json
 from collections.abc import Callable
@@ -92,9 +96,9 @@ class Finding:
     """The result of one check."""
 
     check: str
-    """Its subject."""
+    """The subject of the check, such as ``operator``."""
     found: str
-    """Its result."""
+    """The result of the check, as a sentence."""
     remedy: str = ""
     """How to fix the problem; empty if there is none."""
 
@@ -104,7 +108,9 @@ class Finding:
     @property
     def status(self) -> str:
         """``ok``, ``fix`` or ``skipped``."""
-        return "skipped" if self.is_skipped else "fix" if self.remedy else "ok"
+        if self.is_skipped:
+            return "skipped"
+        return "fix" if self.remedy else "ok"
 
     def document(self) -> dict[str, str]:
         """Return the finding for programs."""
@@ -113,8 +119,8 @@ class Finding:
     @override
     def __str__(self) -> str:
         """Return the finding, and the remedy in a second line."""
-        found = f"{_WORDS[self.status]:<5}{self.check}: {self.found}"
-        return f"{found}\n     {self.remedy}" if self.remedy else found
+        line = f"{_WORDS[self.status]:<5}{self.check}: {self.found}"
+        return f"{line}\n     {self.remedy}" if self.remedy else line
 
 
 def _skipped(check: str, why: str) -> Finding:
@@ -139,9 +145,10 @@ def check_cluster(cluster: Cluster) -> list[Finding]:
 
 def verdict(findings: list[Finding], *, is_strict: bool = False) -> tuple[str, int]:
     """Return the summary of all checks, and the exit code. Tenants' scripts rely on 0 if nothing needs a fix."""
-    wrong, skipped = ([each.check for each in findings if each.status == status] for status in ("fix", "skipped"))
+    wrong = [finding.check for finding in findings if finding.status == "fix"]
+    skipped = [finding.check for finding in findings if finding.status == "skipped"]
     rest = f" Not checked: {', '.join(skipped)}." if skipped else ""
-    if any(NO_PERMISSION in each.found for each in findings if each.is_skipped):
+    if any(NO_PERMISSION in finding.found for finding in findings if finding.is_skipped):
         rest += " Your cluster's administrator can check what you may not read."
     if wrong:
         return f"Not ready. To fix: {', '.join(wrong)}.{rest}", EXIT_FAILED
@@ -179,19 +186,21 @@ def _resource(cluster: Cluster) -> Finding:
 
 
 def _operator(cluster: Cluster) -> Finding:
-    found, namespace, now = find_operators(cluster), cluster.current_namespace, utc_now()
-    finding = operator_finding(found.leases, now)
+    operators = find_operators(cluster)
+    namespace = cluster.current_namespace
+    now = utc_now()
+    finding = operator_finding(operators.leases, now)
     if not finding.remedy:
         return finding
-    if found.installed:
-        operator = found.installed[0]
+    if operators.installed:
+        operator = operators.installed[0]
         return _not_running(operator["metadata"]["namespace"], is_starting=_is_starting(operator, now))
-    if found.refusal:
+    if operators.refusal:
         if unread := _unread_jobs(cluster, now):
             text = f"none is running in namespace {namespace}, and no other has read job {shortened(unread, 3)}"
             return Finding(check="operator", found=text, remedy=INSTALL_HERE.format(namespace))
-        return _skipped("operator", f"none is running in namespace {namespace}; to look in others, {found.refusal}")
-    if found.has_others and not found.leases:
+        return _skipped("operator", f"none is running in namespace {namespace}; to look in others, {operators.refusal}")
+    if operators.has_others and not operators.leases:
         remedy = f"Add {namespace} to the value watchNamespaces of an operator's chart, or work in another namespace."
         return Finding(check="operator", found=f"none watches namespace {namespace}", remedy=remedy)
     return finding
@@ -207,9 +216,9 @@ def _unread_jobs(cluster: Cluster, now: datetime) -> list[str]:
 
 def operator_leases(cluster: Cluster) -> list[Document]:
     """Return the Leases that show whether an operator runs the jobs of the namespace."""
-    found = find_operators(cluster)
+    operators = find_operators(cluster)
     # An operator that the user cannot see may have followed the uninstalled one of the namespace.
-    return found.leases if found.installed or not found.refusal else []
+    return operators.leases if operators.installed or not operators.refusal else []
 
 
 def operator_finding(leases: list[Document], now: datetime) -> Finding:
@@ -239,11 +248,12 @@ def _is_starting(operator: Document, now: datetime) -> bool:
 
 def _not_running(namespace: str, *, is_starting: bool = False) -> Finding:
     logs = f"kubectl logs -n {namespace} -l app.kubernetes.io/name=fedjob-operator"
-    found, commands = "none is running; jobs wait", f"kubectl get deployments,pods -n {namespace}; {logs}"
+    problem = "none is running; jobs wait"
+    commands = f"kubectl get deployments,pods -n {namespace}; {logs}"
     if is_starting:
         remedy = f"Check again in a minute. If it does not start, see why: {commands}"
-        return Finding(check="operator", found=f"{found} while its Deployment is still starting", remedy=remedy)
-    return Finding(check="operator", found=found, remedy=f"See why: {commands}")
+        return Finding(check="operator", found=f"{problem} while its Deployment is still starting", remedy=remedy)
+    return Finding(check="operator", found=problem, remedy=f"See why: {commands}")
 
 
 def _images(cluster: Cluster) -> Finding:
@@ -253,8 +263,10 @@ def _images(cluster: Cluster) -> Finding:
         hidden = f"no operator is installed in namespace {cluster.current_namespace}; to look in others, "
         return _skipped("images", hidden + operators.refusal if operators.refusal else "no operator is installed")
     homes = {operator["metadata"]["namespace"] for operator in operators.items}
-    own = [pod for pod in visible(cluster, PODS, labelSelector=OURS).items if pod["metadata"]["namespace"] in homes]
-    pods = [*own, *(pod for pod in cluster.pods(JOB_LABEL) if used.issuperset(unavailable_images(pod)))]
+    operator_pods = [
+        pod for pod in visible(cluster, PODS, labelSelector=OURS).items if pod["metadata"]["namespace"] in homes
+    ]
+    pods = [*operator_pods, *(pod for pod in cluster.pods(JOB_LABEL) if used.issuperset(unavailable_images(pod)))]
     if missing := sorted({image for pod in pods for image in unavailable_images(pod)}):
         remedy = (
             "Push them to your registry, and set it as the chart's registry. On kind, run `kind load docker-image`."
@@ -282,13 +294,14 @@ def unavailable_images(pod: Document) -> list[str]:
 def job_settings(operator: Document) -> Document:
     """Return the settings of all jobs in the Deployment of an operator."""
     container = operator["spec"]["template"]["spec"]["containers"][0]
-    given = next((item for item in container.get("args", []) if item.startswith("--jobs=")), "--jobs={}")
-    return dict(json.loads(given.removeprefix("--jobs=").replace("$$", "$")))
+    argument = next((item for item in container.get("args", []) if item.startswith("--jobs=")), "--jobs={}")
+    return dict(json.loads(argument.removeprefix("--jobs=").replace("$$", "$")))
 
 
 def images_of(operator: Document) -> set[str]:
     """Return the images of an operator and, by default, of its jobs."""
-    container, jobs = operator["spec"]["template"]["spec"]["containers"][0], job_settings(operator)
+    container = operator["spec"]["template"]["spec"]["containers"][0]
+    jobs = job_settings(operator)
     return {container["image"], *(jobs[program]["image"] for program in ("client", "aggregator") if program in jobs)}
 
 
@@ -308,19 +321,19 @@ def _rights(cluster: Cluster) -> Finding:
     }
     if not missing:
         return Finding(check="rights", found=f"you may use all commands in namespace {cluster.current_namespace}")
-    found = "; ".join(f"you may not {' '.join(right)}, which is needed to {why}" for right, why in missing.items())
+    problems = "; ".join(f"you may not {' '.join(right)}, which is needed to {why}" for right, why in missing.items())
     if missing.keys().isdisjoint(RIGHTS):
-        return Finding(check="rights", found=f"you may run jobs and get their models, but {found}")
+        return Finding(check="rights", found=f"you may run jobs and get their models, but {problems}")
     return Finding(
-        check="rights", found=found, remedy="Ask your cluster's administrator for a Role with these permissions."
+        check="rights", found=problems, remedy="Ask your cluster's administrator for a Role with these permissions."
     )
 
 
 def _storage(cluster: Cluster) -> Finding:
     classes = cluster.items("/apis/storage.k8s.io/v1/storageclasses")
-    found = [item["metadata"]["name"] for item in classes if _is_default(item)]
-    if found:
-        return Finding(check="storage", found=f"the default StorageClass is {found[0]}")
+    defaults = [item["metadata"]["name"] for item in classes if _is_default(item)]
+    if defaults:
+        return Finding(check="storage", found=f"the default StorageClass is {defaults[0]}")
     remedy = "Mark one as default, or set spec.aggregator.storage.storageClassName in each job."
     return Finding(check="storage", found="there is no default StorageClass", remedy=remedy)
 
@@ -341,7 +354,9 @@ def _federations(cluster: Cluster) -> Finding:
     finding = partial(Finding, check="federations")
     upgrade = "Upgrade the chart with its CRDs, or run: kubectl apply --server-side --force-conflicts -f crds/"
     try:
-        found = {each.metadata.name: each for each in map(parse_federation, cluster.items(cluster.path(FEDERATIONS)))}
+        federations = {
+            item.metadata.name: item for item in map(parse_federation, cluster.items(cluster.path(FEDERATIONS)))
+        }
     except FedjobError as error:
         if error.reason != "NotInstalled":
             raise
@@ -350,17 +365,17 @@ def _federations(cluster: Cluster) -> Finding:
     job["spec"]["clientGroups"] = [{"name": "sites", "external": {"federation": "doctor"}}]
     if not named_federations(cluster.request("POST", cluster.path(JOBS), job, dryRun="All", fieldValidation="Ignore")):
         return finding(found=f"the CRD {RESOURCE} drops external.federation", remedy=upgrade)
-    problems = [f"{name}: {each.problem}" for name, each in found.items() if each.problem]
+    problems = [f"{name}: {item.problem}" for name, item in federations.items() if item.problem]
     problems += [
-        f"job {each['metadata']['name']} waits for Federation {name}, which does not exist"
-        for each in cluster.items(cluster.path(JOBS))
-        for name in named_federations(each)
-        if name not in found and not each.get("status", {}).get("completionTime")
+        f"job {item['metadata']['name']} waits for Federation {name}, which does not exist"
+        for item in cluster.items(cluster.path(JOBS))
+        for name in named_federations(item)
+        if name not in federations and not item.get("status", {}).get("completionTime")
     ]
     if problems:
         remedy = "Apply each Federation in the namespace of its jobs. If no operator sees it, upgrade the chart."
         return finding(found=shortened(problems, 3, "; "), remedy=remedy)
-    return finding(found=f"ready: {shortened([*found], 10)}" if found else "none in this namespace")
+    return finding(found=f"ready: {shortened([*federations], 10)}" if federations else "none in this namespace")
 
 
 def _versions(cluster: Cluster) -> Finding:
@@ -369,7 +384,7 @@ def _versions(cluster: Cluster) -> Finding:
 
 def version_finding(jobs: list[Document]) -> Finding:
     """Return the unfinished jobs that report a program or volume of another version; their messages name both."""
-    found = {
+    mismatches = {
         job["metadata"]["name"]: (reason, condition["message"])
         for job in jobs
         if not (status := job.get("status", {})).get("completionTime")
@@ -377,8 +392,10 @@ def version_finding(jobs: list[Document]) -> Finding:
         for reason in (Reason.PROTOCOL_MISMATCH, Reason.UNSUPPORTED_FORMAT)
         if condition["reason"] == reason or f"{reason}: " in condition.get("message", "")
     }
-    if not found:
-        own = f"fedjob {__version__} (protocol {PROTOCOL_VERSION}, format {FORMAT})"
-        return Finding(check="versions", found=f"this is {own}; no job in this namespace reports a mismatch")
-    named = shortened([f"job {name}: {message}" for name, (_, message) in found.items()], 3, "; ")
-    return Finding(check="versions", found=named, remedy=" ".join(sorted({item.remedy for item, _ in found.values()})))
+    if not mismatches:
+        this_version = f"fedjob {__version__} (protocol {PROTOCOL_VERSION}, format {FORMAT})"
+        return Finding(check="versions", found=f"this is {this_version}; no job in this namespace reports a mismatch")
+    named = shortened([f"job {name}: {message}" for name, (_, message) in mismatches.items()], 3, "; ")
+    return Finding(
+        check="versions", found=named, remedy=" ".join(sorted({item.remedy for item, _ in mismatches.values()}))
+    )

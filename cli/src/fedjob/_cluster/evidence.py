@@ -1,4 +1,7 @@
-"""Look beyond the status of a job: at its operator, and at the log of the container that holds it up."""
+"""Find causes for ``fedjob describe`` that the status of a job on a cluster cannot have.
+
+These are an operator that is not running, and the last lines of the container that holds the job up.
+"""
 
 import re
 from contextlib import suppress
@@ -29,20 +32,21 @@ def missing_operator(source: ClusterJob, job: FederatedJob) -> Finding | None:
     with suppress(FedjobError, KeyError, ValueError):
         leases = [] if is_finished(job.status) else operator_leases(source.cluster)
         # Without one, an operator may still hold a Lease of another name.
-        if leases and (found := operator_finding(leases, utc_now())).remedy:
-            return found
+        if leases and (finding := operator_finding(leases, utc_now())).remedy:
+            return finding
     return None
 
 
 def telling_log(source: ClusterJob, job: FederatedJob, message: str) -> tuple[str, ...]:
     """Return the last lines of the container that a message names, or else of the last pod that was deleted."""
-    records, lines = list(job.status.ended_pods or ()), list[LogLine]()
-    if found := _CULPRIT.search(message):
-        index = int(found["index"]) if found["index"] else None
-        which = ProgramFilter(job=job.metadata.name, role=found["role"], index=index).within(job)
+    records = list(job.status.ended_pods or ())
+    lines: list[LogLine] = []
+    if match := _CULPRIT.search(message):
+        index = int(match["index"]) if match["index"] else None
+        which = ProgramFilter(job=job.metadata.name, role=match["role"], index=index).within(job)
         records = [record for record in records if which.matches(record.role, record.index)]
         with suppress(FedjobError):  # the description matters more than its details
-            lines = _newest_log(source, f"{which.selector()},{JOB_UID_LABEL}={job.metadata.uid}", found["container"])
+            lines = _newest_log(source, f"{which.selector()},{JOB_UID_LABEL}={job.metadata.uid}", match["container"])
     if not lines and records:
         lines = saved_log(job, max(records, key=lambda record: record.ended_at), tail=LINES)
     return tuple(printable(str(line)[:WIDTH]) for line in lines)

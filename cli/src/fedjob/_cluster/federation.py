@@ -1,4 +1,8 @@
-"""A Federation on a cluster, whose hub is reached through the API server's proxy."""
+"""Reach the server of a federation on a cluster, its *hub*, for the commands of ``fedjob federation``.
+
+Requests go through the API server's proxy, with the token from the hub's Secret. Sites are added and removed by editing
+``spec.members`` of the resource ``Federation``, which the operator passes on to the hub.
+"""
 
 import time
 from base64 import b64decode
@@ -36,8 +40,8 @@ def parse_federation(document: Document) -> Federation:
         return Federation.from_document(document)
     except ValidationError as error:
         first = error.errors()[0]
-        found = f"{path_of(first['loc'])}: {first['msg']}"
-        raise ClusterError(f"this version cannot read the Federation: {found}") from error
+        problem = f"{path_of(first['loc'])}: {first['msg']}"
+        raise ClusterError(f"this version cannot read the Federation: {problem}") from error
 
 
 def named_federations(job: Document) -> list[str]:
@@ -50,7 +54,8 @@ class ClusterHub:
     """The way to the hub of a Federation. Methods raise `ClusterError`."""
 
     def __init__(self, cluster: Cluster, name: str) -> None:
-        self.cluster, self.name = cluster, name
+        self.cluster = cluster
+        self.name = name
         self._has_warned = False
 
     def load(self) -> Federation:
@@ -60,13 +65,14 @@ class ClusterHub:
         except ClusterError as error:
             if error.reason != "NotFound":
                 raise
-            found = f"there is no Federation {self.name} in {self.cluster.location}"
+            problem = f"there is no Federation {self.name} in {self.cluster.location}"
             remedy = "apply one there, or find its namespace with `kubectl get federations -A`"
-            raise ClusterError(f"{found}; {remedy}", reason=error.reason) from error
+            raise ClusterError(f"{problem}; {remedy}", reason=error.reason) from error
 
     def request(self, method: str, path: str, body: bytes | None = None) -> bytes:
         """Return the body of a successful answer of the coordinator's port."""
-        cluster, (_, hub) = self.cluster, self._ready()
+        cluster = self.cluster
+        _, hub = self._ready()
         token = b64decode(cluster.request("GET", cluster.path(SECRETS, hub.secret))["data"]["token"]).decode()
         headers = {TOKEN_HEADER: token, PROTOCOL_HEADER: str(PROTOCOL_VERSION), "Content-Type": "application/json"}
         url = cluster.path(PODS, f"https:{hub.pod}:{ADMIN_PORT}") + f"/proxy{path}"
@@ -111,9 +117,9 @@ class ClusterHub:
         with observer().waiting(f"waiting for the hub of {self.name}"):
             while (federation := self.load()).problem or federation.status.hub is None:
                 if time.monotonic() - started >= _patience_seconds(federation):
-                    found = f"the hub of Federation {self.name} is not ready: {federation.problem}"
+                    problem = f"the hub of Federation {self.name} is not ready: {federation.problem}"
                     where = f"-n {self.cluster.current_namespace}"
-                    raise ClusterError(f"{found}; see `kubectl describe federation {self.name} {where}`")
+                    raise ClusterError(f"{problem}; see `kubectl describe federation {self.name} {where}`")
                 time.sleep(LOOK_SECONDS)
         return federation, federation.status.hub
 

@@ -1,4 +1,8 @@
-"""A job on a cluster."""
+"""Read and control one job on a cluster, for all commands that take its name.
+
+The API server has the job's status. Its aggregator has the rounds and models, and is reached through the API server's
+proxy. A finished job has no aggregator, so an annotation asks the operator to start one for a while.
+"""
 
 import json
 import math
@@ -74,7 +78,8 @@ class ClusterJob:
         self.target = name if cluster.namespace is None else f"{name} -n {cluster.namespace}"
         if cluster.named_context:
             self.target += f" --context {shlex.quote(cluster.named_context)}"
-        self.cluster, self.name = cluster, name
+        self.cluster = cluster
+        self.name = name
         self._starts_aggregator = starts_aggregator
         self._headers: dict[str, dict[str, str]] = {}
 
@@ -92,7 +97,8 @@ class ClusterJob:
         Raises:
             ClusterError: If it is deleted, or the API server stays away.
         """
-        known, heard = self.load(), time.monotonic()
+        known = self.load()
+        heard = time.monotonic()
         yield known
         while (left := deadline - time.monotonic()) > 0:
             try:
@@ -125,7 +131,8 @@ class ClusterJob:
 
     def delete(self) -> list[str]:
         """Delete the job, and return the volumes that are kept."""
-        cluster, uid = self.cluster, self.load().metadata.uid
+        cluster = self.cluster
+        uid = self.load().metadata.uid
         options = {"preconditions": {"uid": uid}, "propagationPolicy": "Background"}
         cluster.request("DELETE", cluster.path(JOBS, self.name), options)
         try:
@@ -198,8 +205,8 @@ class ClusterJob:
                 self._patch({"metadata": {"annotations": {SERVE_UNTIL: until}}})
             except FedjobError as failure:
                 refusal = failure
-        if found := self._aggregator(job):
-            return found
+        if pod := self._aggregator(job):
+            return pod
         if refusal is not None:
             message = f"job {self.name} is finished and its aggregator has stopped; to start it again, {refusal}"
             raise ClusterError(message)
@@ -208,8 +215,9 @@ class ClusterJob:
         return self._wait_for_aggregator()
 
     def _wait_for_aggregator(self) -> Document:
-        deadline, shown = time.monotonic() + START_SECONDS, ""
-        while (found := self._aggregator(job := self.load())) is None:
+        deadline = time.monotonic() + START_SECONDS
+        shown = ""
+        while (pod := self._aggregator(job := self.load())) is None:
             condition = job.status.condition(ConditionType.AGGREGATOR_READY)
             message = condition.message if condition else "the operator does not respond"
             is_lost = condition is not None and condition.reason == Reason.VOLUME_UNAVAILABLE
@@ -219,7 +227,7 @@ class ClusterJob:
                 observer().notify(f"waiting for {message}")
                 shown = message
             time.sleep(LOOK_SECONDS)
-        return found
+        return pod
 
     def _read(self, job: FederatedJob, path: str) -> bytes:
         """Read a path of the aggregator, and show the progress if that takes long.
@@ -266,13 +274,16 @@ class ClusterJob:
         """Send a request to a pod: POST with a ``body`` as JSON or ``files`` as a form, otherwise GET."""
         scheme = "https:" if pod["metadata"].get("labels", {}).get(TLS_LABEL) == "true" else ""
         url = self.cluster.path(PODS, f"{scheme}{pod['metadata']['name']}:{port}") + f"/proxy{path}"
-        sent, data = {"Accept-Encoding": "identity", **(headers or {})}, None
+        sent = {"Accept-Encoding": "identity", **(headers or {})}
+        data = None
         if files:
             data, sent["Content-Type"] = urllib3.encode_multipart_formdata([("file", item) for item in files.items()])
         elif body is not None:
-            data, sent["Content-Type"] = json.dumps(body).encode(), "application/json"
+            data = json.dumps(body).encode()
+            sent["Content-Type"] = "application/json"
         with self.cluster.stream("GET" if data is None else "POST", url, data, sent, seconds=ANSWER_SECONDS) as answer:
-            received, expected = bytearray(), answer.length_remaining
+            received = bytearray()
+            expected = answer.length_remaining
             for block in answer.stream(BLOCK_BYTES):
                 received += block
                 on_bytes(len(received), expected)

@@ -1,4 +1,8 @@
-"""Read the kept claim of a deleted job, through a job that only serves it and deletes itself."""
+"""Read the results of a deleted job from the volume claim that it has left behind.
+
+Commands such as ``fedjob model pull`` create a *reader*: a job that serves the claim read-only, and deletes itself
+after an hour. The claim's *record* has the spec of the deleted job.
+"""
 
 import time
 from contextlib import suppress
@@ -37,24 +41,24 @@ def serving_job(cluster: Cluster, target: str) -> str:
         if error.reason != "NotFound" or not (claims := _claims_of(cluster, target)):
             raise
     if len(claims) > 1:
-        found = ", ".join(
-            f"pvc/{each['metadata']['name']} ({each['metadata']['creationTimestamp']})" for each in claims
+        choices = ", ".join(
+            f"pvc/{claim['metadata']['name']} ({claim['metadata']['creationTimestamp']})" for claim in claims
         )
-        raise UsageError(f"job {target} is gone, and several of that name have kept a volume; use one of {found}")
+        raise UsageError(f"job {target} is gone, and several of that name have kept a volume; use one of {choices}")
     return _reader(cluster, claims[0])
 
 
 def _claims_of(cluster: Cluster, name: str) -> list[Document]:
     """Return the claim of this name, or one claim for each deleted job of this name."""
-    found: dict[str, Document] = {}
+    claims_by_job: dict[str, Document] = {}
     with suppress(ClusterError):  # then the missing job is the better message
         for claim in cluster.items(cluster.path(CLAIMS)):
             metadata = claim["metadata"]
             is_kept = not metadata.get("ownerReferences") and not metadata.get("deletionTimestamp")
             is_named = name in (metadata["name"], metadata.get("labels", {}).get(JOB_LABEL), holder_of(claim)[0])
             if is_kept and is_named and (record := _record(claim)):
-                found.setdefault(record.volume.job_uid, claim)
-    return list(found.values())
+                claims_by_job.setdefault(record.volume.job_uid, claim)
+    return list(claims_by_job.values())
 
 
 def _record(claim: Document) -> VolumeRecord | None:
@@ -92,7 +96,8 @@ def _reader(cluster: Cluster, claim: Document) -> str:
 
 
 def _reader_document(claim: Document) -> Document:
-    metadata, record = claim["metadata"], _record(claim)
+    metadata = claim["metadata"]
+    record = _record(claim)
     if record is None:
         raise UsageError(f"claim {metadata['name']} is not that of an aggregator; those end in -aggregator-0")
     spec = dump(record.spec) if record.spec else dict(_ANY_SPEC)

@@ -1,4 +1,9 @@
-"""Connections to an API server, as the user that kubectl would be."""
+"""Open connections to a Kubernetes API server, as the user that kubectl would be.
+
+The login is our own, since the library ``kubernetes`` merges files, trusts authorities and chooses proxies differently
+from kubectl. A *profile* is the selected context of a kubeconfig; a *ticket* has the current headers and TLS settings
+for a request.
+"""
 
 import ssl
 from collections.abc import Iterator, Mapping

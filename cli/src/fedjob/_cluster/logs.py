@@ -1,4 +1,8 @@
-"""Read the logs of a job's pods, and the tracebacks of its failed clients."""
+"""Read or follow the logs of a job on a cluster, for ``fedjob logs`` and `Run.logs`.
+
+The lines come from existing pods, from the status and the Secrets in which the operator saves the logs of deleted pods,
+and from the aggregator's log of failed clients, which has their tracebacks.
+"""
 
 import queue
 import time
@@ -29,7 +33,8 @@ DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
 
 def pod_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Iterator[LogLine]:
     """Yield the last lines of each pod, also of deleted ones, and the tracebacks of failed clients."""
-    job, started = source.load(), list[Document]()
+    job = source.load()
+    started: list[Document] = []
     yield from saved_logs(job, which, tail=tail)
     # The operator saves a log before it deletes the pod, so in this order no pod falls between the two.
     for pod in source.cluster.pods(_selector(job, which)):
@@ -69,7 +74,7 @@ def _deleted_logs(
     waits: bool = False,
 ) -> Iterator[LogLine]:
     """Yield the saved logs of other pods than those `shown`. If there is none, say why, unless the caller `waits`."""
-    records = [each for each in job.status.ended_pods or () if each.log and which.matches(each.role, each.index)]
+    records = [ended for ended in job.status.ended_pods or () if ended.log and which.matches(ended.role, ended.index)]
     known = {pod["metadata"]["uid"] for pod in shown} | {pod_uid(record.uid) for record in records}
     roles = {pod["metadata"]["labels"].get(ROLE_LABEL) for pod in shown} | {record.role for record in records}
     has_deleted = is_finished(job.status) or job.spec.suspend or has_on_demand_pods(job.spec)
@@ -112,7 +117,8 @@ def saved_logs(job: FederatedJob, which: ProgramFilter, *, tail: int) -> Iterato
 def saved_log(job: FederatedJob, record: EndedPod, *, tail: int) -> list[LogLine]:
     """Return why a deleted pod ended, and its last lines."""
     name = pod_name(job.metadata.name, PodRole(record.role), record.index, record.ordinal)
-    program, lines = f"pod/{name}/{record.container or PodRole.CLIENT}, deleted", (record.log or "").splitlines()
+    program = f"pod/{name}/{record.container or PodRole.CLIENT}, deleted"
+    lines = (record.log or "").splitlines()
     lines = lines[max(len(lines) - tail, 0) :] if tail >= 0 else lines
     return [LogLine(program, line) for line in (f"{record.reason}: {record.message}", *lines)]
 
@@ -122,15 +128,18 @@ def followed_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Ite
     lines = queue.SimpleQueue[LogLine]()
     followers: dict[tuple[str, str], _Follower] = {}
     try:
-        is_over, is_first = False, True
+        is_over = False
+        is_first = True
         while not is_over:
             job = source.load()
             pods = source.cluster.pods(_selector(job, which))
             if is_first:
-                started, waits = [*filter(shown_containers, pods)], not (is_finished(job.status) or job.spec.suspend)
+                started = [*filter(shown_containers, pods)]
+                waits = not (is_finished(job.status) or job.spec.suspend)
                 yield from saved_logs(job, which, tail=tail)
                 yield from _deleted_logs(source, job, which, started, tail=tail, waits=waits)
-            is_over, is_first = is_finished(job.status), False
+            is_over = is_finished(job.status)
+            is_first = False
             for pod in pods:
                 for container in shown_containers(pod):
                     if (key := (pod["metadata"]["uid"], container)) not in followers:
@@ -151,7 +160,9 @@ class _Follower:
     def __init__(
         self, source: ClusterJob, pod: Document, container: str, tail: int, put: Callable[[LogLine], None]
     ) -> None:
-        self._pod, self._container, self._is_closed = pod, container, False
+        self._pod = pod
+        self._container = container
+        self._is_closed = False
         url = f"{_url(source, pod, container, tail)}&follow=true"
         self._shutdown: Callable[[], None] = lambda: None
         self._thread = observed_thread(lambda: self._read(source, url, put))
@@ -193,13 +204,14 @@ def _tolerated(pod: Document) -> Iterator[None]:
 def main_container(pod: Document) -> str:
     """Return the name of our container; a webhook may have put another one first."""
     names = [container["name"] for container in pod["spec"]["containers"]]
-    own = next((name for name in names if name in (PodRole.CLIENT, PodRole.AGGREGATOR)), names[0])
-    return str(pod["metadata"].get("annotations", {}).get(DEFAULT_CONTAINER) or own)
+    program = next((name for name in names if name in (PodRole.CLIENT, PodRole.AGGREGATOR)), names[0])
+    return str(pod["metadata"].get("annotations", {}).get(DEFAULT_CONTAINER) or program)
 
 
 def shown_containers(pod: Document) -> list[str]:
     """Return the started containers whose logs matter: ours, and those that have failed or are not ready."""
-    status, main = pod.get("status", {}), main_container(pod)
+    status = pod.get("status", {})
+    main = main_container(pod)
     started = filter(_has_started, (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())))
     return [item["name"] for item in started if item["name"] == main or not item.get("ready")]
 

@@ -1,4 +1,8 @@
-"""Find the operators of a namespace, as far as the user may look."""
+"""Find the operators that run the jobs of a namespace, for ``fedjob doctor``, ``describe`` and ``submit``.
+
+A Deployment shows that one is installed, and a Lease that it is running. A user who may not list these in the whole
+cluster sees only the current namespace.
+"""
 
 import re
 from contextlib import suppress
@@ -45,8 +49,10 @@ def watches(operator: Document, namespace: str) -> bool:
 
 def deployments(cluster: Cluster) -> Visible:
     """Return the Deployments of the operators that run the jobs of the current namespace."""
-    found = visible(cluster, DEPLOYMENTS, labelSelector=OURS)
-    return Visible([each for each in found.items if watches(each, cluster.current_namespace)], found.refusal)
+    operators = visible(cluster, DEPLOYMENTS, labelSelector=OURS)
+    return Visible(
+        [operator for operator in operators.items if watches(operator, cluster.current_namespace)], operators.refusal
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,14 +71,17 @@ class Operators:
 
 def find_operators(cluster: Cluster) -> Operators:
     """Return the operators that may run the jobs of the current namespace."""
-    leases, found = visible(cluster, LEASES, fieldSelector=f"metadata.name={LEASE}"), list[Document]()
+    leases = visible(cluster, LEASES, fieldSelector=f"metadata.name={LEASE}")
+    operators: list[Document] = []
     with suppress(ClusterError):  # the Leases alone show whether any is running
-        found = visible(cluster, DEPLOYMENTS, labelSelector=OURS).items
-    own = [each for each in found if watches(each, cluster.current_namespace)]
-    others = {each["metadata"]["namespace"] for each in found} - {each["metadata"]["namespace"] for each in own}
+        operators = visible(cluster, DEPLOYMENTS, labelSelector=OURS).items
+    watching = [operator for operator in operators if watches(operator, cluster.current_namespace)]
+    others = {operator["metadata"]["namespace"] for operator in operators} - {
+        operator["metadata"]["namespace"] for operator in watching
+    }
     return Operators(
         leases=[_verified(cluster, lease) for lease in leases.items if lease["metadata"]["namespace"] not in others],
-        installed=sorted(own, key=lambda each: each["metadata"]["namespace"]),
+        installed=sorted(watching, key=lambda operator: operator["metadata"]["namespace"]),
         has_others=bool(others),
         refusal=leases.refusal,
     )

@@ -15,15 +15,16 @@ from fedjob_operator._core.state.observed import PodRole
 
 def read_saved(source: ClusterJob, job: FederatedJob, which: ProgramFilter) -> list[SavedLog]:
     """Return the saved logs of some programs, by program and time."""
-    cluster, found = source.cluster, dict[str, SavedLog]()
+    cluster = source.cluster
+    logs_by_uid: dict[str, SavedLog] = {}
     query = {"labelSelector": f"{JOB_UID_LABEL}={job.metadata.uid}", "fieldSelector": f"type={SECRET_TYPE}"}
     for secret in cluster.items(cluster.path(SECRETS), **query):
         for key, value in (secret.get("data") or {}).items():
             try:
-                found |= {log.uid: log for log in unpacked(value) if which.matches(log.role, log.index)}
+                logs_by_uid |= {log.uid: log for log in unpacked(value) if which.matches(log.role, log.index)}
             except ValueError:
                 warn(f"fedjob: the log of {key} in Secret {secret['metadata']['name']} is damaged")
-    return sorted(found.values(), key=lambda log: (log.role, log.index, log.at))
+    return sorted(logs_by_uid.values(), key=lambda log: (log.role, log.index, log.at))
 
 
 def saved_lines(logs: list[SavedLog], *, tail: int) -> Iterator[LogLine]:
@@ -39,8 +40,12 @@ def saved_lines(logs: list[SavedLog], *, tail: int) -> Iterator[LogLine]:
 
 def why_no_log(job: FederatedJob, which: ProgramFilter, target: str) -> str:
     """Return why some programs have neither a started pod nor a saved log."""
-    subject = " ".join(str(part) for part in (which.role, which.index) if part is not None)
-    subject = f" of {subject if which.role else f'index {subject}'}" if subject else ""
+    if which.index is not None:
+        subject = f" of {which.role or 'index'} {which.index}"
+    elif which.role:
+        subject = f" of {which.role}"
+    else:
+        subject = ""
     return f"job {job.metadata.name} has no log{subject}: {_cause(job, which, target)}"
 
 

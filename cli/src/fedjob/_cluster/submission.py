@@ -1,4 +1,8 @@
-"""Create jobs on a cluster."""
+"""Create a job on a cluster, for ``fedjob submit``, or the successor of a failed one, for ``fedjob resume``.
+
+The user's code goes along as an *archive* in a ConfigMap. Before anything is stored or replaced, a dry run shows
+whether the API server accepts the job, and keeps its settings of privacy and federation.
+"""
 
 import math
 import re
@@ -67,8 +71,8 @@ def create_job(
     if options.replace and origin and origin.federated_job and origin.federated_job.name == job.metadata.name:
         raise UsageError(f"job {job.metadata.name} would replace the job that it starts from; give it another name")
     if not cluster.namespace and job.metadata.namespace not in ("default", cluster.current_namespace):
-        found = f"the job goes to namespace {cluster.current_namespace}, not {job.metadata.namespace}"
-        warn(f"warning: metadata.namespace is ignored: {found}; choose it with {option('--namespace')}")
+        fact = f"the job goes to namespace {cluster.current_namespace}, not {job.metadata.namespace}"
+        warn(f"warning: metadata.namespace is ignored: {fact}; choose it with {option('--namespace')}")
     if code:
         _warn_of_local_files(job, code.folder)
     document = _new_document(job, options)
@@ -93,7 +97,7 @@ def create_job(
             kept = ClusterJob(cluster, job.metadata.name).delete()
             report = warn if kept and not observer().has_terminal else inform
             deleted = f"deleted the earlier job {job.metadata.name} in {cluster.location}"
-            report(deleted + "".join(f"; its models stay in {v}" for v in kept))
+            report(deleted + "".join(f"; its models stay in {claim}" for claim in kept))
         return cluster.create(JOBS, document)
 
 
@@ -211,7 +215,8 @@ def _check_federation(cluster: Cluster, name: str) -> None:
 
 def resume_job(source: ClusterJob, overrides: Sequence[str]) -> Document:
     """Resume a suspended job, or continue a failed one in a new job; return the job that runs."""
-    job, name = source.load(), source.name
+    job = source.load()
+    name = source.name
     if job.status.phase is not Phase.FAILED:
         if overrides:
             raise UsageError(f"only failed jobs are resumed with changes, but {name} is {job.status.phase}")
@@ -229,14 +234,14 @@ def resume_job(source: ClusterJob, overrides: Sequence[str]) -> Document:
 
 def _carry_budget(job: FederatedJob, document: Document) -> None:
     """Leave a continuation only the rest of the budget: it counts from zero, and epsilons add up."""
-    settings, spent = job.spec.privacy and job.spec.privacy.differential, job.status.privacy
+    settings = job.spec.privacy and job.spec.privacy.differential
+    spent = job.status.privacy
     if not settings or not spent or not spent.epsilon:
         return
     if (rest := math.floor((settings.max_epsilon - spent.epsilon) * 1e6) / 1e6) <= 0:
         remedy = "get its model with `fedjob model pull`"
-        remedy += (
-            f", or the best one, of round {best.round}, with --checkpoint best" if (best := better_model(job)) else ""
-        )
+        if best := better_model(job):
+            remedy += f", or the best one, of round {best.round}, with --checkpoint best"
         raise ResultError(f"job {job.metadata.name} has spent its budget; {remedy}")
     document["spec"]["privacy"]["differential"]["maxEpsilon"] = rest
     both = "the epsilons and deltas of both jobs add up"

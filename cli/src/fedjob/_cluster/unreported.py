@@ -30,13 +30,15 @@ class Unreported:
 
 def read_unreported(source: ClusterJob, job: FederatedJob, now: datetime, *, is_held_up: bool) -> list[Unreported]:
     """Return the problems that you may see; those of pods only if the job is held up."""
-    cluster, selector, found = source.cluster, f"{JOB_UID_LABEL}={job.metadata.uid}", list[Unreported]()
+    cluster = source.cluster
+    selector = f"{JOB_UID_LABEL}={job.metadata.uid}"
+    problems: list[Unreported] = []
     with suppress(FedjobError):
-        found += of_claims(cluster.items(cluster.path(CLAIMS), labelSelector=selector))
+        problems += of_claims(cluster.items(cluster.path(CLAIMS), labelSelector=selector))
     if is_held_up and job.status.phase in (Phase.STARTING, Phase.RUNNING, Phase.WAITING_FOR_CLIENTS):
         with suppress(FedjobError):
-            found += of_pods(job, cluster.pods(selector), now)
-    return found
+            problems += of_pods(job, cluster.pods(selector), now)
+    return problems
 
 
 def program_title(job: FederatedJob, role: str, index: int) -> str:
@@ -61,10 +63,8 @@ def of_pods(job: FederatedJob, pods: list[Document], now: datetime) -> Iterator[
     views = [(pod, document["spec"]) for document in pods if (pod := view(document))]
     ready = {(pod.role, pod.index) for pod, _ in views if pod.phase is PodPhase.READY}
     for pod, spec in views:
-        subject, matters = (
-            program_title(job, pod.role, pod.index),
-            pod.since >= began or (pod.role, pod.index) not in ready,
-        )
+        subject = program_title(job, pod.role, pod.index)
+        matters = pod.since >= began or (pod.role, pod.index) not in ready
         scheduler = spec.get("schedulerName", "default-scheduler")
         is_untouched = pod.phase is PodPhase.STARTING and not spec.get("nodeName") and not pod.waiting
         # The default scheduler is also silent while a volume is provisioned.

@@ -38,12 +38,12 @@ class Kubectl(Cluster):
         Raises:
             FedjobError: If kubectl is not installed.
         """
-        found = shutil.which("kubectl")
-        if found is None:
+        executable = shutil.which("kubectl")
+        if executable is None:
             raise UsageError("kubectl is not on PATH; commands for a cluster need it")
         where = ["--namespace", self.namespace] if self.namespace else []
         where += ["--context", self.context] if self.context else []
-        return [found, *where, *arguments]
+        return [executable, *where, *arguments]
 
     def run(self, *arguments: str, text: str | None = None) -> str:
         """Run kubectl and return its output.
@@ -100,7 +100,8 @@ class Kubectl(Cluster):
             FedjobError: If it does not start.
         """
         with tempfile.TemporaryDirectory(prefix="fedjob-") as folder:
-            socket, log = Path(folder) / "proxy", Path(folder) / "log"
+            socket = Path(folder) / "proxy"
+            log = Path(folder) / "log"
             with log.open("wb") as output:
                 child = subprocess.Popen(  # noqa: S603 - the user's own kubectl
                     self.command("proxy", f"--unix-socket={socket}"),

@@ -1,4 +1,8 @@
-"""The memory that the clients of a job need: assumed, and measured if the machine may be too small for them."""
+"""Estimate the memory of a client's process, from which a local run decides how many clients share one.
+
+Usually the client's largest library gives the estimate. If clients train with PyTorch and the machine may be too small,
+a child process measures the *need* of one: its memory at rest, at its peak, and on a GPU.
+"""
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
@@ -52,17 +56,26 @@ def measured_needs(
         home: Start of relative paths.
         import_path: Folders of the trainers, as in ``PYTHONPATH``.
     """
-    has_torch = {True: "torch" in libraries_of(job, import_path), False: "torch" in built_in_libraries(job)}
-    groups = [each for each in job.spec.client_groups if processes.get(each.name) and has_torch[bool(each.trainer)]]
-    groups = [each for each in groups if each.trainer != FLOWER_TRAINER]  # its initial model runs the ServerApp
+    custom_has_torch = "torch" in libraries_of(job, import_path)
+    built_in_has_torch = "torch" in built_in_libraries(job)
+    groups = []
+    for group in job.spec.client_groups:
+        has_torch = custom_has_torch if group.trainer else built_in_has_torch
+        # A Flower app is not measured, since its initial model runs the ServerApp.
+        if processes.get(group.name) and has_torch and group.trainer != FLOWER_TRAINER:
+            groups.append(group)
     if all(group.clients_per_pod for group in groups) or _have_ample_room(job, groups, processes, machine, home):
         return {}
-    job, by_kind, needs = with_layout(job), dict[object, Need | None](), dict[str, Need]()
+    job = with_layout(job)
+    by_kind: dict[object, Need | None] = {}
+    needs = {}
     for entry in job.status.layout:
         if entry.count and (group := client_group(job, entry.first)) in groups:
-            if (kind := (group.trainer, group.device, group.gpus)) not in by_kind:
+            kind = (group.trainer, group.device, group.gpus)
+            if kind not in by_kind:
                 by_kind[kind] = _measured(job, entry.first, home, import_path)
-            needs |= {group.name: need} if (need := by_kind[kind]) else {}
+            if need := by_kind[kind]:
+                needs[group.name] = need
     return needs
 
 
@@ -85,17 +98,16 @@ def _have_ample_room(
 
 
 def _measured(job: FederatedJob, index: int, home: Path, import_path: str) -> Need | None:
-    group, config = (
-        client_group(job, index),
-        client_config(job, role=PodRole.CLIENT, index=index, trainer_path=import_path),
-    )
+    group = client_group(job, index)
+    config = client_config(job, role=PodRole.CLIENT, index=index, trainer_path=import_path)
     question = NeedQuestion(
         config=config.model_copy(update={"privacy": None}),  # nothing leaves the process
         training=training_config(job, round_number=1, index=index),
         gpus=group.gpus,
         libraries=tuple(shared_libraries(job, import_path) if HAS_FORK_SERVER else ["torch"]),
     )
-    task, text = f"measuring the memory of client {index}", question.model_dump_json(by_alias=True, exclude_none=True)
+    task = f"measuring the memory of client {index}"
+    text = question.model_dump_json(by_alias=True, exclude_none=True)
     try:
         done = run_module(
             PROGRAM, folder=home, task=task, text=text, seconds=TASK_SECONDS if group.trainer else BASE_SECONDS
@@ -111,6 +123,7 @@ def _measured(job: FederatedJob, index: int, home: Path, import_path: str) -> Ne
 
 
 def _with_imports(need: Need) -> Need:
-    imports, least = COPIED_BYTES if HAS_FORK_SERVER else process_bytes(["torch"]), process_bytes(["torch"])
+    imports = COPIED_BYTES if HAS_FORK_SERVER else process_bytes(["torch"])
+    least = process_bytes(["torch"])
     peak, resting = (max(size + imports, least) for size in (need.peak_bytes, need.resting_bytes))
     return need.model_copy(update={"peak_bytes": peak, "resting_bytes": resting})

@@ -1,4 +1,8 @@
-"""One run on this machine, from its options to its end."""
+"""Run a job on this machine, from its options to its end, for ``fedjob run`` and `Job.run`.
+
+`start_job` checks the job in the caller's thread. `run_job` then locks a folder, stores the job there and runs the
+operator's loop, in the thread of a `Runner`. A federation's job also has a *link* to that federation's server, the hub.
+"""
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, nullcontext
@@ -58,13 +62,13 @@ class Plan:
     listen: tuple[str, int] | None = None
     """Address of the aggregator. Default: a free port of 127.0.0.1."""
     environment: Mapping[str, str]
-    """Of the programs."""
+    """The environment of the clients and aggregators."""
     include: tuple[str, ...] = ()
     """Patterns of further files for the sites of a federation."""
     sends_code: bool | None = None
-    """Whether they get the user's classes. Default: unless they all have them."""
+    """Whether a federation's sites get the user's classes. Default: unless they all have them."""
     link: HubLink | None = None
-    """To the hub of the job's federation; `checked` adds it."""
+    """The link to the hub of the job's federation; `checked` adds it."""
 
 
 def start_job(job: FederatedJob, plan: Plan, forks: ForkServer | None = None) -> Runner:
@@ -75,14 +79,16 @@ def start_job(job: FederatedJob, plan: Plan, forks: ForkServer | None = None) ->
 def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
     """Check a job and download its data; return it with its traits, and the plan with its link to a hub."""
     check_trackers(plan.events, plan.mlflow)
-    federation, link = federation_of(job.spec), None
+    federation = federation_of(job.spec)
+    link = None
     if federation and plan.listen:
         raise UsageError(f"the sites of {federation} reach this job through their hub; remove {option('--listen')}")
     if plan.include and not federation:
         raise UsageError(f"{option('--include')} adds files for the sites of a federation, but the job has none")
     if federation and plan.resume:
         run = choose(job.metadata.name, plan.folder, resume=True, parent=plan.runs)
-        link, job = kept_link(run, find_folder(federation, plan.home)), _with_kept_traits(job, run.load())
+        link = kept_link(run, find_folder(federation, plan.home))
+        job = _with_kept_traits(job, run.load())
     if not (link and job.spec.strategy.traits):  # the user's files need not be those that such a run goes on with
         job = with_traits(job, plan.code, plan.home)
     check_here(job, plan.home)
@@ -106,11 +112,13 @@ def create_run(wanted: FederatedJob, plan: Plan) -> RunFolder:
 
 def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[FederatedJob, str]:
     """Write a job and its code to a locked folder; return it as it runs, and its import path."""
-    link, code_path = plan.link, plan.code.write(folder.path / MODULES_FOLDER)
+    link = plan.link
+    code_path = plan.code.write(folder.path / MODULES_FOLDER)
     has_certificate = link.has_tls if link else bool(plan.listen and plan.environment.get(TLS_CERT_VARIABLE))
     wanted = with_certificate(with_code_digest(wanted, plan.code, link.files if link else {}), has_one=has_certificate)
     if link:
-        wanted, code_path = link.noted_in(wanted), link.store(folder, code_path)
+        wanted = link.noted_in(wanted)
+        code_path = link.store(folder, code_path)
         link.warn_of_edits(plan.code)
     wanted = packed(wanted, folder.load() if plan.resume else None, code_path, plan.home)
     with file_errors(folder.job_file):

@@ -1,4 +1,8 @@
-"""The link of a run on this machine to the hub of its federation, and the code that its sites approve."""
+"""Connect a run on this machine to the server of its federation, the *hub*.
+
+A new run is compared with the sites' offers, and the user's code is packed into an *archive* for the sites to approve.
+The run keeps that archive, so that it resumes with the approved code even if the user's files have changed.
+"""
 
 import hashlib
 import os
@@ -74,8 +78,8 @@ class HubLink:
             files = {name: sent for name, sent in self.files.items() if (code.folder / name).is_file()}
             edited = [name for name, sent in files.items() if (code.folder / name).read_bytes() != sent]
         if edited:
-            found = f"this run keeps the code that went to its sites, without your changes to {shortened(edited, 8)}"
-            warn(f"warning: {found}; start a new run to use them")
+            problem = f"this run keeps the code that went to its sites, without your changes to {shortened(edited, 8)}"
+            warn(f"warning: {problem}; start a new run to use them")
 
     def adapter(self, session: aiohttp.ClientSession, settings: LocalSettings) -> HttpHub:
         """Return the hub as the operator's loop calls it."""
@@ -89,7 +93,8 @@ class HubLink:
         async def code(_job: FederatedJob) -> bytes:
             return self.archive or b""
 
-        sent, start = digest_of(self.archive) if self.archive else None, _initial_digest(settings)
+        sent = digest_of(self.archive) if self.archive else None
+        start = _initial_digest(settings)
         return HttpHub(session, job_key=settings.job_key, access=access, code=code, code_digest=sent, init_digest=start)
 
 
@@ -113,8 +118,8 @@ def new_link(
         try:
             check_reach(url.hostname or "", "", is_insecure=False)
         except CannotListenError:
-            found = f"spec.privacy demands TLS, but the sites reach {hub.name} at {url.geturl()}"
-            raise UsageError(f"{found}; serve it with an https URL") from None
+            problem = f"spec.privacy demands TLS, but the sites reach {hub.name} at {url.geturl()}"
+            raise UsageError(f"{problem}; serve it with an https URL") from None
     is_sent = check_offers(job, hub.offers(), code, sends_code=True if include and sends_code is None else sends_code)
     if not is_sent and (include or sends_code):
         flag = option("--include" if include else "--code")
@@ -125,7 +130,8 @@ def new_link(
 
 def kept_link(run: RunFolder, federation: FederationFolder) -> HubLink:
     """Return the link of an existing run. It may start before the hub does, which checks it again."""
-    file, digest = run.path / SENT_FOLDER / ARCHIVE_KEY, run.load().metadata.annotations.get(SENT_ANNOTATION)
+    file = run.path / SENT_FOLDER / ARCHIVE_KEY
+    digest = run.load().metadata.annotations.get(SENT_ANNOTATION)
     with file_errors(file):
         archive = file.read_bytes() if digest and file.exists() else None
     if digest and digest_of(archive or b"") != digest:

@@ -1,4 +1,4 @@
-"""Tell a trial how a run on this machine would start the clients."""
+"""Tell ``fedjob try`` which clients a run on this machine would put into one process, a *host*."""
 
 from pathlib import Path
 

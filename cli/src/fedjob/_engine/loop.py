@@ -79,7 +79,8 @@ async def execute(
         )
         pods.on_event = reconciler.wake
         if director:
-            reconciler.direct, director.wake = director.direct, reconciler.wake
+            reconciler.direct = director.direct
+            director.wake = reconciler.wake
 
         async def stop() -> None:
             if stopped is not None:

@@ -1,4 +1,9 @@
-"""Choose ``clientsPerPod`` for a run on this machine, where a process for each client would not fit."""
+"""Choose ``clientsPerPod`` for a run on this machine, where a process for each client would not fit.
+
+A *host* is a process with several clients, and a *packing* has their number for each client group. It follows from the
+machine's cores and memory, and from each process's *need* of memory. Under secure aggregation a host counts as one
+*party*, and a sum needs neither too few nor too many.
+"""
 
 import math
 from collections.abc import Callable, Mapping, Sequence
@@ -124,22 +129,27 @@ def _for_secure_sums(
     counts = (*range(min(hosts, MAX_PARTIES), MAX_PARTIES + 1), *range(min(hosts, MAX_PARTIES) - 1, 0, -1))
     options = [_divided(sizes, count) for sizes in choices for count in counts]
     # Unpacked, the job may have any number of processes if few take part in a round.
-    options = [each for each in options if len(party_sizes(with_packing(spec, each))) <= MAX_PARTIES] + [{}]
-    ranked = [
-        (math.isinf(risk), not fits(each), max(risk, NEGLIGIBLE), at)
-        for at, each in enumerate(options)
-        if largest_sum(candidate := with_packing(spec, each))[1] <= MAX_PARTIES
-        for risk in [risk_of_few_parties(candidate)]
-    ]
-    # Memory may run short, but a choice that rules out every sum is of no use.
-    return options[min(ranked)[-1]] if ranked else _divided(max(choices, key=len), 1)
+    options = [packing for packing in options if len(party_sizes(with_packing(spec, packing))) <= MAX_PARTIES]
+    options.append({})
+    possible = [packing for packing in options if largest_sum(with_packing(spec, packing))[1] <= MAX_PARTIES]
+    if not possible:
+        return _divided(max(choices, key=len), 1)
+
+    def drawbacks(packing: Mapping[str, int]) -> tuple[bool, bool, float]:
+        # Memory may run short, but a choice that rules out every sum is of no use.
+        risk = risk_of_few_parties(with_packing(spec, packing))
+        return math.isinf(risk), not fits(packing), max(risk, NEGLIGIBLE)
+
+    return min(possible, key=drawbacks)
 
 
 def risk_of_few_parties(spec: FederatedJobSpec) -> float:
     """Bound the chance that a round selects fewer than ``minParties`` parties; infinite if it always does."""
     if (settings := secure_aggregation(spec.privacy)) is None:
         return 0.0
-    sizes, few, selected = sorted(party_sizes(spec), reverse=True), settings.min_parties - 1, clients_per_round(spec)
+    sizes = sorted(party_sizes(spec), reverse=True)
+    few = settings.min_parties - 1
+    selected = clients_per_round(spec)
     if len(sizes) <= few:
         return math.inf
     # Each choice of so few parties holds all participants at most as often as the largest ones do.
@@ -149,8 +159,8 @@ def risk_of_few_parties(spec: FederatedJobSpec) -> float:
 def _divided(sizes: Mapping[str, int], hosts: int) -> dict[str, int]:
     """Share hosts among groups by their sizes, and return the clients of each host, if there are several."""
     total = sum(sizes.values())
-    found = {name: math.ceil(size / max(round(hosts * size / total), 1)) for name, size in sizes.items() if size}
-    return {name: clients for name, clients in found.items() if clients > 1}
+    packing = {name: math.ceil(size / max(round(hosts * size / total), 1)) for name, size in sizes.items() if size}
+    return {name: clients for name, clients in packing.items() if clients > 1}
 
 
 def host_counts(spec: FederatedJobSpec) -> dict[str, int]:
@@ -193,7 +203,8 @@ def packing_note(
     """Say what `choose_packing` chose, and how to override it in a command or in Python."""
     groups = {position: group for position, group in enumerate(spec.client_groups) if group.name in chosen}
     counts = host_counts(with_packing(spec, chosen))
-    clients, hosts = sum(map(group_size, groups.values())), sum(counts[name] for name in chosen)
+    clients = sum(map(group_size, groups.values()))
+    hosts = sum(counts[name] for name in chosen)
     setting = f"--set 'spec.clientGroups[{min(groups)}].clientsPerPod=N'" if is_command else "clients_per_pod=N"
     note = f"{clients} clients run in {hosts} process{'es' * (hosts > 1)}, up to {max(chosen.values())} in each"
     if measured:
@@ -212,24 +223,28 @@ def choose_here(
     job: FederatedJob, machine: Machine, import_path: str, home: Path | None
 ) -> tuple[dict[str, int], dict[str, Need]]:
     """Return the choice of `choose_packing`, and the needs that were measured for it; none without a ``home``."""
-    own, built_in = process_bytes(libraries_of(job, import_path)), process_bytes(built_in_libraries(job))
-    choose = partial(choose_packing, job.spec, machine, own_bytes=own, built_in_bytes=built_in)
-    counts = host_counts(with_packing(job.spec, chosen := choose()))
+    custom = process_bytes(libraries_of(job, import_path))
+    built_in = process_bytes(built_in_libraries(job))
+    choose = partial(choose_packing, job.spec, machine, own_bytes=custom, built_in_bytes=built_in)
+    chosen = choose()
+    counts = host_counts(with_packing(job.spec, chosen))
     processes = {group.name: counts[group.name] for group in job.spec.client_groups if group.external is None}
     measured = measured_needs(job, processes, machine, home, import_path) if home else {}
-    return choose(measured=measured) if measured else chosen, measured
+    if measured:
+        chosen = choose(measured=measured)
+    return chosen, measured
 
 
 def _check_gpus(spec: FederatedJobSpec, machine: Machine) -> None:
     """Refuse to start clients that require more GPUs than there are; say what the others get."""
-    found = len(machine.gpu_bytes)
+    available = len(machine.gpu_bytes)
     for index, group in enumerate(spec.client_groups):
         path = f"spec.clientGroups[{index}].gpus"
-        if 0 < found < group.gpus and group.device is Device.GPU:
-            message = f"{group.gpus}, but this machine has {found} of one type; lower it, or use device Auto"
+        if 0 < available < group.gpus and group.device is Device.GPU:
+            message = f"{group.gpus}, but this machine has {available} of one type; lower it, or use device Auto"
             raise ManifestError([Problem(path, message)])
-        if 0 < found < group.gpus:
-            inform(f"note: {path}: {group.gpus}, but this machine has {found} of one type, which each client uses")
+        if 0 < available < group.gpus:
+            inform(f"note: {path}: {group.gpus}, but this machine has {available} of one type, which each client uses")
         elif group.gpus > 1 and group.device is Device.AUTO and not may_have_gpus():
             inform(f"note: {path}: this machine has no GPU; a trainer that splits batches uses {group.gpus} processes")
 
@@ -248,8 +263,11 @@ def packed(
     if stored and is_finished(stored.status):
         return packed_like(wanted, stored)
     before = packing_of(stored.spec) if stored else {}
-    spec = with_packing(wanted.spec, {name: own or before.get(name) for name, own in packing_of(wanted.spec).items()})
-    machine, is_command = this_machine(), observer().has_terminal
+    spec = with_packing(
+        wanted.spec, {name: stated or before.get(name) for name, stated in packing_of(wanted.spec).items()}
+    )
+    machine = this_machine()
+    is_command = observer().has_terminal
     _check_gpus(spec, machine)
     job = wanted.model_copy(update={"spec": spec})
     chosen, measured = choose_here(job, machine, import_path, None if stored else home)
@@ -260,8 +278,10 @@ def packed(
     if stored and is_sealed(stored):
         chosen = {}
     if chosen and risk_of_few_parties(with_packing(spec, chosen)) > NEGLIGIBLE:
-        found = "the participants of a round may share too few processes for secure aggregation, which costs an attempt"
-        warn(f"warning: {found}; raise roundPolicy.clientsPerRound")
+        problem = (
+            "the participants of a round may share too few processes for secure aggregation, which costs an attempt"
+        )
+        warn(f"warning: {problem}; raise roundPolicy.clientsPerRound")
     if chosen:
         note = packing_note(spec, chosen, machine, is_command=is_command, measured=measured)
         may_differ = any(group.trainer for group in spec.client_groups if group.name in chosen)

@@ -1,4 +1,8 @@
-"""Write a job to its folder, as a new run or as the continuation of one."""
+"""Write a job to the folder of a local run, as a new run or as the continuation of one.
+
+This does an API server's work: it gives a new job its uid, and refuses changes of immutable fields on ``--resume``. The
+*wanted* job is that of the manifest, as opposed to the stored one.
+"""
 
 from pathlib import Path
 from uuid import uuid4
@@ -69,8 +73,9 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
     """
     job = folder.load()
     stored = packing_of(job.spec)
-    is_repacked = any(own and own != (stored.get(name) or 1) for name, own in packing_of(wanted.spec).items())
-    status, wanted = job.status, packed_like(wanted, job)  # each client's state has its own folder
+    is_repacked = any(stated and stated != (stored.get(name) or 1) for name, stated in packing_of(wanted.spec).items())
+    status = job.status
+    wanted = packed_like(wanted, job)  # each client's state has its own folder
     problems = immutable_changes(
         job.spec,
         wanted.spec,
@@ -88,9 +93,9 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         problems.append(Problem("metadata.name", f"the folder has a run of {job.metadata.name}"))
     if (folder.path / MODULES_FOLDER).exists():  # the names of such modules are digests
         edited = f"its code or a global has changed; use another folder, or {observer().continuation(folder.path)}"
-        are_own = all(module_of(each.spec.strategy.name) for each in (job, wanted))
+        are_own = all(module_of(item.spec.strategy.name) for item in (job, wanted))
         fields = (".trainer", ".strategy.name") if are_own else (".trainer",)
-        problems = [Problem(each.path, edited) if each.path.endswith(fields) else each for each in problems]
+        problems = [Problem(item.path, edited) if item.path.endswith(fields) else item for item in problems]
     if problems:
         raise ManifestError(problems)
     if status.phase is not Phase.FAILED:

@@ -1,4 +1,8 @@
-"""Give a run its own thread and event loop, so that it needs neither the caller's loop nor signals."""
+"""Give a local run its own thread and event loop, so that the caller keeps its loop and its signals.
+
+Ctrl-C, ``fedjob stop`` and `Run.stop` all end in `Runner.stop`. The work registers how to interrupt its current step
+with `Runner.stoppable`.
+"""
 
 import asyncio
 import os
@@ -33,7 +37,8 @@ class Runner:
         self._lock = threading.Lock()
         self._stoppers: list[Callable[[], object]] = []
         self._is_stopped = False
-        self._begun, self._ended = threading.Event(), threading.Event()
+        self._begun = threading.Event()
+        self._ended = threading.Event()
         self._outcome: FederatedJob | BaseException
         observed_thread(lambda: self._run(work, owns_forks=forks is None)).start()
 

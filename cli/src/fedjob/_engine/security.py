@@ -1,4 +1,4 @@
-"""Settings for the connections of external clients."""
+"""The options ``--listen``, ``--tls-cert``, ``--tls-key`` and ``--insecure`` of a local run or server."""
 
 import os
 from dataclasses import dataclass
@@ -23,9 +23,14 @@ class Security:
 
     def environment(self) -> dict[str, str]:
         """Return the environment of programs with these settings."""
-        files = {TLS_CERT_VARIABLE: self.tls_cert, TLS_KEY_VARIABLE: self.tls_key}
-        own = {name: str(file.resolve()) for name, file in files.items() if file}
-        return {**os.environ, **own, **({} if self.insecure is None else {INSECURE_VARIABLE: str(int(self.insecure))})}
+        environment = dict(os.environ)
+        if self.tls_cert:
+            environment[TLS_CERT_VARIABLE] = str(self.tls_cert.resolve())
+        if self.tls_key:
+            environment[TLS_KEY_VARIABLE] = str(self.tls_key.resolve())
+        if self.insecure is not None:
+            environment[INSECURE_VARIABLE] = str(int(self.insecure))
+        return environment
 
 
 def parse_address(value: str) -> tuple[str, int]:

@@ -94,7 +94,10 @@ class SessionServer:
     def __init__(
         self, template: FederatedJob, folder: RunFolder, settings: LocalSettings, options: ServerOptions
     ) -> None:
-        self._template, self._folder, self._settings, self._options = template, folder, settings, options
+        self._template = template
+        self._folder = folder
+        self._settings = settings
+        self._options = options
         assert settings.listening is not None
         self._url = public_url(settings.listening, settings.environment)
         root, _, port = self._url.rpartition(":")
@@ -196,15 +199,17 @@ class SessionServer:
             except FedjobError as error:
                 self._refused = error.message
             else:
-                self._state, self._message = SessionState.CLIENTS_TRAINING, "the session is starting"
+                self._state = SessionState.CLIENTS_TRAINING
+                self._message = "the session is starting"
                 await self._report()
                 return
             warn(f"cannot start session {len(self._history) + 1}: {self._refused}")
 
     def _create(self, wanted: TrainingRequest, *, clients: int) -> None:
-        number, last = len(self._history) + 1, self._last_model(self._history)
+        number = len(self._history) + 1
+        last = self._last_model(self._history)
         model = None if last is None else last[1]
-        check_budget(self._template, (self._session(each.number).load() for each in self._history))
+        check_budget(self._template, (self._session(past.number).load() for past in self._history))
         places = max(clients, num_clients(self._template.spec))
         job = session_job(self._template, wanted, places=places, model=None if wanted.new_model else model)
         if problems := [*spec_problems(job.spec), *training_problems(job.spec)]:
@@ -233,7 +238,8 @@ class SessionServer:
         if (last := self._last_model(finished)) is None:
             return
         job, file = last
-        digest, home = job.status.model.digest if job.status.model else "", self._settings.trainer_path
+        digest = job.status.model.digest if job.status.model else ""
+        home = self._settings.trainer_path
         config = server_config(job, digest=digest, model_file=str(file), trainer_path=home)
         try:
             with ExitStack() as starting:

@@ -1,4 +1,7 @@
-"""The numbers of clients in a server's sessions, from its manifest and its options."""
+"""Derive the numbers of clients in the training sessions of ``fedjob server`` from its manifest and options.
+
+A *place* is a client index that a registered client can take.
+"""
 
 from dataclasses import dataclass
 
@@ -17,7 +20,8 @@ class SessionSizes:
 
 def session_sizes(spec: FederatedJobSpec, *, places: int, min_clients: int | None) -> SessionSizes:
     """Return the sizes for a spec with one group; ``min_clients`` replaces the defaults and ``spec.minClients``."""
-    group, policy = spec.client_groups[0], spec.round_policy
+    group = spec.client_groups[0]
+    policy = spec.round_policy
     slots = resolve.group_size(group) if group.external else 1
     usual = resolve.clients_per_round(spec) if group.external else spec.min_clients or 1
     reports = max(policy.min_reports or 0, min_clients or 0) or usual

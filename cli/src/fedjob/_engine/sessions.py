@@ -1,4 +1,9 @@
-"""The jobs of a server's sessions."""
+"""Build and check the jobs of ``fedjob server``.
+
+Each request to train starts a *session*, which is an ordinary job. It is made from the *template*: the server's
+manifest with the command's options, and with one group of clients that register themselves. A *place* is a client index
+that one of them can take.
+"""
 
 import json
 import os
@@ -81,34 +86,34 @@ def session_template(options: ServerOptions) -> FederatedJob:
     """
     if options.file is None and options.overrides:
         raise UsageError("--set changes a manifest, but none is given")
-    given = load_manifest(options.file, options.overrides) if options.file else FederatedJob.from_document(_DEFAULT)
-    if name := federation_of(given.spec):
+    manifest = load_manifest(options.file, options.overrides) if options.file else FederatedJob.from_document(_DEFAULT)
+    if name := federation_of(manifest.spec):
         remedy = f"start `fedjob federation serve {name}`, and then `fedjob run`"
         raise ManifestError([Problem("spec.clientGroups", f"the sites of {name} register at no server; {remedy}")])
-    if len(given.spec.client_groups) > 1:
+    if len(manifest.spec.client_groups) > 1:
         message = "a server needs exactly one client group, which describes all registered clients"
         raise ManifestError([Problem("spec.clientGroups", message)])
     if options.file:
-        given = with_traits(given, Code(home := home_of(options.file)), home)
+        manifest = with_traits(manifest, Code(home := home_of(options.file)), home)
     try:
-        job = _served(given, options)
+        job = _served(manifest, options)
     except ValidationError as error:
         raise ManifestError([Problem("fedjob server", error.errors()[0]["msg"])]) from error
     # Each session limits the number of participants to its places.
     policy = job.spec.round_policy.model_copy(update={"clients_per_round": None, "over_select": 0})
     sized = job.spec.model_copy(update={"round_policy": policy})
-    if problems := [*spec_problems(sized), *problems_here(job), *_unmet(given, job)]:
+    if problems := [*spec_problems(sized), *problems_here(job), *_unmet(manifest, job)]:
         raise ManifestError(problems)
-    for note in _notes(given):
+    for note in _notes(manifest):
         inform(f"note: {note}")
     return job
 
 
-def _served(given: FederatedJob, options: ServerOptions) -> FederatedJob:
+def _served(manifest: FederatedJob, options: ServerOptions) -> FederatedJob:
     """Return the job of a manifest with the options of the command, and with a group that registers."""
-    document = dump(given)
+    document = dump(manifest)
     spec = document["spec"]
-    sizes = session_sizes(given.spec, places=options.places, min_clients=options.min_clients)
+    sizes = session_sizes(manifest.spec, places=options.places, min_clients=options.min_clients)
     group = {name: value for name, value in spec["clientGroups"][0].items() if name not in _OF_PODS}
     spec["clientGroups"] = [_with_places(group, sizes.places)]
     spec["roundPolicy"] |= _given({"minReports": sizes.min_reports, "clientsPerRound": options.clients_per_round})
@@ -133,9 +138,10 @@ def external_of(job: FederatedJob) -> External:
     return job.spec.client_groups[0].external or External()
 
 
-def _unmet(given: FederatedJob, served: FederatedJob) -> Iterator[Problem]:
+def _unmet(manifest: FederatedJob, served: FederatedJob) -> Iterator[Problem]:
     """Yield the demands of a manifest that the sessions would not meet."""
-    external, reports = external_of(given), given.spec.round_policy.min_reports or 0
+    external = external_of(manifest)
+    reports = manifest.spec.round_policy.min_reports or 0
     if external.token_secret_ref and not external.members and not os.environ.get(REGISTRATION_TOKEN_VARIABLE):
         message = f"a server reads no Secret, so anyone could register; put its token in {REGISTRATION_TOKEN_VARIABLE}"
         yield Problem("spec.clientGroups[0].external.tokenSecretRef", message)
@@ -144,13 +150,13 @@ def _unmet(given: FederatedJob, served: FederatedJob) -> Iterator[Problem]:
         yield Problem("spec.roundPolicy.minReports", message)
 
 
-def _notes(given: FederatedJob) -> list[Problem]:
+def _notes(manifest: FederatedJob) -> list[Problem]:
     """Return the fields that describe pods and volumes, of which a server has none."""
-    group = dump(given.spec.client_groups[0])
-    notes = {note.path: "is ignored by `fedjob server`" for note in local_notes(given)}
+    group = dump(manifest.spec.client_groups[0])
+    notes = {note.path: "is ignored by `fedjob server`" for note in local_notes(manifest)}
     hint = "is ignored by `fedjob server`, which starts no clients; it waits for external.minClients, or --min-clients"
     notes |= {f"spec.clientGroups[0].{name}": hint for name in _OF_PODS if group.get(name)}
-    return [*(Problem(path, message) for path, message in notes.items()), *flower_notes(given)]
+    return [*(Problem(path, message) for path, message in notes.items()), *flower_notes(manifest)]
 
 
 def session_job(template: FederatedJob, request: TrainingRequest, *, places: int, model: Path | None) -> FederatedJob:
@@ -198,7 +204,9 @@ def session_summary(number: int, job: FederatedJob, before: float | None) -> Ses
         job: Its job.
         before: The objective's metric of the last model, which counts if the session starts with this one.
     """
-    status, training, objective = job.status, job.spec.training, job.spec.objective
+    status = job.status
+    training = job.spec.training
+    objective = job.spec.objective
     metric = objective.metric if objective else None
     state = f"{status.phase}: {status.message}" if status.phase is Phase.FAILED else str(status.phase)
     external = job.spec.client_groups[0].external
@@ -209,7 +217,7 @@ def session_summary(number: int, job: FederatedJob, before: float | None) -> Ses
         rounds=max(status.rounds.committed, 0),
         metric=metric,
         before=before if job.spec.model.init_from else None,
-        after=next((found.value for found in status.metrics if found.name == metric), None),
+        after=next((measured.value for measured in status.metrics if measured.name == metric), None),
         digest=status.model.digest if status.model else None,
         learning_rate=training.learning_rate,
         epochs=training.epochs,
@@ -250,8 +258,8 @@ def _check_protection(template: FederatedJob, job: FederatedJob, folder: RunFold
     """Refuse to resume a session with other members or another privacy than the manifest has."""
     members = external_of(job).members
     if (members and members != external_of(template).members) or template.spec.privacy not in (None, job.spec.privacy):
-        found = f"{folder.path} is unfinished, and differs from the manifest in external.members or privacy"
-        raise UsageError(f"{found}; finish or stop it with its own manifest, or use another --dir")
+        problem = f"{folder.path} is unfinished, and differs from the manifest in external.members or privacy"
+        raise UsageError(f"{problem}; finish or stop it with its own manifest, or use another --dir")
 
 
 def _check_model(template: FederatedJob, folder: RunFolder) -> None:
@@ -260,7 +268,8 @@ def _check_model(template: FederatedJob, folder: RunFolder) -> None:
     Raises:
         FedjobError: If it has another one.
     """
-    before, wanted = folder.load().spec.model, template.spec.model
+    before = folder.load().spec.model
+    wanted = template.spec.model
     if (before.name, before.parameters, before.exclude) == (wanted.name, wanted.parameters, wanted.exclude):
         return
     shown = f"{before.name} {json.dumps(dict(before.parameters))}"

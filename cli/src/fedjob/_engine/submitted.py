@@ -1,4 +1,8 @@
-"""Jobs that `fedjob federation serve` runs. Each is an ordinary run, with a ticket until it ends or is stopped."""
+"""Pass jobs from ``fedjob submit --federation`` to ``fedjob federation serve``, which runs them.
+
+The submitter creates an ordinary run, and puts a *ticket*, a small file that names the run, into the federation's
+folder. The ticket stays until the job ends or is stopped, so ``serve`` resumes the job after a restart.
+"""
 
 import os
 import time
@@ -42,9 +46,11 @@ class Ticket(Answer):
 
 def check_federation(job: FederatedJob, name: str) -> None:
     """Raise `UsageError` unless a job is for this federation."""
-    if (own := federation_of(job.spec)) != name:
-        found = f"job {job.metadata.name} is for {f'the federation {own}' if own else 'no federation'}, not {name}"
-        raise UsageError(f"{found}; give its client group `external: {{federation: {name}}}`")
+    stated = federation_of(job.spec)
+    if stated != name:
+        target = f"the federation {stated}" if stated else "no federation"
+        problem = f"job {job.metadata.name} is for {target}, not {name}"
+        raise UsageError(f"{problem}; give its client group `external: {{federation: {name}}}`")
 
 
 def hand_over(job: FederatedJob, plan: Plan, continuation: Callable[[Path], str]) -> RunFolder:
@@ -79,7 +85,8 @@ class _TicketObserver(Observer):
     """Passes on the reports of one run without its rounds."""
 
     def __init__(self, ticket: Ticket) -> None:
-        self._ticket, self._outer = ticket, observer()
+        self._ticket = ticket
+        self._outer = observer()
 
     @override
     def inform(self, text: str) -> None:
@@ -99,7 +106,8 @@ class SubmittedJobs:
     """Runs the job of each ticket in a thread, until `close`."""
 
     def __init__(self, federation: FederationFolder) -> None:
-        self._federation, self._is_closing = federation, False
+        self._federation = federation
+        self._is_closing = False
         self._runners: dict[Path, Runner | None] = {}
 
     def start_new(self) -> None:
@@ -113,7 +121,8 @@ class SubmittedJobs:
 
     def close(self) -> None:
         """Interrupt all jobs, and keep their tickets."""
-        self._is_closing, runners = True, [*filter(None, self._runners.values())]
+        self._is_closing = True
+        runners = [*filter(None, self._runners.values())]
         for runner in runners:
             runner.stop()
         for runner in runners:

@@ -1,4 +1,9 @@
-"""The folder of a federation on the coordinator's machine. The hub owns all of it but ``serve/``."""
+"""Find the folder ``federations/NAME`` of a federation on the coordinator's machine.
+
+The *hub*, the federation's server, keeps its state there, with the address and token by which commands reach it. The
+subfolder ``serve/`` belongs to ``fedjob federation serve``, which runs the hub and the submitted jobs. Commands search
+for the folder upwards from a manifest and from the current folder, as git does for ``.git``.
+"""
 
 import os
 from pathlib import Path
@@ -34,7 +39,8 @@ class FederationFolder:
     """The folder ``federations/NAME``."""
 
     def __init__(self, path: Path) -> None:
-        self.path, self.name = path, path.name
+        self.path = path
+        self.name = path.name
         self.lock_file = path / "serve" / "lock"
         self.options_file = path / "serve" / "options.json"
         self.log_file = path / "serve" / "hub.log"
@@ -56,10 +62,11 @@ class FederationFolder:
 
     def access(self) -> HubAccess:
         """Return address and token of the hub's latest start; raise `FedjobError` if there was none."""
+        file = self.path / ACCESS_FILE
+        with file_errors(self.path):
+            content = retry_while_busy(file.read_bytes) if file.exists() else b""
         try:
-            with file_errors(self.path):
-                file = self.path / ACCESS_FILE
-                return HubAccess.model_validate_json(retry_while_busy(file.read_bytes) if file.exists() else b"")
+            return HubAccess.model_validate_json(content)
         except ValidationError:
             raise self.no_hub() from None
 
@@ -83,10 +90,14 @@ def candidates(name: str, near: Path | None = None) -> list[Path]:
 def find_folder(name: str, near: Path | None = None) -> FederationFolder:
     """Return the nearest folder of a federation; raise `UsageError` if there is none."""
     places = candidates(name, near)
-    if found := next((path for path in places if _is_own(path)), None):
-        return FederationFolder(found)
-    others = sorted({other.name for path in places if _is_own(path.parent) for other in path.parent.glob("*/")})
-    where = f"{places[0].parent}{' or above' if len(places) > 1 else ''}"
+    for path in places:
+        if _is_trusted_folder(path):
+            return FederationFolder(path)
+    parents = [path.parent for path in places if _is_trusted_folder(path.parent)]
+    others = sorted({other.name for parent in parents for other in parent.glob("*/")})
+    where = str(places[0].parent)
+    if len(places) > 1:
+        where += " or above"
     known = f" (there is {', '.join(others)})" if others else ""
     remedy = (
         f"create it with `fedjob federation serve {name} --url URL`, name its parent folder in {PARENT_VARIABLE}, "
@@ -95,10 +106,13 @@ def find_folder(name: str, near: Path | None = None) -> FederationFolder:
     raise UsageError(f"there is no federation {name} in {where}{known}; {remedy}", reason=NO_HUB)
 
 
-def _is_own(path: Path) -> bool:
-    """Pass over another user's folder, such as one in /tmp, unless it is named: its hub would get jobs and code."""
+def _is_trusted_folder(path: Path) -> bool:
+    """Return whether a folder is the user's, or named by them. A stranger's hub, say in /tmp, would get their code."""
     try:
-        is_trusted = os.environ.get(PARENT_VARIABLE) or not hasattr(os, "getuid") or path.stat().st_uid == os.getuid()
-        return bool(is_trusted) and path.is_dir()
+        if not path.is_dir():
+            return False
+        if os.environ.get(PARENT_VARIABLE) or not hasattr(os, "getuid"):
+            return True
+        return path.stat().st_uid == os.getuid()
     except OSError:
         return False

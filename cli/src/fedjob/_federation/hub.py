@@ -1,4 +1,8 @@
-"""The coordinator's requests to a hub, on this machine or on a cluster."""
+"""The coordinator's requests to a *hub*, the server that a federation's sites connect to.
+
+The commands below ``fedjob federation``, drafts and checks call `Hub` to invite and remove sites, and to read their
+*offers*, which describe their data. Its *transport* reaches a hub on this machine, or one on a cluster.
+"""
 
 import time
 from collections.abc import Sequence
@@ -81,14 +85,15 @@ class Hub:
     """The hub of one federation. Methods raise `FedjobError`."""
 
     def __init__(self, name: str, transport: Transport) -> None:
-        self.name, self.transport = name, transport
+        self.name = name
+        self.transport = transport
 
     def view(self) -> FederationView:
-        """Return its sites and jobs."""
+        """Return the states of the federation's sites and jobs."""
         return self._ask(FederationView, "GET", routes.FEDERATION_PATH)
 
     def catalogue(self) -> Catalogue:
-        """Return the offers of its sites."""
+        """Return the offers of the federation's sites."""
         return self._ask(Catalogue, "GET", routes.CATALOGUE_PATH)
 
     def offers(self) -> dict[str, SiteOffer | None]:
@@ -97,7 +102,8 @@ class Hub:
         while True:
             joined = {site.name for site in self.view().sites if site.key}
             offers = self.catalogue().sites
-            if all(offers[site] for site in joined & offers.keys()) or time.monotonic() > deadline:
+            all_have_offered = all(offers[site] for site in joined & offers.keys())
+            if all_have_offered or time.monotonic() > deadline:
                 return offers
             time.sleep(POLL_SECONDS)
 
@@ -123,8 +129,8 @@ class Hub:
         try:
             return kind.model_validate_json(self.transport.request(method, path, None))
         except ValidationError as error:
-            found = f"the answer of the hub of {self.name} cannot be read: {error.errors()[0]['msg']}"
-            raise ProgramError(f"{found}; if the hub is newer, upgrade fedjob") from None
+            problem = f"the answer of the hub of {self.name} cannot be read: {error.errors()[0]['msg']}"
+            raise ProgramError(f"{problem}; if the hub is newer, upgrade fedjob") from None
 
 
 def find_hub(name: str, cluster: Cluster | None = None, near: Path | None = None) -> Hub:
@@ -144,7 +150,8 @@ def running_hub(name: str, cluster: Cluster | None = None, near: Path | None = N
         while True:
             folder = None
             try:
-                hub = Hub(name, LocalHub(folder := find_folder(name, near)))
+                folder = find_folder(name, near)
+                hub = Hub(name, LocalHub(folder))
                 hub.view()
             except FedjobError as error:
                 patience = START_SECONDS if folder and folder.is_served() else LAUNCH_SECONDS

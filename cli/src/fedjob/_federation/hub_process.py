@@ -1,4 +1,8 @@
-"""The hub as a child of `fedjob federation serve`, and the options that its folder remembers."""
+"""Run a federation's server, the *hub*, as a child process of ``fedjob federation serve``.
+
+`served_hub` locks the federation's folder and starts the hub. The folder remembers the options, so a later start needs
+none. The command then calls `HubProcess.keep_running` regularly, which restarts a hub that has ended.
+"""
 
 import os
 import re
@@ -27,7 +31,7 @@ MAX_LOG_BYTES: Final = 4 << 20
 STEADY_SECONDS: Final = 10.0
 """A hub that has run for this long is started again without a pause."""
 _File: TypeAlias = Annotated[Path, AfterValidator(Path.absolute)]
-"""Links stay, since a renewal points them to a new certificate."""
+"""An absolute path whose links are not resolved, since a renewal points them to a new certificate."""
 _WARNING: Final = re.compile(rb"^\S+ \S+ (?:WARNING|ERROR) fedjob\S*: (.*)", re.MULTILINE)
 
 
@@ -44,23 +48,32 @@ class HubOptions(Message):
     insecure: bool | None = None
 
     def flags(self) -> list[str]:
-        """Return them as on a command line."""
-        given = {f"--{name.replace('_', '-')}": value for name, value in self if value}
-        return [flag if value is True else f"{flag}={value}" for flag, value in given.items()]
+        """Return the options that are set, as arguments of a command."""
+        flags = []
+        for name, value in self:
+            flag = f"--{name.replace('_', '-')}"
+            if value is True:
+                flags.append(flag)
+            elif value:
+                flags.append(f"{flag}={value}")
+        return flags
 
 
 class HubProcess:
     """Keeps a hub running until `close`, or until this process ends."""
 
     def __init__(self, folder: FederationFolder, options: HubOptions) -> None:
-        self.folder, self.options = folder, options
+        self.folder = folder
+        self.options = options
         self._program: Program | None = None
-        self._failures, self._started = 0, 0.0
+        self._failures = 0
+        self._started = 0.0
         self._log_read = folder.log_file.stat().st_size if folder.log_file.exists() else 0
 
     def start(self) -> None:
-        """Wait until the hub listens; raise `FedjobError` with its last words."""
-        folder, self._started = self.folder, time.monotonic()
+        """Wait until the hub listens; raise `FedjobError` with the last line of its log."""
+        folder = self.folder
+        self._started = time.monotonic()
         arguments = ["hub", f"--dir={folder.path}", f"--name={folder.name}", *self.options.flags()]
         # Variables for a server or a pod would change the hub behind the remembered options.
         foreign = {name for name in os.environ if name.startswith("FEDJOB_") and name != "FEDJOB_LOG_LEVEL"}
@@ -73,14 +86,14 @@ class HubProcess:
         except ProgramError:
             kind = UsageError if self._program.process.returncode == EXIT_USAGE else ProgramError
             self.close()
-            raise kind(
-                f"the hub did not start: {last_line(folder.log_file).removeprefix('fedjob-aggregator: ')}"
-            ) from None
+            cause = last_line(folder.log_file).removeprefix("fedjob-aggregator: ")
+            raise kind(f"the hub did not start: {cause}") from None
 
     def keep_running(self) -> None:
         """Pass on the hub's warnings. Start it again if it has ended, with growing pauses while it keeps failing."""
         with suppress(OSError), self.folder.log_file.open("rb") as log:
-            log.seek(min(self._log_read, log.seek(0, os.SEEK_END)))
+            size = log.seek(0, os.SEEK_END)
+            log.seek(min(self._log_read, size))
             for line in _WARNING.findall(log.read()):
                 warn(f"warning: {line.decode(errors='replace')}")
             self._log_read = log.tell()
@@ -102,7 +115,7 @@ class HubProcess:
                 warn(f"warning: {error.message}")
 
     def _rotate_log(self) -> None:
-        """Empty the file in place, since the hub keeps it open."""
+        """Copy a large log aside and empty it in place, since the hub keeps it open."""
         if self._log_read <= MAX_LOG_BYTES:
             return
         with suppress(OSError):
@@ -118,13 +131,13 @@ class HubProcess:
 
 
 @contextmanager
-def served_hub(name: str, given: HubOptions, *, forgets: bool = False) -> Iterator[HubProcess]:
+def served_hub(name: str, requested: HubOptions, *, forgets: bool = False) -> Iterator[HubProcess]:
     """Create or resume a federation's folder, and run its hub. Options are remembered once they have worked."""
-    folder = _chosen_folder(name, given.url)
-    before = HubOptions() if forgets and given.url else _remembered(folder)
-    if forgets or given.url not in (None, before.url):
-        before = HubOptions(url=before.url)
-    options = before.model_copy(update=given.model_dump(exclude_none=True))
+    folder = _chosen_folder(name, requested.url)
+    remembered = HubOptions() if forgets and requested.url else _remembered(folder)
+    if forgets or requested.url not in (None, remembered.url):
+        remembered = HubOptions(url=remembered.url)
+    options = remembered.model_copy(update=requested.model_dump(exclude_none=True))
     if options.url is None:
         example = f"fedjob federation serve {name} --url https://{name}.example.org"
         raise UsageError(f"the first start of {name} needs the address at which its sites reach it, as in: {example}")
@@ -142,17 +155,17 @@ def served_hub(name: str, given: HubOptions, *, forgets: bool = False) -> Iterat
 
 
 def _chosen_folder(name: str, url: str | None) -> FederationFolder:
-    """A federation above the current folder with another address is another federation."""
+    """Return the nearest folder of a federation. One further up with another address is another federation."""
     here = FederationFolder(candidates(name)[0])
     with suppress(UsageError):
-        found = find_folder(name)
-        if url is None or url == _remembered(found).url:
-            return found
-        if found.path != here.path:
+        above = find_folder(name)
+        if url is None or url == _remembered(above).url:
+            return above
+        if above.path != here.path:
             warn(
-                f"warning: this creates a second federation {name} in {here.path}, without the sites of {found.path}; "
+                f"warning: this creates a second federation {name} in {here.path}, without the sites of {above.path}; "
                 "to change the address of that one, stop this command, delete the new folder, and run the command in "
-                f"{found.path.parents[1]}"
+                f"{above.path.parents[1]}"
             )
     return here
 

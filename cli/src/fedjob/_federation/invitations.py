@@ -1,4 +1,8 @@
-"""Write the files with which sites join."""
+"""Write the files with which sites join a federation, for ``fedjob federation invite`` and `Federation.invite`.
+
+The federation's server, the *hub*, issues an *invitation* for one site. The coordinator passes the file on, and the
+site uses it to register its key.
+"""
 
 import tempfile
 from collections.abc import Iterator, Sequence
@@ -31,7 +35,7 @@ class InvitationFile:
     file: Path
     expires_at: datetime
     note: str | None
-    """Its effect on an earlier key or invitation, or on waiting jobs."""
+    """The invitation's effect on an earlier key or invitation, or on waiting jobs."""
 
 
 def write_invitations(hub: Hub, sites: Sequence[str], folder: Path) -> Iterator[InvitationFile]:
@@ -40,32 +44,41 @@ def write_invitations(hub: Hub, sites: Sequence[str], folder: Path) -> Iterator[
         check_name(site, "site")
         if sites.count(site) > 1:
             raise UsageError(f"{site} is named twice; each site needs a name of its own")
-    view, files = hub.view(), {site: folder / f"{site}.invitation" for site in sites}
+    view = hub.view()
+    files = {site: folder / f"{site}.invitation" for site in sites}
     _check_number(view, sites)
     _check_folder(folder)
     for file in files.values():
         _check_replaceable(file, view.id)
     hub.transport.add_members(sites)
-    known = {site.name: site for site in view.sites}
     for site, file in files.items():
-        invitation, note = hub.invite(site), None
+        invitation = hub.invite(site)
         with file_errors(file):
             write_durably(file, [invitation.model_dump_json(by_alias=True, indent=1).encode(), b"\n"])
-        if site in known and known[site].state in JOINED:
-            note = f"{site} has joined, and its old key works until it uses this invitation; "
-            note += "`remove` locks that key out at once, after which you invite the site again"
-        elif site in known and known[site].invited_until:
-            note = f"the earlier invitation of {site} does not work any more"
-        elif waiting := _waiting_without(view, site):
-            note = f"once {site} has joined, sites that demand secure aggregation with all others "
-            note += "refuse the jobs that have "
-            note += f"not started: {shortened(waiting, 5)}; send the invitation after their start"
-        yield InvitationFile(site=site, file=file, expires_at=invitation.expires_at, note=note)
+        yield InvitationFile(site=site, file=file, expires_at=invitation.expires_at, note=_side_effect(view, site))
+
+
+def _side_effect(view: FederationView, site: str) -> str | None:
+    """Return a note on the effect of a site's new invitation, given the federation's state before it."""
+    earlier = next((known for known in view.sites if known.name == site), None)
+    if earlier and earlier.state in JOINED:
+        return (
+            f"{site} has joined, and its old key works until it uses this invitation; "
+            "`remove` locks that key out at once, after which you invite the site again"
+        )
+    if earlier and earlier.invited_until:
+        return f"the earlier invitation of {site} does not work any more"
+    if waiting := _waiting_without(view, site):
+        return (
+            f"once {site} has joined, sites that demand secure aggregation with all others refuse the jobs that have "
+            f"not started: {shortened(waiting, 5)}; send the invitation after their start"
+        )
+    return None
 
 
 def _waiting_without(view: FederationView, site: str) -> list[str]:
     waiting = (job for job in view.jobs if job.state is JobState.ACTIVE and not job.is_admitted)
-    return [job.name for job in waiting if all(each.name != site for each in job.sites)]
+    return [job.name for job in waiting if all(member.name != site for member in job.sites)]
 
 
 def _check_number(view: FederationView, sites: Sequence[str]) -> None:

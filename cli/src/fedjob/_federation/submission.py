@@ -1,4 +1,8 @@
-"""Create a job on a cluster, after comparing it with the catalogue if it has a federation."""
+"""Create a job on a cluster, for ``fedjob submit`` and `Job.submit`.
+
+A federation's job is first compared with the *catalogue*, in which the sites describe their data and policies. That
+also decides whether the sites get the user's code. A user who may not read the catalogue can still submit.
+"""
 
 from dataclasses import replace
 
@@ -20,7 +24,7 @@ def submit_job(cluster: Cluster, job: FederatedJob, code: Code, options: SubmitO
     """Create a job with its code, and return it as the API server has stored it."""
     if (name := federation_of(job.spec)) is None:
         return create_job(cluster, job, code, options)
-    is_wanted = True if options.include else options.code
+    wants_code = True if options.include else options.code
     try:
         offers = find_hub(name, cluster).offers()
     except ClusterError as error:
@@ -29,7 +33,8 @@ def submit_job(cluster: Cluster, job: FederatedJob, code: Code, options: SubmitO
             remedy = f"For the federation on this machine, add {option('--federation')} {name}." if is_here else ""
             raise ClusterError(error.message, reason=error.reason, remedy=remedy) from error
         warn(f"warning: only hub and sites check this job, since the catalogue cannot be read: {error.message}")
-        is_sent = is_wanted is not False
+        sites_get_code = wants_code is not False
     else:
-        is_sent = check_offers(probed(job, code, code.folder)[0], offers, code, sends_code=is_wanted)
-    return create_job(cluster, job, replace(code, goes_to_sites=is_sent), options)
+        job_with_traits, _ = probed(job, code, code.folder)
+        sites_get_code = check_offers(job_with_traits, offers, code, sends_code=wants_code)
+    return create_job(cluster, job, replace(code, goes_to_sites=sites_get_code), options)

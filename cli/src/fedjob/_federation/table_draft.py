@@ -61,7 +61,7 @@ def ignore_partial_columns(spec: dict[str, Any], comparison: CatalogueComparison
 
 
 def declare_columns(spec: dict[str, Any], declarations: Iterable[dict[str, Any]]) -> list[str]:
-    """Fill in ``privacy.columns``, unless that is the user's task. Only then is ``declarations`` left unread."""
+    """Fill in ``privacy.columns``, unless the user has listed them, or has to because of differential privacy."""
     privacy = spec["privacy"]
     if privacy.get("columns") or privacy.get("differential"):
         return []

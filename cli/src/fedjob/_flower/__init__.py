@@ -11,4 +11,6 @@ The app has a process of its own (`fedjob_client.flower._server_app`). It sends 
   - ``report`` with the metrics of a round, at once.
 
 - ``end`` or ``error``: the app has returned, or not.
+
+Start with `app`. This folder imports `fedjob._engine` and what that imports, but never Flower itself.
 """

@@ -1,4 +1,8 @@
-"""Run a Flower app, with one job for each start of a strategy."""
+"""Run a Flower app on this machine, for ``fedjob run FOLDER`` and `FlowerApp.run`.
+
+The app's ``ServerApp`` runs in a child process, and sends requests. Each time that it starts a strategy, a *stage*
+begins, which is one job. When a run is resumed, the app starts anew, and finished stages are replayed.
+"""
 
 from collections.abc import Mapping
 from contextlib import ExitStack, closing
@@ -52,8 +56,8 @@ class AppOptions:
 
     def document(self) -> dict[str, Any]:
         """Return the manifest with which the app runs without its `ServerApp`."""
-        found = app_document(self.folder, self.run_config, clients_in(self.overrides), substitute=self.substitute)
-        return apply_overrides(found, self.overrides)
+        document = app_document(self.folder, self.run_config, clients_in(self.overrides), substitute=self.substitute)
+        return apply_overrides(document, self.overrides)
 
 
 def start_app(options: AppOptions, plan: Plan, forks: ForkServer | None = None) -> Runner:
@@ -77,7 +81,7 @@ def _run_app(options: AppOptions, plan: Plan, runner: Runner) -> FederatedJob:
         ):
             project = app.receive()
             # Other overrides may need fields that only the whole spec has.
-            named = [each for each in options.overrides if each.startswith("metadata.")]
+            named = [override for override in options.overrides if override.startswith("metadata.")]
             outline = check_document(document_of(project["name"], project["spec"]), named)
             folder = choose(outline.metadata.name, plan.folder, resume=plan.resume, parent=plan.runs)
             if not plan.resume or stage_of(folder.load()):
@@ -117,13 +121,20 @@ class _AppRun:
         project: Request,
         held: ExitStack,
     ) -> None:
-        self._app, self._folder, self._options, self._project = app, folder, options, project
-        self._plan, self._runner, self._held = plan, runner, held
-        self._home, self._shared = plan.home, folder.path.resolve() / SHARED
+        self._app = app
+        self._folder = folder
+        self._options = options
+        self._project = project
+        self._plan = plan
+        self._runner = runner
+        self._held = held
+        self._home = plan.home
+        self._shared = folder.path.resolve() / SHARED
         self._has_begun = False
 
     def serve(self) -> FederatedJob:
-        outline, options = self._job(self._project["spec"], self._options.overrides), self._options
+        outline = self._job(self._project["spec"], self._options.overrides)
+        options = self._options
         clients = num_clients(outline.spec)
         if not self._project["names_clients"] and clients_in(options.overrides) is None:
             inform(f"note: the app names no number of clients; using --set 'spec.clientGroups[0].replicas={clients}'")
@@ -152,7 +163,8 @@ class _AppRun:
         return self._folder.load()
 
     def _stage(self, request: Request) -> FederatedJob:
-        folder, options = self._folder, self._options
+        folder = self._folder
+        options = self._options
         # The app has derived the seed of this stage from the given one.
         wanted = self._job(request["spec"], (*options.overrides, f"spec.seed={request['spec']['seed']}"))
         stage = stage_of(wanted)
@@ -182,7 +194,8 @@ class _AppRun:
             environment={**self._plan.environment, "FEDJOB_FLOWER_DIR": str(self._shared)},
         )
         with listening or ExitStack():
-            train, suffix = partial(director.execute, settings), f"-stage-{stage}" if stage > 1 else ""
+            train = partial(director.execute, settings)
+            suffix = f"-stage-{stage}" if stage > 1 else ""
             job = supervise(folder, self._plan, self._runner, train, suffix=suffix)
         failures = director.failures
         counted = [f"the strategy went on without {len(failures)} of its replies"] if failures else []
@@ -198,7 +211,8 @@ class _AppRun:
 
     def _check(self, wanted: FederatedJob) -> None:
         """Check that the stored job of a stage, if there is one, is the same."""
-        folder, finished = self._folder, earlier(self._folder, stage_of(wanted))
+        folder = self._folder
+        finished = earlier(self._folder, stage_of(wanted))
         if not self._plan.resume:
             if not self._has_begun:  # another run may have taken the folder while the app started
                 choose(wanted.metadata.name, folder.path, resume=False)

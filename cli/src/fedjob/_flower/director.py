@@ -1,4 +1,8 @@
-"""Run the job of one stage as its strategy directs. This is where a Flower app calls the engine."""
+"""Let the strategy of a Flower app direct a job on this machine.
+
+The app's ``ServerApp`` asks for each round, with its clients. `Director` turns that into a *direction* for the
+operator's loop, and answers once the loop has seen the round done. A *stage* is the job for one start of a strategy.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -33,7 +37,10 @@ class Director:
     """
 
     def __init__(self, app: ServerProcess, folder: RunFolder, *, needs_all: bool) -> None:
-        self._app, self._folder, self._job, self._seen = app, folder, folder.load(), Observed()
+        self._app = app
+        self._folder = folder
+        self._job = folder.load()
+        self._seen = Observed()
         spec = self._job.spec
         parameters = STRATEGIES[spec.strategy.name].model_validate(dict(spec.strategy.parameters))
         least = getattr(parameters, "least_updates", 1)
@@ -45,7 +52,8 @@ class Director:
 
     def direct(self, job: FederatedJob, seen: Observed) -> Direction:
         """Take what the loop has seen, and return what the app wants."""
-        self._job, self._seen = job, seen
+        self._job = job
+        self._seen = seen
         self._changed.set()
         return self._direction
 
@@ -71,7 +79,8 @@ class Director:
     async def _serve(self) -> None:
         while True:
             await self._app.readable()
-            request, answer = self._app.receive(), {}
+            request = self._app.receive()
+            answer = {}
             match request["kind"]:
                 case "initialize":
                     await self._until(lambda: self._job.status.model)
@@ -92,18 +101,21 @@ class Director:
             self._app.answer(**answer)
 
     async def _train(self, request: Request) -> dict[str, Any]:
-        number, clients, status = request["round"], request["clients"], self._job.status
+        number = request["round"]
+        clients = request["clients"]
+        status = self._job.status
         if number <= status.rounds.committed or status.phase is Phase.COMPLETE:
             raise AppError(CHANGED)
         self._want(round=number, participants=tuple(clients), evaluators=())
         record = await self._until(lambda: self._record(number))
         reasons = {failure.client: failure.message for failure in record.failed}
-        missing = set(clients) - {each.client for each in record.contributors}
+        missing = set(clients) - {contributor.client for contributor in record.contributors}
         errors = {index: reasons.get(index) or "no update before the deadline" for index in missing}
         return {"model": str(self._folder.checkpoint(self._job, number).resolve()), "errors": errors}
 
     async def _evaluate(self, request: Request) -> dict[str, Any]:
-        number, clients = request["round"], request["clients"]
+        number = request["round"]
+        clients = request["clients"]
         self._want(evaluators=tuple(clients))
         with suppress(TimeoutError):
             async with asyncio.timeout(self._job.spec.evaluation.deadline_seconds):
@@ -131,13 +143,13 @@ class Director:
     async def _until(self, find: Callable[[], Found | None]) -> Found:
         async with background(self._app.readable(), "ServerApp") as ended:  # it sends nothing while it waits
             ended.add_done_callback(lambda _: self._changed.set())
-            while not (found := find()):
+            while not (result := find()):
                 if ended.done():
                     self._app.receive()
                     raise AppError("the ServerApp sent messages before it had the replies to its last ones")
                 self._changed.clear()
                 await self._changed.wait()
-        return found
+        return result
 
 
 def replay(app: ServerProcess) -> None:

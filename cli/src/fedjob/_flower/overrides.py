@@ -34,10 +34,9 @@ def overridden(overrides: Sequence[str], field: str) -> Any:
 def replacing_server(overrides: Sequence[str]) -> list[str]:
     """Return the overridden fields with which a job has to run without its `ServerApp`."""
     fields = [f"spec.{field}" for field in SERVERS_FIELDS if overridden(overrides, field) is not None]
-    groups = enumerate(_groups(overrides))
-    return fields + [
-        f"spec.clientGroups[{i}].{name}" for i, group in groups for name in ("external", "maxReplicas") if name in group
-    ]
+    for index, group in enumerate(_groups(overrides)):
+        fields += [f"spec.clientGroups[{index}].{name}" for name in ("external", "maxReplicas") if name in group]
+    return fields
 
 
 def clients_in(overrides: Sequence[str]) -> int | None:

@@ -1,4 +1,4 @@
-"""The process of a `ServerApp`."""
+"""Start a Flower app's ``ServerApp`` in a child process, and answer the JSON requests that it sends over a pipe."""
 
 import asyncio
 import json
@@ -74,7 +74,8 @@ class ServerProcess:
 
     async def readable(self) -> None:
         """Wait until `receive` would not."""
-        loop, ready = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        ready = asyncio.Event()
         loop.add_reader(self._connection.fileno(), ready.set)
         try:
             await ready.wait()

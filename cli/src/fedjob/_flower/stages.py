@@ -1,4 +1,8 @@
-"""The stages in the folder of a run. The folder holds the newest job, so that commands find the final model."""
+"""Keep the jobs of a Flower app in one run's folder.
+
+Each start of a strategy is a *stage* with its own job. The folder itself holds the newest job, so that commands find
+the final model; earlier ones move to ``stage-N``.
+"""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""The places from which a job's trainers are imported."""
+"""The user's code for a job: a folder to import from, and the modules that were made from notebook cells."""
 
 import os
 import tempfile

@@ -1,4 +1,4 @@
-"""Download published data sets."""
+"""Download MNIST or CIFAR-10 in a child process, for ``fedjob data fetch`` and before a run that needs them."""
 
 import os
 import subprocess
@@ -28,8 +28,8 @@ def fetch_data(name: str, folder: Path | None = None, *, base: str | None = None
     Returns:
         The folder.
     """
-    given = {"--dir": folder, "--from": base, "--quiet": is_quiet or None}
-    options = [f"{option}={value}" for option, value in given.items() if value is not None]
+    values = {"--dir": folder, "--from": base, "--quiet": is_quiet or None}
+    options = [f"{option}={value}" for option, value in values.items() if value is not None]
     done = subprocess.run(  # noqa: S603 - our own program
         module_command("fedjob_client._datasets.published", name, *options),
         stdout=subprocess.PIPE,

@@ -1,4 +1,8 @@
-"""The folder of a local run: its files, its lock, and the choice among several runs."""
+"""The folder of a *run*, a job on this machine: its files, its lock, and the choice among several runs.
+
+``job.json`` has the resource with its status, ``aggregator/`` the models and the round log, and ``logs/`` the output of
+the processes. The process that runs the job holds ``lock``; any other command may read the folder meanwhile.
+"""
 
 import math
 import re
@@ -183,11 +187,11 @@ class RunFolder:
             FedjobError: As `check_deletable`, or if the operating system refuses.
         """
         self.check_deletable()
-        own = [path for path in self.path.iterdir() if _OWN.fullmatch(path.name)]
+        paths = [path for path in self.path.iterdir() if _OWN.fullmatch(path.name)]
         if any(self.path.glob("flower/stage-[0-9]*")):
-            own += [self.path / "flower", *(file.parent for file in self.path.glob(f"stage-[0-9]*/{JOB_FILE}"))]
+            paths += [self.path / "flower", *(file.parent for file in self.path.glob(f"stage-[0-9]*/{JOB_FILE}"))]
         with file_errors(self.path):
-            for path in own:
+            for path in paths:
                 if path.is_dir() and not path.is_symlink():
                     shutil.rmtree(path)
                 else:
@@ -212,9 +216,9 @@ class RunFolder:
             raise UsageError(f"{self.path} {message}") from None
         except ValidationError as error:
             first = error.errors()[0]
-            found = f"{path_of(first['loc'])}: {first['msg']}"
+            problem = f"{path_of(first['loc'])}: {first['msg']}"
             remedy = "if a newer fedjob wrote it, upgrade; otherwise restore it"
-            raise UsageError(f"{self.job_file} cannot be read: {found}; {remedy}") from error
+            raise UsageError(f"{self.job_file} cannot be read: {problem}; {remedy}") from error
         except (OSError, RecursionError, ValueError) as error:
             reason = str(error).splitlines()[0]
             raise UsageError(f"{self.job_file} cannot be read: {reason}") from error
@@ -241,21 +245,23 @@ class RunFolder:
         path = self.path / leader_folder(job) / name
         number, end = self._ends.get(path, (0, 0))
         if number != skipped:
-            number, end = 0, 0
-        found: list[Line] = []
+            number = 0
+            end = 0
+        records: list[Line] = []
         try:
             with file_errors(path), suppress(FileNotFoundError), path.open("rb") as file:
                 file.seek(end)
                 for line in iter(file.readline, b""):
-                    if not line.endswith(b"\n") or len(found) == limit:
+                    if not line.endswith(b"\n") or len(records) == limit:
                         break
                     if number >= skipped:
-                        found.append(kind.model_validate_json(line))
-                    number, end = number + 1, end + len(line)
+                        records.append(kind.model_validate_json(line))
+                    number = number + 1
+                    end = end + len(line)
         except ValidationError as error:
             raise ResultError(f"{path} is damaged: line {number + 1} is not a record; restore the file") from error
         self._ends[path] = number, end
-        return found
+        return records
 
     def events(self, _job: FederatedJob) -> list[dict[str, Any]]:
         """Return nothing: there are no Kubernetes Events without a cluster."""
@@ -312,7 +318,7 @@ def choose(name: str, given: Path | None, *, resume: bool, parent: Path = RUNS) 
         return folder
     pattern = re.compile(rf"{re.escape(name)}(?:-([2-9]|[1-9][0-9]+))?")
     runs = (file.parent.name for file in parent.glob(f"*/{JOB_FILE}"))
-    newest = max((int(found[1] or 1) for run in runs if (found := pattern.fullmatch(run))), default=0)
+    newest = max((int(match[1] or 1) for run in runs if (match := pattern.fullmatch(run))), default=0)
     if resume and not newest:
         message = f"there is no run of {name} in {parent}/ to resume; to start one, omit {flag}"
         raise UsageError(message)

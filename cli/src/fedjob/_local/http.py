@@ -1,4 +1,4 @@
-"""Call programs on this machine."""
+"""Send single HTTP requests to fedjob's own processes on this machine, such as an aggregator or a model server."""
 
 import asyncio
 import json
@@ -78,8 +78,8 @@ def error_detail(raw: bytes, status: int) -> str:
         value = json.loads(raw)
     except ValueError:
         return f"status {status}: {raw[:200].decode(errors='replace')}"
-    found = value.get("detail") or value.get("message") if isinstance(value, dict) else None
-    return str(found or f"status {status}")[:500]
+    message = value.get("detail") or value.get("message") if isinstance(value, dict) else None
+    return str(message or f"status {status}")[:500]
 
 
 def call(url: str, program: str, **options: Any) -> bytes:

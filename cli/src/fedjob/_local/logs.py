@@ -1,4 +1,8 @@
-"""Read the logs of a run's programs."""
+"""Read the log files of a job on this machine, for ``fedjob logs`` and the warnings after a run.
+
+A *program* is a client, an aggregator, an evaluator or a model server. Clients that share a process, their *host*,
+share its log. `ProgramFilter` and `LogLine` also serve for pods.
+"""
 
 import time
 from collections.abc import Iterator
@@ -39,13 +43,13 @@ class LogLine(NamedTuple):
 
 def logged_warnings(path: Path) -> list[str]:
     """Return the warnings in the clients' logs, each once, with the first client that logged it."""
-    found: dict[str, str] = {}
+    first_clients: dict[str, str] = {}
     for file in sorted([*path.glob("logs/client-*.log"), *path.glob("logs/evaluator*.log")]):
         for line in file.read_text(encoding="utf-8", errors="replace").splitlines():
             _, is_warning, warning = line.partition(" WARNING ")
             if is_warning:
-                found.setdefault(warning.partition(": ")[2], file.stem)
-    return [f"{client}: {warning}" for warning, client in found.items()]
+                first_clients.setdefault(warning.partition(": ")[2], file.stem)
+    return [f"{client}: {warning}" for warning, client in first_clients.items()]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

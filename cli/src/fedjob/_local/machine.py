@@ -30,7 +30,8 @@ class Machine:
 
 def this_machine(root: Path = Path("/")) -> Machine:
     """Return the size of this machine, by CPU affinity and the cgroups (version 1 or 2) below ``root``."""
-    cores, memory = usable_cores(root), min([_physical_bytes(), *memory_limits(root)])
+    cores = usable_cores(root)
+    memory = min([_physical_bytes(), *memory_limits(root)])
     return Machine(cores=cores, memory_bytes=memory, gpu_bytes=_gpu_bytes() if gpu_driver.may_have_gpus() else ())
 
 

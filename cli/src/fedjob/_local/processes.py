@@ -1,4 +1,8 @@
-"""Start programs on this machine."""
+"""Start fedjob's other programs as child processes, since this package never imports a client or an aggregator.
+
+`run_module` runs a task to its end, such as reading tables. A `Program` is a server that runs until it is closed. Each
+child watches a *lifeline* to its parent and ends with it, because a killed parent could not stop its children.
+"""
 
 import os
 import subprocess
@@ -41,7 +45,7 @@ def run_module(
         module: Name of the module.
         arguments: Its arguments.
         folder: Its working directory.
-        task: What it does, for error messages, such as ``reading the data``.
+        task: Its purpose, for error messages, such as ``reading the data``.
         text: Its standard input.
         seconds: Its time limit; by default `TASK_SECONDS`.
 
@@ -51,7 +55,8 @@ def run_module(
     Raises:
         FedjobError: If it takes longer.
     """
-    command, seconds = module_command(module, *arguments), seconds or TASK_SECONDS
+    command = module_command(module, *arguments)
+    seconds = seconds or TASK_SECONDS
     try:
         with observer().waiting(task):
             done = subprocess.run(  # noqa: S603 - our own program

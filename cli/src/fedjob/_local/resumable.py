@@ -64,7 +64,8 @@ def _error(folder: Path, job: FederatedJob) -> FolderError | None:
 
 def _continues(held: CheckpointInfo | None, job: FederatedJob) -> bool:
     """Return whether a checkpoint is the one in the status, or that of the round in progress."""
-    known, current = job.status.model.digest if job.status.model else None, job.status.current_round
+    known = job.status.model.digest if job.status.model else None
+    current = job.status.current_round
     if held is None:
         return known is None
     return held.digest == known or (current is not None and (held.round, held.parent) == (current.number, known))

@@ -1,4 +1,7 @@
-"""Add ``training.localBaseline`` to a drafted manifest, or mention it."""
+"""Add ``training.localBaseline`` to a manifest that ``fedjob init`` has drafted, or mention it in a comment.
+
+With a *local baseline*, each site also trains a model alone, which shows whether federating helps it.
+"""
 
 from typing import Any, Final
 
@@ -17,18 +20,22 @@ def with_baseline(document: dict[str, Any], *, is_wanted: bool | None) -> dict[s
     spec = check_document(changed).spec
     if problems := list(baseline_problems(spec)):
         raise ManifestError(problems)
+    # A draft enlarges the aggregator's volume for a large model. The sites' second models then need as much room.
     storage = changed["spec"].get("aggregator", {}).get("storage", {})
-    if is_wanted and storage.get("size", "1Gi") != "1Gi" and not spec.client_state and not federation_of(spec):
-        changed["spec"]["clientState"] = {"persistent": True, "size": storage["size"]}  # it follows from the model's
+    has_large_model = storage.get("size", "1Gi") != "1Gi"
+    if is_wanted and has_large_model and not spec.client_state and not federation_of(spec):
+        changed["spec"]["clientState"] = {"persistent": True, "size": storage["size"]}
     return changed
 
 
 def baseline_comment(document: dict[str, Any]) -> list[str]:
     """Return a line for the head of a manifest, if its job can have the setting."""
-    if (spec := check_document(document).spec).training.local_baseline:
-        who = "only that site sees how they compare" if is_secure(spec) else "the report compares the two models"
-        return [f"With localBaseline, each site also trains alone, and {who}."]
-    if any(baseline_problems(check_document(apply_overrides(document, [_SETTING])).spec)):
+    spec = check_document(document).spec
+    if spec.training.local_baseline:
+        result = "only that site sees how they compare" if is_secure(spec) else "the report compares the two models"
+        return [f"With localBaseline, each site also trains alone, and {result}."]
+    job_with_baseline = check_document(document, [_SETTING])
+    if any(baseline_problems(job_with_baseline.spec)):
         return []
     if is_secure(spec):
         return ["To let each site learn whether federating helps it, set spec.training.localBaseline to true."]

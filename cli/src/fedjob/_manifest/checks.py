@@ -1,4 +1,8 @@
-"""Check whether a job can run on this machine."""
+"""Check whether a valid job can run on this machine: its features are supported, and its files and objects exist.
+
+``fedjob run`` raises these problems before it starts anything. ``fedjob validate`` only lists them, since the job may
+be meant for a cluster. A job's *home* is the folder of its manifest, at which relative paths start.
+"""
 
 from collections.abc import Iterable
 from importlib.metadata import entry_points
@@ -51,8 +55,10 @@ def missing_paths(job: FederatedJob, folder: Path) -> list[Problem]:
     """
     problems = _missing_files(job, folder)
     for field, path in _locations(job).items():
+        if not is_object_url(path):
+            continue
         try:
-            check_objects([path] if is_object_url(path) else [])
+            check_objects([path])
         except StorageError as error:
             problems.append(Problem(field, error.message))
     return problems
@@ -66,38 +72,47 @@ def _locations(job: FederatedJob) -> dict[str, str]:
     paths = {f"{field}.path": source.path for field, source in data.items() if source}
     paths["spec.model.initFrom.file"] = spec.model.init_from.file if spec.model.init_from else None
     for field, source in data.items():
-        for key, value in (source.parameters or {}).items() if source else ():
+        if source is None or not source.parameters:
+            continue
+        for key, value in source.parameters.items():
             if key in TEST_PATHS and isinstance(value, str) and is_object_url(value):
                 paths[f"{field}.parameters.{key}"] = value
     return {field: path for field, path in paths.items() if path is not None}
 
 
 def _missing_files(job: FederatedJob, folder: Path) -> list[Problem]:
-    spec = job.spec
-    problems = [
-        Problem(field, url_problem(path) or f"there is no {folder / path}")
-        for field, path in _locations(job).items()
-        if not is_object_url(path) and not (folder / path).exists()
-    ]
-    readers = [group.data for group in spec.client_groups] + ([spec.evaluation.data] if needs_evaluator(job) else [])
-    needs_path = any(own is None or (own.name is None and own.path is None) for own in readers)
-    if spec.data and spec.data.name in (IMAGES, TEXTS):  # a custom trainer or a member may mean other data by these
-        groups = [group for group in spec.client_groups if group.trainer is None and group.external is None]
-        needs_path = needs_path and any(
-            group.data is None or not (group.data.name or group.data.path) for group in groups
-        )
-    if spec.data and spec.data.path is None and spec.data.name in DATA_SETS_WITH_PATH and needs_path:
-        problems.append(Problem("spec.data.path", f"missing; {spec.data.name} needs the path of a file or folder"))
-    return [*problems, *drafting_of(spec).missing_here(job, folder)]
+    problems = []
+    for field, path in _locations(job).items():
+        if not is_object_url(path) and not (folder / path).exists():
+            problems.append(Problem(field, url_problem(path) or f"there is no {folder / path}"))
+    data = job.spec.data
+    if data and data.path is None and data.name in DATA_SETS_WITH_PATH and _reads_default_path(job, data.name):
+        problems.append(Problem("spec.data.path", f"missing; {data.name} needs the path of a file or folder"))
+    return [*problems, *drafting_of(job.spec).missing_here(job, folder)]
+
+
+def _reads_default_path(job: FederatedJob, data_set: str) -> bool:
+    """Return whether a client or the evaluator relies on ``spec.data.path``, as it names no data of its own."""
+    groups = job.spec.client_groups
+    sources = [group.data for group in groups]
+    if needs_evaluator(job):
+        sources.append(job.spec.evaluation.data)
+    if not any(source is None or (source.name is None and source.path is None) for source in sources):
+        return False
+    if data_set not in (IMAGES, TEXTS):
+        return True
+    # A custom trainer or an external client may mean other data by these two names.
+    built_in_sources = [group.data for group in groups if group.trainer is None and group.external is None]
+    return any(source is None or not (source.name or source.path) for source in built_in_sources)
 
 
 def flower_notes(job: FederatedJob) -> list[Problem]:
     """Return the settings that a Flower app ignores."""
     if job.spec.client_groups[0].trainer != FLOWER_TRAINER:
         return []
-    given = sorted(job.spec.training.model_dump(exclude_defaults=True, by_alias=False).keys() - {"parameters"})
+    changed = sorted(job.spec.training.model_dump(exclude_defaults=True, by_alias=False).keys() - {"parameters"})
     message = "has no effect on a Flower app; change the app's own settings with --run-config"
-    return [Problem(f"spec.training.{to_camel(name)}", message) for name in given]
+    return [Problem(f"spec.training.{to_camel(name)}", message) for name in changed]
 
 
 def own_modules(job: FederatedJob) -> list[str]:

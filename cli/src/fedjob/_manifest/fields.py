@@ -1,4 +1,8 @@
-"""Walk and change the fields of a manifest."""
+"""List and change the fields of a *document*: a manifest or a part of it, as plain dictionaries and lists.
+
+`merged` turns the keyword arguments of the Python API, such as ``training={"batch_size": 8}``, into fields. `fields_of`
+flattens a document into paths and values, to compare or print it.
+"""
 
 import os
 from collections.abc import Iterator, Mapping
@@ -30,29 +34,32 @@ def merged(document: Any, changes: Any, model: type[BaseModel] | None) -> Any:
     Fields of ``model`` may be in snake_case. A text in place of a section is its name. A section with a new name loses
     its parameters and traits, which belong to the old one.
     """
-    known = field_names(model) if model else []
+    known_fields = field_names(model) if model else []
     if isinstance(changes, BaseModel):
         return dump(changes)
-    if isinstance(changes, str) and "name" in known:
+    if isinstance(changes, str) and "name" in known_fields:
         changes = {"name": changes}
     if not isinstance(changes, Mapping):
         return _plain(changes, model)
     result = dict(document) if isinstance(document, dict) else {}
-    if "name" in known and changes.get("name", result.get("name")) != result.get("name") is not None:
+    old_name = result.get("name")
+    if "name" in known_fields and old_name is not None and changes.get("name", old_name) != old_name:
         result.pop("parameters", None)
         result.pop("traits", None)
-    for given, value in changes.items():
-        name = to_camel(given) if to_camel(str(given)) in known else given
+    for key, value in changes.items():
+        name = to_camel(key) if to_camel(str(key)) in known_fields else key
         if value is None:
             result.pop(name, None)
         else:
-            result[name] = merged(result.get(name), value, model and field_model(model, name))
+            inner_model = field_model(model, name) if model else None
+            result[name] = merged(result.get(name), value, inner_model)
     return result
 
 
 def _plain(value: Any, model: type[BaseModel] | None) -> Any:
     """Convert paths, tuples, enumerations and NumPy's values to those of JSON."""
-    value = value.tolist() if hasattr(value, "tolist") else value
+    if hasattr(value, "tolist"):
+        value = value.tolist()
     if isinstance(value, list | tuple | range):
         return [merged(None, item, model) for item in value]
     if isinstance(value, Enum):

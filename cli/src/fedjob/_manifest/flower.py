@@ -1,4 +1,8 @@
-"""The manifest and the Dockerfile of a Flower app."""
+"""Translate a Flower app into a manifest and a Dockerfile, for ``fedjob init --flower`` and the checks of an app.
+
+An *app* is a folder with a ``pyproject.toml``. A child process starts its ``ServerApp`` to learn its strategy and
+settings. The parts that a manifest cannot express are listed in an annotation, and shown as warnings.
+"""
 
 import json
 import re
@@ -58,14 +62,18 @@ def app_document(
     """
     check_app(folder)
     observer().notify(f"reading the Flower app in {folder}")
-    options = [*([f"--clients={clients}"] if clients else []), *(["--replace-aggregation"] if substitute else [])]
-    done = run_module("fedjob_client.flower", *options, *run_config, folder=folder, task="starting the ServerApp")
-    if done.returncode != 0:
-        raise app_error(folder, done.stderr)
-    found = json.loads(done.stdout)
-    document = document_of(found["name"], found["spec"])
-    if found["notes"]:
-        document["metadata"]["annotations"] = {LEFT_OUT_ANNOTATION: "\n".join(found["notes"])}
+    options = []
+    if clients:
+        options.append(f"--clients={clients}")
+    if substitute:
+        options.append("--replace-aggregation")
+    process = run_module("fedjob_client.flower", *options, *run_config, folder=folder, task="starting the ServerApp")
+    if process.returncode != 0:
+        raise app_error(folder, process.stderr)
+    app = json.loads(process.stdout)
+    document = document_of(app["name"], app["spec"])
+    if app["notes"]:
+        document["metadata"]["annotations"] = {LEFT_OUT_ANNOTATION: "\n".join(app["notes"])}
     return document
 
 
@@ -80,10 +88,12 @@ def check_app(folder: Path) -> None:
 
 def app_error(folder: Path, message: str) -> FedjobError:
     """Return the error for a Flower app that cannot start."""
-    missing = re.search(r"No module named '(\w+)", message)
-    is_here = missing and ((folder / missing[1]).is_dir() or (folder / f"{missing[1]}.py").is_file())
-    hint = f"; install the app with fedjob: pip install -e {folder}" if missing and not is_here else ""
-    return UsageError(f"Flower app {folder}: {message}{hint}")
+    if missing := re.search(r"No module named '(\w+)", message):
+        module = missing[1]
+        is_part_of_app = (folder / module).is_dir() or (folder / f"{module}.py").is_file()
+        if not is_part_of_app:
+            message += f"; install the app with fedjob: pip install -e {folder}"
+    return UsageError(f"Flower app {folder}: {message}")
 
 
 def document_of(project: str, spec: dict[str, Any]) -> dict[str, Any]:
@@ -94,18 +104,25 @@ def document_of(project: str, spec: dict[str, Any]) -> dict[str, Any]:
 
 def app_files(folder: Path, document: dict[str, Any]) -> tuple[str, str]:
     """Return the texts of a Flower app's manifest and Dockerfile."""
-    image = f"registry.example.org/{document['metadata']['name']}:1"
-    image = document["spec"]["clientGroups"][0].setdefault("image", image)
-    project = tomllib.loads((folder / "pyproject.toml").read_text(encoding="utf-8"))
-    needs = [re.sub(r"^flwr\[[^]]*\]", "flwr", need) for need in project["project"].get("dependencies", ["flwr"])]
-    apps = project["tool"]["flwr"]["app"]["components"].values()
-    copies = "".join(
-        f"COPY {name}/ /opt/trainer/{name}/\n" if (folder / name).is_dir() else f"COPY {name}.py /opt/trainer/\n"
-        for name in sorted({re.split("[.:]", reference)[0] for reference in apps})
-    )
+    placeholder = f"registry.example.org/{document['metadata']['name']}:1"
+    image = document["spec"]["clientGroups"][0].setdefault("image", placeholder)
     manifest = yaml.safe_dump(document, default_flow_style=None, sort_keys=False, width=120)
-    dockerfile = _DOCKERFILE.format(image=image, needs=shlex.join(needs), version=__version__)
-    return _FLOWER_COMMENT.format(image=image) + manifest, dockerfile + copies
+    return _FLOWER_COMMENT.format(image=image) + manifest, _dockerfile(folder, image)
+
+
+def _dockerfile(folder: Path, image: str) -> str:
+    project = tomllib.loads((folder / "pyproject.toml").read_text(encoding="utf-8"))
+    dependencies = project["project"].get("dependencies", ["flwr"])
+    without_flower_extras = [re.sub(r"^flwr\[[^]]*\]", "flwr", dependency) for dependency in dependencies]
+    text = _DOCKERFILE.format(image=image, needs=shlex.join(without_flower_extras), version=__version__)
+    components = project["tool"]["flwr"]["app"]["components"].values()
+    top_modules = {re.split("[.:]", reference)[0] for reference in components}
+    for name in sorted(top_modules):
+        if (folder / name).is_dir():
+            text += f"COPY {name}/ /opt/trainer/{name}/\n"
+        else:
+            text += f"COPY {name}.py /opt/trainer/\n"
+    return text
 
 
 def left_out(annotations: Mapping[str, str]) -> list[str]:

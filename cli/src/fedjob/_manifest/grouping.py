@@ -1,4 +1,8 @@
-"""The host on which ``fedjob try`` measures whether ``training.vectorize`` pays."""
+"""Choose the clients with which ``fedjob try`` measures whether ``training.vectorize`` would save time.
+
+A *host* is a process with several clients. With that setting, those of them that are selected for a round train
+together, so the measurement takes as many clients as a host has in an average round.
+"""
 
 from collections.abc import Mapping
 from typing import Final
@@ -16,15 +20,17 @@ MAX_MEASURED_CLIENTS: Final = 32
 
 
 def host_to_measure(job: FederatedJob, index: int, import_path: str, chosen: Mapping[str, int]) -> ClientConfig | None:
-    """Return a host of a client's group with the clients that it has in a round; ``None`` if they are not several.
+    """Return the settings of such a host in a client's group; ``None`` if no two clients would train together.
 
     ``chosen`` is ``clientsPerPod`` for the groups that a run on this machine would pack by itself.
     """
-    spec, group = job.spec, client_group(job, index)
+    spec = job.spec
+    group = client_group(job, index)
     if group.external is not None or obstacle(spec):
         return None
     hosted = min(chosen.get(group.name, clients_per_pod(group)), group_size(group))
-    selected = min(round(hosted * clients_per_round(spec) / num_clients(spec)), MAX_MEASURED_CLIENTS)
+    in_average_round = round(hosted * clients_per_round(spec) / num_clients(spec))
+    selected = min(in_average_round, MAX_MEASURED_CLIENTS)
     if selected < 2:
         return None
     first = next(entry.first for entry in job.status.layout if entry.group == group.name)

@@ -1,4 +1,8 @@
-"""Apply changes such as ``spec.rounds=3`` to a manifest."""
+"""Apply *overrides* such as ``spec.rounds=3`` to a manifest, before it is validated.
+
+They come from ``--set`` and from `Job.replace`. The manifest is a *document* of plain dictionaries and lists, and a
+*location* is a parsed path, such as ``["spec", "clientGroups", 0, "replicas"]``.
+"""
 
 import re
 from collections.abc import Sequence
@@ -28,8 +32,8 @@ def apply_overrides(document: dict[str, JsonValue], overrides: Sequence[str]) ->
     """
     changed = deepcopy(document)
     problems: list[Problem] = []
-    for wanted in overrides:
-        name, equals, text = wanted.partition("=")
+    for override in overrides:
+        name, equals, text = override.partition("=")
         try:
             if not equals:
                 raise _override_error(name, "has no =; write it as spec.rounds=3")
@@ -75,21 +79,22 @@ def _override_value(name: str, text: str) -> JsonValue:
 
 def _set(document: dict[str, JsonValue], location: Sequence[str | int], value: JsonValue) -> None:
     """Set a field, and create the mappings above it."""
-    holder: Any = document
+    parent: Any = document
     for depth, part in enumerate(location, start=1):
-        path, above = path_of(location[:depth]), path_of(location[: depth - 1])
-        if isinstance(part, int) and not isinstance(holder, list):
-            raise _override_error(path, f"{above} is not a list")
-        if isinstance(part, int) and part >= len(holder):
-            raise _override_error(path, f"{above} has {len(holder)} entries, counted from 0")
-        if isinstance(part, str) and not isinstance(holder, dict):
-            raise _override_error(path, f"{above} is not a mapping")
+        path = path_of(location[:depth])
+        parent_path = path_of(location[: depth - 1])
+        if isinstance(part, int) and not isinstance(parent, list):
+            raise _override_error(path, f"{parent_path} is not a list")
+        if isinstance(part, int) and part >= len(parent):
+            raise _override_error(path, f"{parent_path} has {len(parent)} entries, counted from 0")
+        if isinstance(part, str) and not isinstance(parent, dict):
+            raise _override_error(path, f"{parent_path} is not a mapping")
         if depth == len(location):
             break
-        if isinstance(part, str) and holder.get(part) is None:
-            holder[part] = {} if isinstance(location[depth], str) else None
-        holder = holder[part]
-    if value is None and isinstance(holder, dict):
-        holder.pop(location[-1], None)
+        if isinstance(part, str) and parent.get(part) is None:
+            parent[part] = {} if isinstance(location[depth], str) else None
+        parent = parent[part]
+    if value is None and isinstance(parent, dict):
+        parent.pop(location[-1], None)
     else:
-        holder[location[-1]] = value
+        parent[location[-1]] = value

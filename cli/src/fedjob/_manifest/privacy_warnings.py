@@ -1,4 +1,8 @@
-"""Find what a job's privacy settings leave open, and the settings that close it."""
+"""Warn of leaks that a job's privacy settings leave open, and name the settings that close them.
+
+``fedjob validate`` and `Job.validate` show these warnings. Secure aggregation reveals only the sum of the updates of a
+round's clients, its *parties*; but sums can still reveal one party if the parties change, or their weights differ.
+"""
 
 from collections.abc import Iterator
 
@@ -17,7 +21,7 @@ from fedjob_protocol.aggregator_api import Weighting
 
 
 def privacy_warnings(spec: FederatedJobSpec) -> Iterator[str]:
-    """Yield the leaks that masks leave, and what the budget does not cover."""
+    """Yield the leaks of secure aggregation, and those that the budget of differential privacy does not cover."""
     if is_secure(spec) and (causes := list(_roster_changes(spec))):
         yield (
             "the parties of secure aggregation can change, and the difference of two rounds can then show one party's "
@@ -34,7 +38,8 @@ def privacy_warnings(spec: FederatedJobSpec) -> Iterator[str]:
 
 def _roster_changes(spec: FederatedJobSpec) -> Iterator[str]:
     """Yield the fields that let a round commit without some client."""
-    everyone, policy = num_clients(spec), spec.round_policy
+    everyone = num_clients(spec)
+    policy = spec.round_policy
     if clients_per_round(spec) < everyone:
         yield "spec.roundPolicy.clientsPerRound"
     if (policy.min_reports or everyone) < everyone:

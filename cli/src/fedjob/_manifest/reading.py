@@ -1,6 +1,8 @@
-"""Read a manifest as kubectl does, and check it.
+"""Read a manifest as kubectl does, and validate it as the API server would.
 
-All problems are reported at once: one line each, with the field to change.
+Every command that takes a manifest begins here. The file becomes a *document* of plain dictionaries, gets the
+*overrides* of ``--set``, and becomes a `FederatedJob`. All problems are reported at once: one line each, with the field
+to change.
 """
 
 from collections.abc import Sequence
@@ -40,11 +42,12 @@ def job_document(document: JsonValue, name: str) -> dict[str, JsonValue]:
     """Return a document if it is that of a FederatedJob; otherwise raise `ManifestError` with its ``name``."""
     if not isinstance(document, dict):
         raise ManifestError([Problem(name, f"is {show(document)}, not a mapping with apiVersion, kind and spec")])
-    problems = [
-        Problem(field, "missing" if field not in document else f"{show(document[field])} is not {expected}")
-        for field, expected in (("apiVersion", API_VERSION), ("kind", KIND))
-        if document.get(field) != expected
-    ]
+    problems = []
+    for field, expected in (("apiVersion", API_VERSION), ("kind", KIND)):
+        if field not in document:
+            problems.append(Problem(field, "missing"))
+        elif document[field] != expected:
+            problems.append(Problem(field, f"{show(document[field])} is not {expected}"))
     if problems:  # more problems would only distract
         raise ManifestError(problems)
     return document
@@ -74,7 +77,7 @@ def check_document(document: dict[str, JsonValue], overrides: Sequence[str] = ()
 
 
 def with_layout(job: FederatedJob) -> FederatedJob:
-    """Return a job with its client groups laid out, as it would be when it runs."""
+    """Return a job whose status assigns client indices to its groups, as it would when the job runs."""
     metadata = job.metadata.model_copy(update={"uid": "here"})
     return job.model_copy(update={"status": FederatedJobStatus(layout=layout(job.spec)), "metadata": metadata})
 

@@ -1,4 +1,4 @@
-"""The manifest that ``fedjob init`` writes."""
+"""The commented example manifest that ``fedjob init`` writes if it is given neither data nor a Flower app."""
 
 from typing import Final
 

@@ -1,4 +1,9 @@
-"""Fill in ``spec.strategy.traits``. A child process imports the user's class, since this one may run the operator."""
+"""Fill in ``spec.strategy.traits`` for an algorithm of the user's, before its job is validated, run or submitted.
+
+*Traits* are the facts about an algorithm by which the operator decides, such as whether it trains. They are in the
+manifest so that the operator never runs the user's code; aggregator and clients check them against the class. A child
+process, the *probe*, imports the class, since this process may run the operator.
+"""
 
 from importlib.metadata import entry_points
 from pathlib import Path
@@ -29,7 +34,7 @@ def with_traits(job: FederatedJob, code: Code, home: Path) -> FederatedJob:
 
 
 def probed(job: FederatedJob, code: Code, home: Path) -> tuple[FederatedJob, list[Problem]]:
-    """Return a job with its traits; or unchanged, with a problem that the images of a cluster may not have.
+    """Return a job with its traits. If the class may work only in a cluster's images, return a problem beside it.
 
     Raises:
         ManifestError: If the class, its parameters or the declared traits are wrong.
@@ -39,13 +44,14 @@ def probed(job: FederatedJob, code: Code, home: Path) -> tuple[FederatedJob, lis
         return job, []
     settings = strategy_settings(job.spec).model_dump_json(by_alias=True)
     with code.import_path() as path:
-        done = run_module(PROBE, path, folder=home, task=f"importing {name}", text=settings)
+        probe = run_module(PROBE, path, folder=home, task=f"importing {name}", text=settings)
     try:
-        traits = StrategySettings.model_validate_json(done.stderr).traits
+        traits = StrategySettings.model_validate_json(probe.stderr).traits
     except ValidationError:
-        problems = [Problem("spec.strategy", done.stderr.removeprefix("strategy "))]
-        if done.returncode == NOT_INSTALLED or not module_of(name):  # an image may have another version of a package
+        problems = [Problem("spec.strategy", probe.stderr.removeprefix("strategy "))]
+        if probe.returncode == NOT_INSTALLED or not module_of(name):  # an image may have another version of a package
             return job, problems
         raise ManifestError(problems) from None
     strategy = job.spec.strategy.model_copy(update={"traits": traits})
-    return job.model_copy(update={"spec": job.spec.model_copy(update={"strategy": strategy})}), []
+    spec = job.spec.model_copy(update={"strategy": strategy})
+    return job.model_copy(update={"spec": spec}), []

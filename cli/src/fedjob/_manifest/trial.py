@@ -1,4 +1,9 @@
-"""Import and call the trainers of a job, without running it."""
+"""Import and call the trainers of a job in a child process, without running the job.
+
+``fedjob validate`` only imports them. ``fedjob try`` runs a *trial*: one client trains for one epoch on a few examples.
+A trial can include a *leak check*, which trains two clients in both orders, to find state that would pass between the
+clients of a *host*, a process with several clients.
+"""
 
 import json
 import os
@@ -40,12 +45,12 @@ TRIAL: Final = "fedjob_client._checks.trial"
 NOT_INSTALLED: Final = 3
 """Exit code of the trial if a module that the trainer needs is not installed."""
 MAX_LIMITED_CLIENTS: Final = 32
-"""Among more clients, all examples are divided: the parts are small anyway, and a few would leave some empty."""
+"""With more clients, a trial divides all examples: the parts are small, and a sample would leave some empty."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hosting:
-    """How a run on this machine would start the clients of a job."""
+    """The libraries and hosts with which a run on this machine would start the clients of a job."""
 
     libraries: Sequence[str]
     """Large libraries of its trainers."""
@@ -59,24 +64,27 @@ def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
     Raises:
         ManifestError: If it can run neither here nor on a cluster, or a template or a trainer is invalid.
     """
-    here, on_cluster = problems_here(job), unsupported_on_cluster(job.spec)
-    if nowhere := [problem for problem in here if problem in on_cluster] + [*template_faults(job)]:
-        raise ManifestError(nowhere)
+    local_problems = problems_here(job)
+    cluster_problems = unsupported_on_cluster(job.spec)
+    everywhere = [problem for problem in local_problems if problem in cluster_problems]
+    everywhere += template_faults(job)
+    if everywhere:
+        raise ManifestError(everywhere)
     for demand in cluster_demands(job):
         warn(f"warning: a cluster refuses {demand}")
-    here += missing_paths(job, home)
+    local_problems += missing_paths(job, home)
     trainers: dict[str, int] = {}
     for index, group in enumerate(job.spec.client_groups):
         if group.trainer:
             trainers.setdefault(group.trainer, index)
     for trainer, index in trainers.items():
-        done = run_module(TRIAL, "import", trainer, import_path, folder=home, task=f"importing {trainer}")
-        problem = Problem(f"spec.clientGroups[{index}].trainer", done.stderr)
-        if done.returncode == NOT_INSTALLED:
-            here.append(problem)
-        elif done.returncode != 0:
+        process = run_module(TRIAL, "import", trainer, import_path, folder=home, task=f"importing {trainer}")
+        problem = Problem(f"spec.clientGroups[{index}].trainer", process.stderr)
+        if process.returncode == NOT_INSTALLED:
+            local_problems.append(problem)
+        elif process.returncode != 0:
             raise ManifestError([problem])
-    return here
+    return local_problems
 
 
 def trial_settings(
@@ -87,7 +95,8 @@ def trial_settings(
     indices = client_indices(job.status.layout)
     if index not in indices:
         raise UsageError(f"{option('--client')} {index}: the job has the clients 0 to {len(indices) - 1}")
-    if (group := client_group(job, index)) == federation_group(job.spec) and (problem := data_at_sites(job)):
+    group = client_group(job, index)
+    if group == federation_group(job.spec) and (problem := data_at_sites(job)):
         if group.trainer is None:
             raise UsageError(problem)
         warn(f"warning: {problem}")  # it may not need them
@@ -119,29 +128,36 @@ def data_at_sites(job: FederatedJob) -> str | None:
     group = federation_group(job.spec)
     if group is None:
         return None
-    name, path = (data := effective_data(job.spec.data, group.data)).name, data.path
-    if name in (None, *DATA_SETS) and (path or name not in (IMAGES, TEXTS)):
+    data = effective_data(job.spec.data, group.data)
+    is_built_in = data.name is None or data.name in DATA_SETS
+    lacks_path = data.name in (IMAGES, TEXTS) and not data.path
+    if is_built_in and not lacks_path:
         return None
     kind = built_in_model(job.spec).data_set or TABLE
     remedy = f"to try a file of your own, set spec.data.name={kind} and spec.data.path=FILE"
-    return f"only the sites have the data {name!r}; {remedy}"
+    return f"only the sites have the data {data.name!r}; {remedy}"
 
 
 def _training(job: FederatedJob, index: int) -> TrainingConfig:
     config = training_config(job, round_number=1, index=index)
-    return config.model_copy(update={"epochs": 1, "local_steps": config.local_steps and min(config.local_steps, 2)})
+    steps = config.local_steps
+    if steps:
+        steps = min(steps, 2)
+    return config.model_copy(update={"epochs": 1, "local_steps": steps})
 
 
 def _config(job: FederatedJob, index: int, import_path: str) -> ClientConfig:
     initial = job.spec.model.init_from.file if job.spec.model.init_from else None
     config = client_config(job, role=PodRole.CLIENT, index=index, trainer_path=import_path, model_file=initial)
-    data, clients = config.data, len(client_indices(job.status.layout))
+    data = config.data
+    clients = len(client_indices(job.status.layout))
     if data.name == TABLE:  # its columns and classes follow from all rows
         return config
     # A few examples would not have a user for each client.
     if data.partition and (clients > MAX_LIMITED_CLIENTS or data.partition.scheme is PartitionScheme.BY_USER):
         return config
-    few = max(_training(job, index).batch_size, data.partition.shards_per_client if data.partition else 1) * clients
+    shards = data.partition.shards_per_client if data.partition else 1
+    few = max(_training(job, index).batch_size, shards) * clients
     limits = {name: min(getattr(data, name) or few, few) for name in ("max_train_samples", "max_test_samples")}
     return config.model_copy(update={"data": data.model_copy(update=limits)})
 
@@ -185,7 +201,7 @@ def run_trial(job: FederatedJob, index: int, home: Path, import_path: str, hosti
         ProgramError: If the trainer fails, with its traceback; or if it leaks state in a job with hosts.
     """
     arguments, environment = trial_settings(job, index, import_path, hosting)
-    done = subprocess.run(  # noqa: S603 - our own program
+    process = subprocess.run(  # noqa: S603 - our own program
         module_command(TRIAL, "json", *arguments),
         cwd=home,
         env={**environment, **UTF8_STREAMS},
@@ -195,11 +211,12 @@ def run_trial(job: FederatedJob, index: int, home: Path, import_path: str, hosti
         errors="replace",
         check=False,
     )
-    if done.returncode:
-        last = (done.stderr.strip().splitlines() or [f"exit code {done.returncode}"])[-1].removeprefix("fedjob: ")
-        _, start, rest = done.stderr.partition("Traceback (most recent call last):")
+    if process.returncode:
+        lines = process.stderr.strip().splitlines()
+        last = lines[-1].removeprefix("fedjob: ") if lines else f"exit code {process.returncode}"
+        _, start, rest = process.stderr.partition("Traceback (most recent call last):")
         raise ProgramError(f"client {index}: {last}", traceback=start + rest)
-    found = dict(json.loads(done.stdout.splitlines()[-1]))
-    if "warning" in found:
-        warn(found["warning"])
-    return found
+    figures = dict(json.loads(process.stdout.splitlines()[-1]))
+    if "warning" in figures:
+        warn(figures["warning"])
+    return figures

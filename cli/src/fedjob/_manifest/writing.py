@@ -1,4 +1,8 @@
-"""Write a manifest with comments, so that names and values from files stay text."""
+"""Turn a manifest into YAML with comments, for ``fedjob init`` and `Job.to_yaml`.
+
+Names and values come from the user's files. They are quoted wherever a reader of YAML could take them for a number or a
+boolean, and their control characters cannot end a comment.
+"""
 
 import re
 import textwrap

@@ -1,4 +1,7 @@
-"""Declarations of the commands, by topic. Each imports its code when it runs, so that ``--help`` is fast."""
+"""The declarations of all commands, by topic, with their options and help texts.
+
+A command imports its code from `fedjob._cli` only when it runs, so that ``--help`` is fast. Start with `root`.
+"""
 
 from fedjob._cli.commands import federation, managing, preparing, results, running
 

@@ -1,1 +1,6 @@
-"""Send a trainer's files to a cluster: `packing` decides, `selection` finds the files, `config_map` stores them."""
+"""Send the files of a user's trainer or algorithm with a job, so that it needs no image of its own.
+
+The *archive* has these files. It goes into a ConfigMap, which the operator mounts in the pods, or to a federation's
+sites. Start with `packing`, which decides who gets code; `selection` finds the files, `exclusions` keeps secrets and
+data out, and `config_map` stores the archive. This folder imports the cluster's client and `fedjob._local`.
+"""

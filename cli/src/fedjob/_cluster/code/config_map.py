@@ -41,7 +41,8 @@ class Archive:
 
     def name_in(self, job: Document) -> None:
         """Make the document of a job refer to a new ConfigMap for this code."""
-        digest, metadata = digest_of(self.content), job["metadata"]
+        digest = digest_of(self.content)
+        metadata = job["metadata"]
         name = f"{metadata['name']}-code-{digest.removeprefix('sha256:')[:12]}-{secrets.token_hex(3)}"
         job["spec"]["code"] = {**self.fields, "configMap": name, "digest": digest}
         if self.has_state:
@@ -52,8 +53,8 @@ class Archive:
 def read_archive(cluster: Cluster, code: CodeSpec) -> Archive:
     """Return the code that a spec names."""
     try:
-        found = cluster.request("GET", cluster.path(CONFIG_MAPS, code.config_map))
-        content = b64decode(found.get("binaryData", {}).get(ARCHIVE_KEY, ""))
+        config_map = cluster.request("GET", cluster.path(CONFIG_MAPS, code.config_map))
+        content = b64decode(config_map.get("binaryData", {}).get(ARCHIVE_KEY, ""))
         return Archive(content, sorted(unpack(content, code.digest)), dump(code))
     except (ClusterError, ValueError) as error:
         message = f"cannot read the code in ConfigMap {code.config_map}: {error}; submit from the trainer's folder"
@@ -70,7 +71,8 @@ def check_rights(cluster: Cluster) -> None:
 @contextmanager
 def stored(cluster: Cluster, archive: Archive, job: Document) -> Iterator[None]:
     """Store code for the job that the block creates. Afterwards the job owns it, or it is deleted."""
-    job_name, name = job["metadata"]["name"], job["spec"]["code"]["configMap"]
+    job_name = job["metadata"]["name"]
+    name = job["spec"]["code"]["configMap"]
     document = {
         "metadata": {"name": name, "labels": {JOB_LABEL: job_name}},
         "immutable": True,

@@ -1,4 +1,8 @@
-"""Reasons for which a file stays on this machine."""
+"""Decide which of the user's files must stay on this machine when a job's code is sent to a cluster or to sites.
+
+Secrets, data, environments, a federation's keys and files that git ignores stay behind. `Exclusions` judges by path;
+`secret_line` and `is_invitation` judge the content of a file that has passed.
+"""
 
 import os
 import re
@@ -56,8 +60,8 @@ NAMED_ONLY: Final = frozenset({Why.FEDERATION, Why.SECRET, Why.LINK, Why.ENVIRON
 
 def secret_line(path: Path, content: bytes) -> int | None:
     """Return the number of a line that looks like a credential."""
-    found = _SECRET_TEXT.search(content) or (_IN_CODE if path.suffix == ".py" else _IN_SETTINGS).search(content)
-    return content.count(b"\n", 0, found.start()) + 1 if found else None
+    match = _SECRET_TEXT.search(content) or (_IN_CODE if path.suffix == ".py" else _IN_SETTINGS).search(content)
+    return content.count(b"\n", 0, match.start()) + 1 if match else None
 
 
 def is_invitation(path: Path, content: bytes) -> bool:
@@ -69,7 +73,8 @@ class Exclusions:
     """The rules for a resolved folder; ``data`` are the resolved paths that the job reads its data from."""
 
     def __init__(self, folder: Path, data: Iterable[Path]) -> None:
-        self._folder, self._data = folder, set(data) - {folder, *folder.parents}
+        self._folder = folder
+        self._data = set(data) - {folder, *folder.parents}
         self._patterns: dict[Path, GitIgnoreSpec] = {}
         self._top = next((above for above in (folder, *folder.parents) if (above / ".git").exists()), folder)
         if self._is_ignored(folder):  # then it is no part of that repository
@@ -77,29 +82,39 @@ class Exclusions:
 
     def reason(self, path: Path) -> Why | None:
         """Return the weightiest reason against a file or folder, without reading it."""
-        steps, is_file = _steps(self._folder, path), path.is_file()
-        target, is_code = path.resolve(), path.suffix == ".py"
-        is_data = any(map(target.is_relative_to, self._data)) or path.suffix not in SETTINGS
-        names = [path.name, target.name] if is_code else [target.name, *(step.name for step in steps)]
-        holds = {
-            Why.FEDERATION: self.is_private(path),
-            Why.SECRET: any(map(_SECRET_NAME.fullmatch, names)),
-            Why.LINK: not target.is_relative_to(self._folder),
-            Why.ENVIRONMENT: any(map(_is_environment, steps)),
-            Why.RUNS: not is_code and any(step.name in {"runs", "mlruns", "wandb"} for step in steps),
-            Why.IGNORED: self._is_ignored(path),
-            Why.NOTEBOOK: path.suffix == ".ipynb",
-            Why.UNUSED: is_file and (path.suffix in {".md", ".rst"} or path.name in {"Dockerfile", ".gitignore"}),
-            Why.DATA: is_file and not is_code and (is_data or path.stat().st_size > MAX_SETTINGS_BYTES),
-        }
-        return next((why for why, applies in holds.items() if applies), None)
+        if self.is_private(path):
+            return Why.FEDERATION
+        steps = _steps(self._folder, path)
+        target = path.resolve()
+        is_code = path.suffix == ".py"
+        names = [path.name] if is_code else [step.name for step in steps]
+        if any(_SECRET_NAME.fullmatch(name) for name in (target.name, *names)):
+            return Why.SECRET
+        if not target.is_relative_to(self._folder):
+            return Why.LINK
+        if any(map(_is_environment, steps)):
+            return Why.ENVIRONMENT
+        if not is_code and any(step.name in {"runs", "mlruns", "wandb"} for step in steps):
+            return Why.RUNS
+        if self._is_ignored(path):
+            return Why.IGNORED
+        if path.suffix == ".ipynb":
+            return Why.NOTEBOOK
+        if is_code or not path.is_file():
+            return None
+        if path.suffix in {".md", ".rst"} or path.name in {"Dockerfile", ".gitignore"}:
+            return Why.UNUSED
+        is_job_data = any(map(target.is_relative_to, self._data))
+        if is_job_data or path.suffix not in SETTINGS or path.stat().st_size > MAX_SETTINGS_BYTES:
+            return Why.DATA
+        return None
 
     def is_private(self, path: Path) -> bool:
         """Return whether a path leads to an invitation, or to the keys or records of a federation."""
         target = path.resolve()
-        folders = (
-            {target, *target.parents} - {*self._folder.parents} - ({self._folder} if target.suffix == ".py" else set())
-        )
+        folders = {target, *target.parents} - set(self._folder.parents)
+        if target.suffix == ".py":
+            folders.discard(self._folder)
         return ".invitation" in (*path.suffixes, *target.suffixes) or any(map(_is_private_folder, folders))
 
     def _is_ignored(self, path: Path) -> bool:

@@ -1,4 +1,8 @@
-"""The contents of a job's images, as far as they can be known before a pod starts."""
+"""Tell which modules a job's container images have, so that ``fedjob submit`` can refuse a missing import early.
+
+A *stock* image is one that fedjob builds, and its modules are listed here. Nothing is known about a *custom* image. The
+operator's Deployment shows which kind the cluster uses by default.
+"""
 
 import sys
 from collections.abc import Iterable, Mapping
@@ -19,7 +23,7 @@ _STOCK: Final = """
     frozenlist h11 httptools idna llvmlite markdown_it mdurl multidict narwhals numba numpy obstore opentelemetry
     packaging platformdirs pooch prometheus_client propcache pyarrow pycparser pydantic pydantic_core pygments
     pyreadstat python_calamine pythonjsonlogger requests rich rich_rst safetensors starlette tenacity threadpoolctl
-    typing_extensions typing_inspection urllib3 uvicorn uvloop xxhash yaml yarl
+    typing_extensions typing_inspection urllib3 uvicorn uvloop xxhash yaml yarl fedjob_workloads
 """
 """Modules of requirements/image-client.txt; a test compares them."""
 _TORCH: Final = """
@@ -32,7 +36,7 @@ _AGGREGATOR: Final = """
     docstring_parser fastapi fedjob_aggregator fedjob_protocol filelock frozenlist h11 httptools idna jinja2 llvmlite
     markdown_it markupsafe mdurl multidict numba numpy opentelemetry prometheus_client propcache pycparser pydantic
     pydantic_core pygments pythonjsonlogger rich rich_rst starlette tenacity typing_extensions typing_inspection uvicorn
-    uvloop xxhash yarl
+    uvloop xxhash yarl fedjob_workloads
 """
 _ADAPTERS: Final = {"fedjob_client.torch": "torch", "safetensors.torch": "torch", FLOWER_PACKAGE: "flwr"}
 _PACKAGES: Final = {"sklearn": "scikit-learn", "skimage": "scikit-image", "cv2": "opencv-python-headless"}
@@ -111,5 +115,5 @@ def _kind(operator: Document, program: str, *, has_torch: bool) -> Image:
     name, tag = _name_and_tag(image)
     if (image and name != stock) or brings_code(settings.get("template"), program):
         return Image.CUSTOM
-    own = operator["spec"]["template"]["spec"]["containers"][0]["image"]
-    return Image.STOCK if own.endswith(f":{tag}") else Image.UNKNOWN
+    operator_image = operator["spec"]["template"]["spec"]["containers"][0]["image"]
+    return Image.STOCK if operator_image.endswith(f":{tag}") else Image.UNKNOWN

@@ -1,4 +1,9 @@
-"""Decide which pods get code, and pack it."""
+"""Decide which client groups get the user's code with a submitted job, and pack it into an archive.
+
+A group on a *stock* image, which fedjob builds, needs the code, and its imports are checked against that image. A group
+with a *custom* image keeps the trainer in it, unless the user asks otherwise. If the kind is unknown, the code is a
+*fallback*, which runs only if the image lacks the trainer. A federation's sites get an archive too.
+"""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -57,7 +62,8 @@ def archive_for(
     Raises:
         UsageError: If the code cannot be sent, or the job is certain to fail for want of a module.
     """
-    trainers, algorithm = list(_trainers(job)), _for_aggregator(cluster, job, code, include)
+    trainers = list(_trainers(job))
+    algorithm = _for_aggregator(cluster, job, code, include)
     for_sites = _for_sites(job, code) if code.goes_to_sites else []
     default = Image.CUSTOM if all(trainer.has_image for trainer in trainers) else default_image(cluster)
     # No image has the classes of cells, and all pods must run the same algorithm.
@@ -109,12 +115,13 @@ def archive_for(
 
 def site_modules(job: FederatedJob) -> dict[str, list[str]]:
     """Return each ``module:Class`` that the sites of a job's federation run, with the modules that it starts from."""
-    spec, group = job.spec, federation_group(job.spec)
+    spec = job.spec
+    group = federation_group(job.spec)
     apps = [spec.model.parameters.get(name) for name in ("clientapp", "serverapp")]
-    found = {group.trainer: entry_modules(group.trainer, apps)} if group and group.trainer else {}
+    modules = {group.trainer: entry_modules(group.trainer, apps)} if group and group.trainer else {}
     if group and (module := module_of(spec.strategy.name)) and traits(spec).has_site_code:
-        found[spec.strategy.name] = [module]
-    return found
+        modules[spec.strategy.name] = [module]
+    return modules
 
 
 def archive_for_sites(job: FederatedJob, code: Code, include: tuple[str, ...]) -> bytes:
@@ -129,10 +136,15 @@ def archive_for_sites(job: FederatedJob, code: Code, include: tuple[str, ...]) -
 
 
 def _for_sites(job: FederatedJob, code: Code) -> list[_Trainer]:
-    """A site has its own libraries, like a group with an image."""
-    group, classes = federation_group(job.spec), site_modules(job).items()
-    own = {name: modules for name, modules in classes if any(module_paths(code, module) for module in modules)}
-    return [_Trainer(group.name, name.partition(":")[0], own[name], has_image=True) for name in own] if group else []
+    """Return the user's classes that a federation's sites run. A site has its own libraries, like a custom image."""
+    group = federation_group(job.spec)
+    if group is None:
+        return []
+    trainers = []
+    for name, modules in site_modules(job).items():
+        if any(module_paths(code, module) for module in modules):
+            trainers.append(_Trainer(group.name, name.partition(":")[0], modules, has_image=True))
+    return trainers
 
 
 def _without_sites(job: FederatedJob, groups: list[str]) -> list[str]:
@@ -159,9 +171,9 @@ def _for_aggregator(cluster: Cluster, job: FederatedJob, code: Code, include: tu
         return modules
     if missing := lacking_in_aggregator(_libraries(_select(job, code, [], include, [module]), Need.CERTAIN)):
         problem = f"the algorithm needs {', '.join(missing)}, which the stock aggregator image lacks"
-        own = "Import what only sites need inside `contribute`, and keep the trainer in another file"
-        own = own if modules else f"Put {module} into {code.folder}"
-        remedy = f"{own}; or name an image that has it in spec.aggregator.template."
+        advice = "Import what only sites need inside `contribute`, and keep the trainer in another file"
+        advice = advice if modules else f"Put {module} into {code.folder}"
+        remedy = f"{advice}; or name an image that has it in spec.aggregator.template."
         image = default_image(cluster, program="aggregator")
         if image is Image.STOCK:
             raise UsageError(problem, remedy=remedy)
@@ -177,7 +189,8 @@ def _trainers(job: FederatedJob) -> Iterator[_Trainer]:
         is_evaluated = index == 0 and (needs_evaluator(job) or spec.serve.replicas > 0)
         if group.trainer and (group.external is None or is_evaluated):
             has_code = brings_code(spec.evaluation.template if group.external else group.template)
-            has_image, name = bool(group.image) or has_code, None if has_code else stock_name(group.image)
+            has_image = bool(group.image) or has_code
+            name = None if has_code else stock_name(group.image)
             entries = entry_modules(group.trainer, apps)
             yield _Trainer(group.name, group.trainer.partition(":")[0], entries, has_image, name)
         if (module := module_of(spec.strategy.name)) and traits(spec).has_site_code and group.external is None:
@@ -220,11 +233,12 @@ def _report_absent(trainer: _Trainer, code: Code, image: Image) -> None:
     absent = lacking(map(library_of, trainer.entries), has_torch=False)
     if not absent or image is Image.CUSTOM:
         return
-    found = f"group {trainer.group} names no image, and {', '.join(trainer.entries)} is not in {code.folder}"
-    remedy = _recipe({library_of(trainer.module)} - set(absent), [n + ".py" * (n in trainer.entries) for n in absent])
+    problem = f"group {trainer.group} names no image, and {', '.join(trainer.entries)} is not in {code.folder}"
+    copies = [f"{name}.py" if name in trainer.entries else name for name in absent]
+    remedy = _recipe({library_of(trainer.module)} - set(absent), copies)
     if image is Image.STOCK:
-        raise UsageError(f"{found}; put it there, or into an image", remedy=remedy)
-    warn(f"warning: {found}; the job fails unless the chart's image has it. {remedy}")
+        raise UsageError(f"{problem}; put it there, or into an image", remedy=remedy)
+    warn(f"warning: {problem}; the job fails unless the chart's image has it. {remedy}")
 
 
 def _check_libraries(selection: Selection, image: Image) -> None:
@@ -232,34 +246,34 @@ def _check_libraries(selection: Selection, image: Image) -> None:
     has_torch = "torch" in _libraries(selection, Need.OPTIONAL)
     if image is Image.CUSTOM or not (missing := lacking(libraries, has_torch=has_torch)):
         return
-    found = f"the trainer imports {', '.join(missing)}, which the stock client image lacks"
+    problem = f"the trainer imports {', '.join(missing)}, which the stock client image lacks"
     remedy = "Import fedjob_client instead, or move the import." if missing == ["fedjob"] else _recipe(libraries)
     if image is Image.STOCK and _libraries(selection, Need.CERTAIN).intersection(missing):
-        raise UsageError(found, remedy=remedy)
-    warn(f"warning: {found}, so the job may fail. {remedy}")
+        raise UsageError(problem, remedy=remedy)
+    warn(f"warning: {problem}, so the job may fail. {remedy}")
 
 
 def _warn_without_torch(job: FederatedJob, code: Code, trainers: list[_Trainer], include: tuple[str, ...]) -> None:
     for trainer in trainers:
         is_without = trainer.stock_name in ("client", "client-cuda")
         if is_without and "torch" in _libraries(_select(job, code, [trainer], include), Need.LIKELY):
-            found = f"group {trainer.group} imports torch, which the stock image {trainer.stock_name} lacks"
-            warn(f"warning: {found}, so the job may fail; name client-torch, or no image")
+            problem = f"group {trainer.group} imports torch, which the stock image {trainer.stock_name} lacks"
+            warn(f"warning: {problem}, so the job may fail; name client-torch, or no image")
 
 
 def _packed(selection: Selection) -> bytes:
     sizes = selection.sizes
     if len(sizes) > MAX_FILES:
-        found = f"{len(sizes)} files, but the limit is {MAX_FILES}"
+        excess = f"{len(sizes)} files, but the limit is {MAX_FILES}"
     elif sum(sizes.values()) > MAX_UNPACKED_BYTES:
-        found = f"{sum(sizes.values()):,} bytes, but the limit is {MAX_UNPACKED_BYTES:,}"
+        excess = f"{sum(sizes.values()):,} bytes, but the limit is {MAX_UNPACKED_BYTES:,}"
     elif len(content := pack(selection.files)) > MAX_ARCHIVE_BYTES:
-        found = f"{len(content):,} bytes when compressed, but the limit is {MAX_ARCHIVE_BYTES:,}"
+        excess = f"{len(content):,} bytes when compressed, but the limit is {MAX_ARCHIVE_BYTES:,}"
     else:
         return content
     largest = ", ".join(f"{name} ({sizes[name]:,})" for name in sorted(sizes, key=lambda name: -sizes[name])[:3])
     remedy = _recipe(_libraries(selection, Need.LIKELY), {name.partition("/")[0] for name in sizes})
-    raise UsageError(f"the code has {found}; the largest files are {largest}", remedy=remedy)
+    raise UsageError(f"the code has {excess}; the largest files are {largest}", remedy=remedy)
 
 
 def _describe(selection: Selection, code: Code, size: int, *, has_sites: bool = False) -> None:
@@ -270,5 +284,5 @@ def _describe(selection: Selection, code: Code, size: int, *, has_sites: bool = 
         remedy = f"put data on a volume or in an object store, or name a small file in {option('--include')}"
         warn(f"warning: the trainer names {shortened(selection.missed, SHOWN, ', ')}, which is not sent; {remedy}")
     for why in Why:
-        if names := sorted(name for name, own in selection.left_out.items() if own is why):
+        if names := sorted(name for name, reason in selection.left_out.items() if reason is why):
             inform(f"left out ({why}): {shortened(names, SHOWN, ', ')}")

@@ -1,4 +1,8 @@
-"""Select a trainer's files by following its imports, so the size of the folder around it does not matter."""
+"""Select the files to send with a job by following its trainer's imports, without running any of them.
+
+So the size of the folder around the trainer does not matter. The *need* of a file says how surely it is imported. A
+*spare* file, such as another module of a package, may be left out silently; leaving out any other is an error.
+"""
 
 import os
 import re
@@ -17,16 +21,17 @@ _NEEDED = frozenset({Why.DATA, Why.IGNORED, Why.SECRET})
 
 def module_paths(code: Code, name: str) -> list[Path]:
     """Return the user's files that importing a name runs, and the folder if it names a namespace package."""
-    place, found = code.folder, []
+    place = code.folder
+    paths = []
     if (cell := f"{name.partition('.')[0]}.py") in code.modules:
         return [place / cell]
     for part in name.split("."):
         place /= part
         if (place / "__init__.py").is_file():
-            found.append(place / "__init__.py")
+            paths.append(place / "__init__.py")
         elif (file := place.with_name(f"{part}.py")).is_file():
-            return [*found, file]
-    return [*found, place] if place.is_dir() and any(place.glob("*.py")) else found
+            return [*paths, file]
+    return [*paths, place] if place.is_dir() and any(place.glob("*.py")) else paths
 
 
 class Selection:
@@ -57,7 +62,8 @@ class Selection:
         self.left_out: dict[str, Why] = {}
         self.libraries: dict[str, Need] = {}
         """Imported names that are not the user's."""
-        self._code, self._given = code, set(texts)
+        self._code = code
+        self._given = set(texts)
         self._texts = set(self._given)
         self._rules = Exclusions(code.folder, [(code.folder / path).resolve() for path in data])
         self._needs: dict[Path, Need] = {}
@@ -87,7 +93,8 @@ class Selection:
     def _visit(self, path: Path, need: Need) -> None:
         if self._needs.get(path, -1) >= need:
             return
-        self._needs[path], name = need, self._name(path)
+        self._needs[path] = need
+        name = self._name(path)
         if path.is_dir():  # a package goes whole, since it may compute imports
             if not path.is_symlink():
                 self._queue += [(file, Need.SPARE) for file in (*path.glob("*.py"), *path.glob("*/__init__.py"))]
@@ -96,17 +103,17 @@ class Selection:
         if path.suffix != ".py" or name not in self.files:
             return
         try:
-            found = references(self.files[name], name)
+            source = references(self.files[name], name)
         except (SyntaxError, ValueError) as error:
             if need is Need.SPARE:
                 return
             raise UsageError(f"{path} is not valid Python: {error}") from None
-        self._texts |= found.texts if need else set()
+        self._texts |= source.texts if need else set()
         if path.parent != self._code.folder and (need or path.name == "__init__.py"):
             self._queue.append((path.parent, Need.SPARE))
-        for module, own in found.imports:
-            self._import(module, min(need, own))
-        for text in found.texts | self._given if found.computes_imports else ():
+        for module, import_need in source.imports:
+            self._import(module, min(need, import_need))
+        for text in source.texts | self._given if source.computes_imports else ():
             if match := re.fullmatch(r"(\w{1,60}(?:\.\w{1,60}){0,9})(\.|:\w+)?", text):
                 self._import(match[1], Need.SPARE)
 
@@ -114,7 +121,8 @@ class Selection:
         name = self._name(path)
         if name in self.sizes:
             return
-        cell, is_named = self._code.modules.get(name), path in self._named
+        cell = self._code.modules.get(name)
+        is_named = path in self._named
         if cell is None and not (path.is_file() and name.isprintable()):
             return
         is_free = cell is not None or (is_named and not self._rules.is_private(path))
@@ -128,16 +136,17 @@ class Selection:
             content = path.read_bytes() if cell is None else cell.encode()
             why = Why.FEDERATION if is_invitation(path, content) else Why.SECRET
             if why is Why.SECRET and (is_named or (line := secret_line(path, content)) is None):
-                self.files[name], self.sizes[name] = content, size
+                self.files[name] = content
+                self.sizes[name] = size
                 return
         self.left_out[name] = why
         if why is Why.FEDERATION and (is_named or need is not Need.SPARE):
             raise UsageError(f"{name} is {why}, and is never sent; keep your code apart from such files")
         if need is not Need.SPARE:
-            found = f"line {line} {why}" if line else why
+            reason = f"line {line} {why}" if line else why
             remedy = "read secrets from environment variables" if why is Why.SECRET else "change that"
             other = f", or send it anyway by naming it in {option('--include')}" if cell is None else ""
-            raise UsageError(f"the trainer needs {name}, which is left out ({found}); {remedy}{other}")
+            raise UsageError(f"the trainer needs {name}, which is left out ({reason}); {remedy}{other}")
 
     def _add_settings(self, folder: Path, names: set[str]) -> None:
         """Add the settings that the code names, and record all else as left out."""
@@ -161,14 +170,15 @@ class Selection:
 
 def _matches(folder: Path, pattern: str) -> list[Path]:
     """Return the files that a pattern matches, and those in the folders that it matches."""
-    given, where = Path(pattern), f"{option('--include')} {pattern!r}"
-    if given.anchor or ".." in given.parts or not given.parts:
+    relative = Path(pattern)
+    where = f"{option('--include')} {pattern!r}"
+    if relative.anchor or ".." in relative.parts or not relative.parts:
         raise UsageError(f"{where} is not below {folder}; write a relative pattern such as 'configs/*.yaml'")
     try:
-        found = [folder / given] if (folder / given).exists() else list(folder.glob(pattern))
+        paths = [folder / relative] if (folder / relative).exists() else list(folder.glob(pattern))
     except ValueError as error:
         raise UsageError(f"{where}: {error}") from None
-    files = [file for path in found for file in (path.rglob("*") if path.is_dir() else [path]) if file.is_file()]
+    files = [file for path in paths for file in (path.rglob("*") if path.is_dir() else [path]) if file.is_file()]
     if not files:
         raise UsageError(f"{where} matches no file in {folder}; correct the pattern")
     return files

@@ -1,4 +1,8 @@
-"""See from its source whether a trainer declares state, so that its job gets claims."""
+"""Tell from its source whether a trainer keeps state between rounds, by deriving from ``Stateful``.
+
+``fedjob submit`` then gives each client a volume claim. The trainer is not imported, since this machine may lack its
+libraries.
+"""
 
 import ast
 from collections.abc import Iterable, Mapping
@@ -16,13 +20,15 @@ def declares_state(files: Mapping[str, bytes], trainers: Iterable[str]) -> bool:
                     classes.setdefault(node.name, []).append(node)
                 elif isinstance(node, ast.alias) and node.asname:
                     aliases[node.asname] = node.name
-    names, seen, keeps_something = [name.partition(":")[2] for name in trainers], set(), False
+    names = [name.partition(":")[2] for name in trainers]
+    seen = set()
+    keeps_something = False
     while names:
         if (name := names.pop().rpartition(".")[2]) not in seen:
             seen.add(name)
             names += [
                 aliases.get(name, name),
-                *(ast.unparse(base) for each in classes.get(name, ()) for base in each.bases),
+                *(ast.unparse(base) for definition in classes.get(name, ()) for base in definition.bases),
             ]
             keeps_something |= any(map(_keeps_something, classes.get(name, ())))
     return keeps_something and "Stateful" in seen and "Stateful" not in classes
