@@ -1,4 +1,4 @@
-"""Cross-field rules in CEL, mirroring `fedjob_operator._validation.rules`.
+"""Cross-field rules in CEL, mirroring `fedjob_operator._validation.contradictions`.
 
 The tests run one corpus and randomly generated jobs against both sets of rules. Rules that apply only in a cluster
 exist only here: those on the job's name and on local files, which only `fedjob run` can read.

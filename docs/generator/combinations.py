@@ -12,7 +12,8 @@ from fedjob_client.errors import RefusedError
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.observed import PodRole
-from fedjob_operator._validation.rules import spec_problems, unsupported_on_cluster
+from fedjob_operator._validation.contradictions import spec_problems
+from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_protocol._registry.algorithm_traits import traits_of
 from fedjob_protocol._registry.builtin import STRATEGIES, TRAITS
 from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM

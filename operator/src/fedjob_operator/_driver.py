@@ -113,7 +113,8 @@ class Watches:
 
         Time without an answer from the API server does not count. May be called from another thread.
         """
-        now, since = self.monotonic(), self._failing_since
+        now = self.monotonic()
+        since = self._failing_since
         return 0.0 if since is None or now - self._started_at > WATCH_STEADY_SECONDS else now - since
 
     def start(self) -> None:
@@ -125,7 +126,8 @@ class Watches:
     def stop(self) -> None:
         """Stop; block until the thread has ended, at most for `STOP_SECONDS`."""
         self._is_stopped.set()
-        loop, stop = self._loop, self._stop
+        loop = self._loop
+        stop = self._stop
         if loop is not None and stop is not None:
             with contextlib.suppress(RuntimeError):  # the loop has just ended by itself
                 loop.call_soon_threadsafe(stop.set)
@@ -227,7 +229,8 @@ class _FederationWatches(Watches):
 
     @override
     async def _wait_until_served(self) -> None:
-        client, failures = KubeClient(await self.log_in()), 0
+        client = KubeClient(await self.log_in())
+        failures = 0
         try:
             while self._stop and not self._is_stopped.is_set():
                 try:
@@ -364,7 +367,8 @@ class JobDriver:
         self._key = key
         self._shared = shared
         self._log_fields: dict[str, object] = {"job": str(key)}
-        api, clock = shared.api, shared.clock
+        api = shared.api
+        clock = shared.clock
         self.cache = PodCache(key, lambda: self.reconciler.wake(), shared.without_room)  # noqa: PLW0108 - created below
         self._pods = KubePods(api, self.cache, shared.platform.jobs, shared.job_key(key.uid), failed=self.refresh_soon)
         self._hold_ups = HoldUps(api, self.cache, clock)
@@ -548,7 +552,8 @@ class Supervisor:
     async def _keep(self, job: _Job) -> None:
         """Drive a job until it is deleted; start again after unexpected errors, with a growing back-off."""
         loop = asyncio.get_running_loop()
-        failures, reported = 0, ""
+        failures = 0
+        reported = ""
         while True:
             started = loop.time()
             try:

@@ -75,7 +75,8 @@ class _Handler(Handler):
     server: HealthServer
 
     def do_GET(self) -> None:  # noqa: N802 - called by the base class
-        status, document = HTTPStatus.NOT_FOUND, {"paths": list(self.server.probes)}
+        status = HTTPStatus.NOT_FOUND
+        document = {"paths": list(self.server.probes)}
         if probe := self.server.probes.get(self.path.partition("?")[0]):
             document = asdict(probe())
             status = HTTPStatus.OK if document["ok"] else HTTPStatus.INTERNAL_SERVER_ERROR

@@ -176,7 +176,8 @@ class Observations:
 
     def _learn_answers(self, action: actions.AskClients, view: StepView) -> None:
         """Keep the answers of the clients that were asked: a member must not speak for others."""
-        pod, task = action.pod, action.task
+        pod = action.pod
+        task = action.task
         if view.purpose is not task.purpose or (task.sum_name and any(at.value for at in view.answers.values())):
             return
         empty = Reply(task=task, incarnation=pod.incarnation, attempt=task.masked_attempt)
@@ -186,7 +187,8 @@ class Observations:
         self._add_replies(Exchange.of(task), pod, replies)
 
     def _learn_party(self, action: actions.AskParty, view: PartyView) -> None:
-        pod, name = action.pod, action.sum
+        pod = action.pod
+        name = action.sum
         exchange = Exchange(purpose=name.purpose, round=name.round)
         reply = self._seen.replies.get(exchange, {}).get((pod.role, pod.index))
         if reply is None or (reply.incarnation, reply.attempt) != (pod.incarnation, name.attempt):

@@ -114,7 +114,8 @@ class Performer:
             raise TimeoutError(f"actions did not end: {', '.join(left)}")
 
     async def _run(self, job: FederatedJob, action: Action) -> None:
-        key, answer = action.key, None
+        key = action.key
+        answer = None
         try:
             answer = await (self._create if isinstance(action, actions.CreatePod) else self.perform)(job, action)
             self.observations.learn(action, answer)

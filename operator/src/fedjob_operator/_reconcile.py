@@ -1,7 +1,13 @@
 """The reconcile loop: observe, decide, perform, write the status once, and start again when something changes.
 
+The operator runs one `Reconciler` for each job, and ``fedjob run`` one for its only job. Their differences are behind
+four ports: the store of the resource, pods, calls to programs, and a federation's hub. One turn of the loop is a pass.
+
 The loop never waits for a call, so that one dead client cannot block the others. Correctness does not depend on the
 answers that it remembers: after a restart all programs are asked again, and every call is idempotent.
+
+Two operators cannot overwrite each other. A status write carries the resource version, and the rejected writer decides
+again. Each operator also raises the job's term when it takes over, and aggregators refuse calls with a lower one.
 """
 
 import asyncio
@@ -87,7 +93,8 @@ class Takeovers:
             self.count = 0
         self.last = now
         self.count += 1
-        return min(STAND_DOWN_SECONDS * STAND_DOWN_GROWTH ** min(self.count - 1, 16), MAX_STAND_DOWN_SECONDS)
+        exponent = min(self.count - 1, 16)  # a larger power could overflow
+        return min(STAND_DOWN_SECONDS * STAND_DOWN_GROWTH**exponent, MAX_STAND_DOWN_SECONDS)
 
 
 @dataclass(eq=False, kw_only=True)
@@ -123,11 +130,13 @@ class Reconciler:
         """The job as last read or written; ``None`` before it is claimed."""
         self._must_read = True
         self._versions: deque[str] = deque(maxlen=KNOWN_VERSIONS)
-        self._refused: str | None = None
+        self._refused_version: str | None = None
         """Version on which the last refused write was based."""
-        self._reported: str | None = None
+        self._reported_version: str | None = None
         self._last_write: float | None = None
-        self._built: tuple[object, JobScope | None] = None, None
+        self._scope: JobScope | None = None
+        self._scope_inputs: object = None
+        """The values from which `_scope` was built."""
         self._begin()
 
     def _begin(self) -> None:
@@ -141,7 +150,7 @@ class Reconciler:
 
     def changed(self, version: str = "") -> None:
         """Read the resource again, unless this ``resourceVersion`` was read or written here; empty is unknown."""
-        self._reported = version
+        self._reported_version = version
         self._woken.set()
 
     def want_model(self) -> None:
@@ -186,14 +195,13 @@ class Reconciler:
             job = self._job
             if job is None:
                 return None
-            started, now = loop.time(), self.clock()
-            seen = self._observations.look(self._pods(), others_lack_room=self.others_lack_room())
-            seen = replace(seen, direction=self.direct(job, seen)) if self.direct else seen
-            seen = replace(seen, analysis=self._analysis(job)) if job.status.federation else seen
-            key_id = job_key_id(job, self.platform.key_id)
-            platform = self.platform if key_id == self.platform.key_id else replace(self.platform, key_id=key_id)
-            decision = decide(job, seen, now, platform=platform)
+
+            started = loop.time()
+            now = self.clock()
+            seen = self._observe(job)
+            decision = decide(job, seen, now, platform=self._platform_for(job))
             self._performer.start(job, decision.actions)
+
             is_changed = decision.status is not job.status and decision.status != job.status
             held_back = self._held_back(job.status, decision.status) if is_changed else 0.0
             if is_changed and held_back <= 0.0:
@@ -209,18 +217,34 @@ class Reconciler:
                 return job
             await self._wait(decision, now, held_back)
 
+    def _observe(self, job: FederatedJob) -> Observed:
+        """Return the known state of the job's pods and programs, without calling any of them."""
+        seen = self._observations.look(self._pods(), others_lack_room=self.others_lack_room())
+        if self.direct:
+            seen = replace(seen, direction=self.direct(job, seen))
+        if job.status.federation:
+            seen = replace(seen, analysis=self._job_scope(job))
+        return seen
+
+    def _platform_for(self, job: FederatedJob) -> Platform:
+        """Return the operator's settings, with the fingerprint of the key that this job's pods need."""
+        key_id = job_key_id(job, self.platform.key_id)
+        if key_id == self.platform.key_id:
+            return self.platform
+        return replace(self.platform, key_id=key_id)
+
     def _pods(self) -> tuple[PodView, ...]:
-        """Return the pods. One whose deletion has begun is stopping, so that it gets no further task."""
+        pods = self.pods.pods()
         if not self._leaving:
-            return self.pods.pods()
-        return tuple(
-            replace(
-                pod, phase=PodPhase.STOPPING, since=self._leaving[pod.incarnation], url=None, exit=None, waiting=None
-            )
-            if pod.incarnation in self._leaving and pod.phase in (PodPhase.STARTING, PodPhase.READY)
-            else pod
-            for pod in self.pods.pods()
-        )
+            return pods
+        return tuple(self._marked_if_leaving(pod) for pod in pods)
+
+    def _marked_if_leaving(self, pod: PodView) -> PodView:
+        """Show a running pod whose deletion has begun as stopping, so that it gets no further task."""
+        since = self._leaving.get(pod.incarnation)
+        if since is None or pod.phase not in (PodPhase.STARTING, PodPhase.READY):
+            return pod
+        return replace(pod, phase=PodPhase.STOPPING, since=since, url=None, exit=None, waiting=None)
 
     async def _delete(self, job: FederatedJob, action: actions.DeletePod) -> None:
         try:
@@ -269,19 +293,22 @@ class Reconciler:
             raise CallError("this program has no access to federations", code=Reason.FEDERATION_NOT_FOUND)
         return await self.hub.perform(job, action)
 
-    def _analysis(self, job: FederatedJob) -> JobScope | None:
-        """Return the analysis of a job in a federation, which is built once for each version of the spec."""
+    def _job_scope(self, job: FederatedJob) -> JobScope | None:
+        """Return what the sites of the job's federation have to approve. It is built once for each version of that."""
         pins = pins_of(job, self.hub.code_digest, self.hub.init_digest) if self.hub else pins_of(job)
-        key = job.metadata.generation, job.training_uid, job.status.layout, sites_of(job.spec), pins
-        if key != self._built[0]:
-            self._built = key, None
-            with suppress(ValueError, LookupError):  # the decision reports an invalid spec
-                self._built = key, analysis_of(job, pins) if pins else None
-        return self._built[1]
+        inputs = (job.metadata.generation, job.training_uid, job.status.layout, sites_of(job.spec), pins)
+        if inputs != self._scope_inputs:
+            self._scope_inputs = inputs
+            self._scope = None
+            if pins is not None:
+                with suppress(ValueError, LookupError):  # the decision reports an invalid spec
+                    self._scope = analysis_of(job, pins)
+        return self._scope
 
     def _is_outdated(self) -> bool:
         """Return whether a version was reported that was neither read nor written here."""
-        reported, self._reported = self._reported, None
+        reported = self._reported_version
+        self._reported_version = None
         return reported is not None and reported not in self._versions
 
     def _held_back(self, before: FederatedJobStatus, after: FederatedJobStatus) -> float:
@@ -293,37 +320,42 @@ class Reconciler:
 
     async def _read(self) -> FederatedJob | None:
         """Read the job; start a new term, which fences off the previous operator, before acting on it."""
-        known, fresh = self._job, await self.store.read()
+        previous = self._job
+        fresh = await self.store.read()
         if fresh is None:
-            if known and self.hub:
-                await self.hub.forget(known)
+            if previous and self.hub:
+                await self.hub.forget(previous)
             return None
         version = fresh.metadata.resource_version
-        if known and version != known.metadata.resource_version and version in self._versions:
+        if previous and version != previous.metadata.resource_version and version in self._versions:
             raise StoreUnavailableError(STALE)
-        if version == self._refused:
+        if version == self._refused_version:
             await self._pause(STALE)
         self._versions.append(version)
-        if known and fresh.status.term <= known.status.term:
-            if not fresh.status.layout and fresh.metadata.generation != known.metadata.generation:
+        if previous and fresh.status.term <= previous.status.term:
+            if not fresh.status.layout and fresh.metadata.generation != previous.metadata.generation:
                 # The answers so far may be about another federation than the corrected spec names.
                 await self._performer.close()
                 self._begin()
             return fresh
-        if known:
+        if previous:
             await self._stand_down(fresh.status.term)
             return await self._read()
-        key_id = job_key_id(fresh, self.platform.key_id)
-        if is_finished(fresh.status) and fresh.status.key_id == key_id:
-            return fresh
-        return await self._write(fresh, claimed(fresh.status, self.clock(), key_id))
+        return await self._claim(fresh)
+
+    async def _claim(self, job: FederatedJob) -> FederatedJob:
+        """Write a new term into the status of a job that this loop takes over. A finished job rarely needs one."""
+        key_id = job_key_id(job, self.platform.key_id)
+        if is_finished(job.status) and job.status.key_id == key_id:
+            return job
+        return await self._write(job, claimed(job.status, self.clock(), key_id))
 
     async def _write(self, job: FederatedJob, status: FederatedJobStatus) -> FederatedJob:
         """Write a status; return the new version of the job."""
         try:
             written = await self.store.write_status(job, status)
         except StatusConflictError:
-            self._refused = job.metadata.resource_version
+            self._refused_version = job.metadata.resource_version
             raise
         self._versions.append(written.metadata.resource_version)
         self._store_failures = 0
@@ -343,6 +375,7 @@ class Reconciler:
         self._begin()
 
     async def _pause(self, why: str) -> None:
+        """Back off after a failure of the store. Failures count across passes, which a retry library would not do."""
         self._store_failures += 1
         log.warning("cannot read or write the job: %s; trying again", why)
         await asyncio.sleep(backoff_seconds(self._store_failures, FIRST_PAUSE_SECONDS, MAX_PAUSE_SECONDS))
@@ -350,14 +383,15 @@ class Reconciler:
     async def _until_changed(self, error: UnreadableJobError) -> None:
         """Wait until an invalid resource is changed."""
         log.warning("the job is invalid: %s; waiting until it is changed", error)
-        self._reported = None
-        await wait_while(lambda: self._reported is None, self._woken, RESYNC_SECONDS)
+        self._reported_version = None
+        await wait_while(lambda: self._reported_version is None, self._woken, RESYNC_SECONDS)
 
     async def _wait(self, decision: Step, now: datetime, held_back: float) -> None:
         """Wait for an event, but not beyond the time that the decision names."""
         seconds = RESYNC_SECONDS
         if decision.wake_at is not None:
-            seconds = min(max((decision.wake_at - now).total_seconds(), 0.0), seconds)
+            until_wake_up = max((decision.wake_at - now).total_seconds(), 0.0)
+            seconds = min(seconds, until_wake_up)
         if held_back > 0.0:
             seconds = min(seconds, held_back)
         await wait_while(lambda: not self._woken.is_set(), self._woken, seconds)

@@ -100,7 +100,8 @@ class HttpHub:
                     await self._call(job, "DELETE", JOB_PATH.format(job=job.metadata.uid))
 
     async def _announce(self, job: FederatedJob, action: Announce) -> JobView:
-        self._announced, wait = action, POLL_SECONDS if action.seen else 0
+        self._announced = action
+        wait = POLL_SECONDS if action.seen else 0
         query = "?" + urlencode({"wait": wait, "seen": action.seen}) if wait else ""
         body = self._announcement(job, action).model_dump_json(by_alias=True)
         return parse_view(
@@ -108,7 +109,9 @@ class HttpHub:
         )
 
     def _announcement(self, job: FederatedJob, action: Announce) -> Announcement:
-        key, url, last = aggregator_key(self.job_key), action.aggregator, resulting_model(job)
+        key = aggregator_key(self.job_key)
+        url = action.aggregator
+        last = resulting_model(job)
         upstream = model = None
         if url and action.state is JobState.ACTIVE:
             tokens = {site: site_token(key, site) for site in action.analysis.sites}
@@ -135,7 +138,8 @@ class HttpHub:
         return Authority(self.job_key, is_ed25519=has_ed25519(job)).certificate() if url.startswith("https") else None
 
     async def _share_report(self, job: FederatedJob, action: ShareReport) -> SharedReport:
-        url, files = action.aggregator.url or "", None
+        url = action.aggregator.url or ""
+        files = None
         token = credential(aggregator_key(self.job_key), READER)
         aggregator = HubAccess(url=url, token=token, authority=self._authority(job, url))
         try:

@@ -335,7 +335,8 @@ class LocalPods:
                 flags.append(REQUIRE_TLS_OPTION)
             own = algorithm_variables(job, settings.code_path or settings.trainer_path)
             return "fedjob_aggregator", [*address, *replica, *flags], self._registration(job) | own
-        init_from, origin = job.spec.model.init_from, job.status.origin
+        init_from = job.spec.model.init_from
+        origin = job.status.origin
         config = client_config(
             job,
             role=action.role,
@@ -357,7 +358,8 @@ class LocalPods:
         """Give a client the first free slots. It finds its GPUs itself, so that none is hidden or renumbered."""
         if action.role is not PodRole.CLIENT or (group := client_group(job, action.index)).device is Device.CPU:
             return {}
-        key, count = (action.role, action.index, action.ordinal), max(group.gpus, 1)
+        key = (action.role, action.index, action.ordinal)
+        count = max(group.gpus, 1)
         self._slots.pop(key, None)
         slot = free_slot(dict(self._slots.values()), count)
         self._slots[key] = slot, count

@@ -89,7 +89,8 @@ def _by_name(every: list[FederatedJob]) -> Iterator[GaugeMetricFamily]:
         "fedjob_job_metric", "Metrics of the newest evaluated model.", labels=[*labels, "metric"]
     )
     for job in jobs:
-        meta, status = job.metadata, job.status
+        meta = job.metadata
+        status = job.status
         values = [meta.namespace, meta.name]
         info.add_metric([*values, status.phase, status.reason or ""], 1)
         for item in status.metrics[:MAX_JOB_METRICS]:

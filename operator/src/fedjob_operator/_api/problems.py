@@ -151,7 +151,9 @@ def _problem(details: ErrorDetails, model: type[BaseModel]) -> Problem:
 
 
 def _message(details: ErrorDetails) -> str:
-    kind, seen, context = details["type"], show(details["input"]), details.get("ctx", {})
+    kind = details["type"]
+    seen = show(details["input"])
+    context = details.get("ctx", {})
     if kind == "missing":
         return "missing"
     if kind in _TYPES:

@@ -13,7 +13,8 @@ def bytes_of(quantity: object) -> float | None:
     found = re.fullmatch(QUANTITY_PATTERN, str(quantity))
     if found is None:
         return None
-    number, unit = found[1], found[3] or ""
+    number = found[1]
+    unit = found[3] or ""
     if not unit.isalpha():  # none, or an exponent
         return float(number + unit)
     return float(number) * float(1024 if unit.endswith("i") else 1000) ** (_PREFIXES.index(unit[0].upper()) + 1)

@@ -365,7 +365,8 @@ DIGITS: Final = 12
 
 def learning_rate(spec: FederatedJobSpec, round_number: int) -> float:
     """Return the learning rate of a round, from 1."""
-    base, passed = spec.training.learning_rate, round_number - 1
+    base = spec.training.learning_rate
+    passed = round_number - 1
     match schedule_of(spec.training.learning_rate_schedule):
         case ConstantSchedule():
             return base

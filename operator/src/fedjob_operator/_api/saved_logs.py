@@ -45,7 +45,8 @@ _LOGS: Final = TypeAdapter(list[SavedLog])
 
 def newest(logs: Iterable[SavedLog]) -> list[SavedLog]:
     """Return the newest lines of a program's logs that fit into its room, oldest first and each pod once."""
-    kept, room = list[SavedLog](), PROGRAM_BYTES
+    kept = list[SavedLog]()
+    room = PROGRAM_BYTES
     for log in sorted({log.uid: log for log in logs}.values(), key=lambda log: log.at, reverse=True):
         if (room := room - _ENTRY_BYTES - len(log.problem.encode())) <= 0:
             break

@@ -75,7 +75,8 @@ def record_of(claim: Document) -> VolumeRecord | None:
     """
     if text := annotation(claim, RECORD_ANNOTATION):
         return VolumeRecord.model_validate(json.loads(text))
-    metadata, labels = claim["metadata"], as_object(claim["metadata"].get("labels"))
+    metadata = claim["metadata"]
+    labels = as_object(claim["metadata"].get("labels"))
     has_rounds = re.search(r"-aggregator-[0-6]$", metadata["name"]) or annotation(claim, VOUCHED_ANNOTATION)
     if not has_rounds or not {JOB_LABEL, JOB_UID_LABEL} <= labels.keys():
         return None

@@ -49,7 +49,8 @@ def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
     ledger of differential privacy for records always needs that one.
     """
     has_state = has_state_claims(job) or differential(job.spec.privacy, PrivacyUnit.RECORD)
-    claims, own = {}, [_state_template(job)] if has_state else []
+    claims = {}
+    own = [_state_template(job)] if has_state else []
     for position, template in enumerate([*own, *client_group(job, index).volume_claim_templates], -len(own)):
         metadata = as_object(template.get("metadata"))
         volume = str(metadata.get("name") or f"volume-{position}")
@@ -61,8 +62,10 @@ def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
 
 
 def _state_template(job: FederatedJob) -> Document:
-    state, storage = job.spec.client_state or ClientState(), job.spec.aggregator.storage
-    size, kind = state.size, state.storage_class_name or storage.storage_class_name
+    state = job.spec.client_state or ClientState()
+    storage = job.spec.aggregator.storage
+    size = state.size
+    kind = state.storage_class_name or storage.storage_class_name
     if job.spec.client_state is None and job.status.keeps_sealed_updates:  # an update grows with the model
         size = max(size, storage.size, key=lambda each: bytes_of(each) or 0)
     return merged(STATE_CLAIM, {"spec": {"resources": {"requests": {"storage": size}}, "storageClassName": kind}})

@@ -17,7 +17,8 @@ VOLUME: Final = "fedjob-code"
 
 def code_of(job: FederatedJob, index: int) -> CodeSpec | None:
     """Return the code of a client, if it gets any. Evaluator and servers have that of client 0."""
-    code, group = job.spec.code, client_group(job, index)
+    code = job.spec.code
+    group = client_group(job, index)
     return code if code and runs_own_code(job.spec, group) and (not code.groups or group.name in code.groups) else None
 
 

@@ -12,10 +12,19 @@ from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.names import SERVER_ROLE
 from fedjob_operator._core.diagnostics.local_baseline import goal_of
-from fedjob_operator._core.state.clients import client_group, client_indices, client_name, hosted_clients, needs_evaluator
+from fedjob_operator._core.state.clients import (
+    client_group,
+    client_indices,
+    client_name,
+    hosted_clients,
+    needs_evaluator,
+)
 from fedjob_operator._core.state.observed import PodRole
-from fedjob_operator._core.steps.rounds import training_config
+from fedjob_operator._core.steps.tasks import training_config
+from fedjob_protocol._messages.group_data import effective_data, united_parameters
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._records.local_baseline import BaselineConfig
+from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import (
     NEW_LEDGER_VARIABLE,
     ClientConfig,
@@ -27,9 +36,6 @@ from fedjob_protocol.config import (
     PartitionConfig,
     Role,
 )
-from fedjob_protocol._messages.group_data import effective_data, united_parameters
-from fedjob_protocol._privacy.settings import PrivacyUnit, differential
-from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.training import TrainingConfig
 
 
@@ -57,7 +63,9 @@ def client_config(
     Raises:
         pydantic.ValidationError: The spec has values that no client accepts.
     """
-    is_evaluator, group, spec = role is PodRole.EVALUATOR, client_group(job, index), job.spec
+    is_evaluator = role is PodRole.EVALUATOR
+    group = client_group(job, index)
+    spec = job.spec
     data = effective_data(spec.data, spec.evaluation.data if is_evaluator else group.data)
     if is_surveyed(spec, group):
         data = _table_data(spec, data, spec.evaluation.data if is_evaluator else group.data)
@@ -142,7 +150,8 @@ def _partition(job: FederatedJob, partition: Partition, group: ClientGroup, inde
     count = len(client_indices(job.status.layout))
     if group.data is not None and group.data.name is not None:
         entry = next(entry for entry in job.status.layout if entry.group == group.name)
-        index, count = index - entry.first, entry.count
+        index = index - entry.first
+        count = entry.count
     return PartitionConfig(**partition.model_dump(exclude_none=True), index=index, count=count, seed=job.spec.seed)
 
 

@@ -6,8 +6,8 @@ from typing import Any, Final
 from fedjob_operator._api.types import ConditionType, Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.names import SERVER_ROLE, owned, selecting_labels, unique_name
-from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._core.scheduling.leadership import needed_replicas
+from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._core.state.observed import PodRole
 
 _WEIGHTS: Final = {"kubernetes.io/hostname": 100, "topology.kubernetes.io/zone": 50}
@@ -33,7 +33,9 @@ def spreading(job: FederatedJob, role: str, *templates: Mapping[str, Any] | None
 
 def disruption_budgets(job: FederatedJob) -> dict[str, Document]:
     """Return the PodDisruptionBudgets that a job has now, by role. Each allows an eviction while all pods are ready."""
-    status, needed, limits = job.status, needed_replicas(job.spec), dict[str, Document]()
+    status = job.status
+    needed = needed_replicas(job.spec)
+    limits = dict[str, Document]()
     # A finished job runs at most one aggregator, which a budget would never let go.
     is_training = bool(status.layout) and not is_finished(status) and not status.holds(ConditionType.SUSPENDED)
     if is_training and needed < job.spec.aggregator.replicas:
@@ -61,6 +63,7 @@ def covers(budget: Document, labels: Mapping[str, str]) -> bool:
 
 
 def _holds(rule: Document, labels: Mapping[str, str]) -> bool:
-    value, operator = labels.get(str(rule.get("key"))), rule.get("operator")
+    value = labels.get(str(rule.get("key")))
+    operator = rule.get("operator")
     is_found = value in (rule.get("values") or ()) if operator in ("In", "NotIn") else value is not None
     return is_found == (operator in ("In", "Exists"))

@@ -9,8 +9,6 @@ from fedjob_operator._api.federation_resource import Federation, HubStatus
 from fedjob_operator._api.settings import JobSettings, NetworkSettings
 from fedjob_operator._api.types import Document, as_object
 from fedjob_operator._api.v1alpha1 import GROUP, ROLE_LABEL
-from fedjob_operator._build.peers import HUB_ROLE, egress_rules, hub_labels
-from fedjob_operator._build.pod_parts import annotations_of, http_probe, pod_spec, program_container, templated
 from fedjob_operator._build.access import secret_variable
 from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import (
@@ -22,13 +20,21 @@ from fedjob_operator._build.names import (
     TOKEN_KEY,
     UID_CHARACTERS,
 )
+from fedjob_operator._build.peers import HUB_ROLE, egress_rules, hub_labels
+from fedjob_operator._build.pod_parts import annotations_of, http_probe, pod_spec, program_container, templated
 from fedjob_operator._build.pod_security import check_allowed
 from fedjob_operator._build.pods import DATA_FOLDER
-from fedjob_protocol._federation.routes import ADMIN_PORT, PUBLIC_PORT
-from fedjob_protocol.config import LOG_FIELDS_VARIABLE, LOG_FORMAT_VARIABLE
-from fedjob_protocol._privacy.credentials import AGGREGATOR, TLS_AUTHORITY_VARIABLE, TLS_POD_VARIABLE, TOKEN_VARIABLE, credential
-from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._codes.routes import HEALTH_PATH
+from fedjob_protocol._federation.routes import ADMIN_PORT, PUBLIC_PORT
+from fedjob_protocol._privacy.certificates import Authority
+from fedjob_protocol._privacy.credentials import (
+    AGGREGATOR,
+    TLS_AUTHORITY_VARIABLE,
+    TLS_POD_VARIABLE,
+    TOKEN_VARIABLE,
+    credential,
+)
+from fedjob_protocol.config import LOG_FIELDS_VARIABLE, LOG_FORMAT_VARIABLE
 
 REVISION_ANNOTATION: Final = f"{GROUP}/revision"
 """Digest of an object as the operator has built it. The object itself cannot be compared: the cluster adds to it."""
@@ -77,7 +83,8 @@ class HubObjects:
     @property
     def names(self) -> HubStatus:
         """Their names. That of the Secret is unique, for the reason that `secret_name` gives."""
-        metadata, name = self.federation.metadata, hub_name(self.federation.metadata.name)
+        metadata = self.federation.metadata
+        name = hub_name(self.federation.metadata.name)
         secret = f"{metadata.name}-{metadata.uid[:UID_CHARACTERS]}-{self.key_id}-{HUB_ROLE}"
         return HubStatus(pod=name, secret=secret, claim=self.federation.spec.storage.claim_name or name)
 
@@ -103,7 +110,8 @@ class HubObjects:
 
     def service(self) -> Document:
         """Return the Service, which lacks the coordinator's port."""
-        spec, wish = self.federation.spec, self.federation.spec.service
+        spec = self.federation.spec
+        wish = self.federation.spec.service
         protocol = "http" if spec.plain or spec.url.startswith("http://") else "https"
         port: Document = {"name": "sites", "port": wish.port, "targetPort": "sites", "appProtocol": protocol}
         port |= {"nodePort": wish.node_port} if wish.node_port else {}
@@ -126,7 +134,8 @@ class HubObjects:
 
     def pod(self) -> Document:
         """Return the pod; raise `ValueError` if a template is invalid or not allowed."""
-        spec, container = self.federation.spec, self._container()
+        spec = self.federation.spec
+        container = self._container()
         volumes: list[Document] = [{"name": "data", "persistentVolumeClaim": {"claimName": self.names.claim}}]
         container["volumeMounts"].append({"name": "data", "mountPath": DATA_FOLDER})
         if spec.tls_secret_ref:
@@ -146,7 +155,8 @@ class HubObjects:
         return {**self.pod(), "spec": replace(self, settings=settings).pod()["spec"]}
 
     def _container(self) -> Document:
-        spec, program = self.federation.spec, self.settings.aggregator
+        spec = self.federation.spec
+        program = self.settings.aggregator
         container = program_container(
             name=AGGREGATOR_CONTAINER,
             image=program.image,

@@ -6,11 +6,11 @@ from fedjob_operator._api import resolve
 from fedjob_operator._api.types import ConditionType, EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
-from fedjob_operator._core.state.sites import changed_sites, site_indices
 from fedjob_operator._core.state.clients import client_indices
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._core.state.observed import PodRole
-from fedjob_operator._core.steps.rounds import training_config
+from fedjob_operator._core.state.sites import changed_sites, site_indices
+from fedjob_operator._core.steps.tasks import training_config
 from fedjob_protocol._federation.job_scope import JobScope
 
 
@@ -24,7 +24,10 @@ class Pins(NamedTuple):
 
 def pins_of(job: FederatedJob, code: str | None = None, init_from: str | None = None) -> Pins | None:
     """Return the pins of a job, given the digests of local files; ``None`` while some are unknown."""
-    spec, status, known, group = job.spec, job.status, job.status.federation, resolve.federation_group(job.spec)
+    spec = job.spec
+    status = job.status
+    known = job.status.federation
+    group = resolve.federation_group(job.spec)
     if known is None or group is None or not status.layout or changed_sites(job):
         return None
     rounds = max(0 if status.holds(ConditionType.COMPLETE) else spec.rounds, known.approved_rounds or 0)
@@ -44,8 +47,10 @@ def analysis_of(job: FederatedJob, pins: Pins) -> JobScope:
     Raises:
         ValueError, LookupError: The spec is invalid.
     """
-    spec, sites = job.spec, site_indices(job)
-    first, schedule = min(sites.values()), resolve.schedule_of(spec.training.learning_rate_schedule)
+    spec = job.spec
+    sites = site_indices(job)
+    first = min(sites.values())
+    schedule = resolve.schedule_of(spec.training.learning_rate_schedule)
     # A schedule rounds its rates, so that of round 1 may be above the spec's.
     highest = max(resolve.learning_rate(spec, 1), spec.training.learning_rate)
     training = training_config(job, round_number=1, index=first)

@@ -86,7 +86,8 @@ def _merged_object(key: str, below: Mapping[str, Any], over: Mapping[str, Any]) 
 
 def _merged_list(key: str, below: list[Any], above: list[Any]) -> list[Any]:
     """Return the entries of `below`, merged with those of the same identity, then the new ones of `above`."""
-    result, moved = [*below], set[int]()
+    result = [*below]
+    moved = set[int]()
     positions = {identity: position for position, entry in enumerate(below) for identity in _identities(key, entry)}
     for number, entry in enumerate(above):
         position = next((positions[each] for each in _identities(key, entry)[:1] if each in positions), None)

@@ -12,6 +12,7 @@ from fedjob_operator._build.names import (
     AGGREGATOR_CONTAINER,
     CLIENT_CONTAINER,
 )
+from fedjob_protocol._codes.routes import METRICS_PORT, READY_PATH
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol.config import (
@@ -19,7 +20,6 @@ from fedjob_protocol.config import (
     POD_IPS_VARIABLE,
     TERMINATION_LOG_VARIABLE,
 )
-from fedjob_protocol._codes.routes import METRICS_PORT, READY_PATH
 
 TERMINATION_LOG: Final = "/dev/termination-log"
 SCRATCH_SIZE: Final = "1Gi"
@@ -113,7 +113,8 @@ def templated(spec: Document, template: Mapping[str, Any] | None, settings: JobS
     Raises:
         ValueError: The spec or that container is missing or invalid, or the program could not work in the pod.
     """
-    own, policy = spec["containers"][0], spec["restartPolicy"]
+    own = spec["containers"][0]
+    policy = spec["restartPolicy"]
     own["env"] = [_literal(variable) for variable in own["env"]]  # those of templates may refer to others
     own["env"].append({"name": POD_IPS_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}})
     templates = _defaults(own["name"], settings), template or {}

@@ -97,7 +97,8 @@ def violations(pod: Mapping[str, Any], level: str = "restricted", volume_types: 
     """
     if level == "privileged":
         return
-    spec, is_strict = as_object(pod.get("spec")), level == "restricted"
+    spec = as_object(pod.get("spec"))
+    is_strict = level == "restricted"
     for key in ("hostNetwork", "hostPID", "hostIPC"):
         if spec.get(key):
             yield f"spec.{key}: true is not allowed"

@@ -81,12 +81,15 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
             settings do not allow.
     """
     if action.role is PodRole.AGGREGATOR:
-        body, template = _aggregator(job, action.index, settings), job.spec.aggregator.template
+        body = _aggregator(job, action.index, settings)
+        template = job.spec.aggregator.template
         annotations = {READER_SECRET_ANNOTATION: secret_name(job, READER_SECRET)}
     else:
         section = job.spec.evaluation if action.role is PodRole.EVALUATOR else client_group(job, action.index)
         _check_gpus(section.gpus, section.template or {})
-        body, template, annotations = _client(job, action, settings, gpus=section.gpus), section.template, {}
+        body = _client(job, action, settings, gpus=section.gpus)
+        template = section.template
+        annotations = {}
         told = gpus_variable(section.gpus or gpus_of(template))
         body["containers"][0]["env"] += [{"name": name, "value": value} for name, value in told.items()]
     # The operator replaces clients itself; an aggregator also serves the model without an operator.
@@ -96,7 +99,8 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
         claim = client_claims(job, action.index).get(STATE_VOLUME) if action.role is PodRole.CLIENT else None
         pod["spec"] = with_state_volume(pod["spec"], claim["metadata"]["name"] if claim else None)
     # Templates cannot change the identity and the owner of a pod.
-    given, slot = as_object(pod.get("metadata")), (action.role, action.index, action.ordinal)
+    given = as_object(pod.get("metadata"))
+    slot = (action.role, action.index, action.ordinal)
     pod = owned(job, "v1", "Pod", pod_name(job.metadata.name, *slot), spec=pod["spec"])
     metadata = pod["metadata"]
     labels, queue_annotations = queue_metadata(job, action)
@@ -125,7 +129,8 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     body = _client_spec(job, 0, container, code_volumes(code_of(job, 0), container), settings)
     body |= spreading(job, SERVER_ROLE, settings.template, job.spec.evaluation.template)
     pod = _with_templates(job, body, job.spec.evaluation.template, settings, role=SERVER_ROLE, index=0)
-    given, selector = as_object(pod.get("metadata")), selecting_labels(job.metadata.uid, SERVER_ROLE)
+    given = as_object(pod.get("metadata"))
+    selector = selecting_labels(job.metadata.uid, SERVER_ROLE)
     own = {**job_labels(job), **selector, COMPONENT_LABEL: SERVER_ROLE, **key_labels(job)}
     metadata = {"labels": {**as_object(given.get("labels")), **own}, "annotations": annotations_of(given)}
     spec = {
@@ -245,7 +250,8 @@ def _initial_model_volumes(job: FederatedJob, container: Document) -> list[Docum
 def _client_container(
     job: FederatedJob, config: ClientConfig, resources: Mapping[str, Any], settings: JobSettings
 ) -> Document:
-    images, code = job.status.images or Images(), code_of(job, config.index)
+    images = job.status.images or Images()
+    code = code_of(job, config.index)
     needs_torch = code is not None or _trainer_rules(job, config.index).uses_torch
     default = (images.client_torch if needs_torch else None) or images.client or settings.client.image
     if code and not code.fallback:
@@ -270,7 +276,9 @@ def _client_container(
 
 
 def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Document:
-    has_standbys, external, images = job.spec.aggregator.replicas > 1, external_groups(job), job.status.images
+    has_standbys = job.spec.aggregator.replicas > 1
+    external = external_groups(job)
+    images = job.status.images
     environment = {"FEDJOB_DIR": DATA_FOLDER, "FEDJOB_JOB_UID": job.training_uid, **algorithm_variables(job)}
     external = None if job.spec.aggregator.storage.read_only else external
     environment |= {"FEDJOB_REPLICA": replica_name(index)} if has_standbys else {}
@@ -309,7 +317,8 @@ def _registration_tokens(job: FederatedJob, container: Document) -> list[Documen
         if not group.members:
             container["env"].append(secret_variable(registration_variable(position), secret, TOKEN_KEY))
             continue
-        name, path = f"members-{position}", f"{MEMBERS_FOLDER}/{position}"
+        name = f"members-{position}"
+        path = f"{MEMBERS_FOLDER}/{position}"
         container["env"].append({"name": members_variable(position), "value": path})
         container["volumeMounts"].append({"name": name, "mountPath": path, "readOnly": True})
         volumes.append({"name": name, "secret": {"secretName": secret, "defaultMode": 0o440}})

@@ -13,10 +13,10 @@ from fedjob_operator._build.names import (
     POD_GROUP_LABEL,
     unique_name,
 )
+from fedjob_operator._core.scheduling.pods import QUEUE_LABEL, is_admitted_together
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.clients import clients_per_pod, needs_evaluator
 from fedjob_operator._core.state.observed import PodRole
-from fedjob_operator._core.scheduling.pods import QUEUE_LABEL, is_admitted_together
 
 PRIORITY_LABEL: Final = "kueue.x-k8s.io/priority-class"
 GROUP_NAME_LABEL: Final = "kueue.x-k8s.io/pod-group-name"
@@ -36,6 +36,7 @@ def queue_metadata(job: FederatedJob, action: CreatePod) -> tuple[dict[str, str]
         return passed, {}
     # Members have no replicas, and no pods.
     clients = sum(ceil((item.replicas or 0) / clients_per_pod(item)) for item in job.spec.client_groups)
-    group, total = str(action.pod_group or 0), clients + (1 if needs_evaluator(job) else 0)
+    group = str(action.pod_group or 0)
+    total = clients + (1 if needs_evaluator(job) else 0)
     passed |= {GROUP_NAME_LABEL: unique_name(job, group), POD_GROUP_LABEL: group}
     return passed, {TOTAL_ANNOTATION: str(total), RETRIABLE_ANNOTATION: "false"}

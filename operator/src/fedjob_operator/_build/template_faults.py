@@ -17,7 +17,8 @@ def contradictions(spec: Document) -> Iterator[str]:
     yield from _of_resources(spec, "spec")
     for where, container in _containers(spec):
         for variable in entries(container.get("env")):
-            path, value = f"{where}.env[{variable.get('name')}]", variable.get("value")
+            path = f"{where}.env[{variable.get('name')}]"
+            value = variable.get("value")
             if value and variable.get("valueFrom"):
                 yield f"{path} has value and valueFrom; keep one"
             elif value is not None and not isinstance(value, str):

@@ -112,7 +112,9 @@ def observed_field(seen: Observed, name: str) -> dict[str, Any]:
     """Return ``summaries``, ``host_summaries`` or ``parties``, by incarnation."""
     values: dict[str, Any] = {}
     for (_, index), reply in (item for replies in seen.replies.values() for item in replies.items()):
-        task, own, pod = reply.task, reply.answer, reply.incarnation
+        task = reply.task
+        own = reply.answer
+        pod = reply.incarnation
         if name == "parties":
             values |= {pod: reply.party} if reply.party else {}
         elif task and own and task.purpose is Purpose.SURVEY:

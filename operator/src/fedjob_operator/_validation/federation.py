@@ -1,4 +1,8 @@
-"""The rules for a group of a federation's sites."""
+"""Check a spec whose clients are the sites of a federation.
+
+Such a spec has one external group that names the federation. Its sites have joined once, so they need no tokens, and
+each approves the job's settings before it takes part. The checks run before a job is accepted.
+"""
 
 from collections.abc import Iterator
 
@@ -9,7 +13,7 @@ from fedjob_protocol._user_code.settings import FLOWER_PACKAGE
 
 
 def federation_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield the problems that the CRD states in CEL, too."""
+    """Yield the fields that contradict ``external.federation``. The CRD states these rules in CEL, too."""
     groups = {index: group.external for index, group in enumerate(spec.client_groups) if group.external}
     for index, external in groups.items():
         path = f"spec.clientGroups[{index}].external"
@@ -29,8 +33,8 @@ def unapprovable(spec: FederatedJobSpec, *, on_cluster: bool) -> Iterator[Proble
         return
     is_flower = any((group.trainer or "").partition(":")[0] == FLOWER_PACKAGE for group in spec.client_groups)
     if is_flower and "stage" in spec.model.parameters:
-        found = "a ServerApp chooses the settings of each round, so the sites of a federation cannot approve them"
-        yield Problem("spec.clientGroups", f"{found}; run the app as a manifest, from `fedjob init --flower`")
+        cause = "a ServerApp chooses the settings of each round, so the sites of a federation cannot approve them"
+        yield Problem("spec.clientGroups", f"{cause}; run the app as a manifest, from `fedjob init --flower`")
     if on_cluster and spec.model.init_from and spec.model.init_from.federated_job is None:
-        found = "the sites of a federation approve the digest of the initial model, but the operator reads no files"
-        yield Problem("spec.model.initFrom", f"{found}; use federatedJob, or `fedjob run` with the file")
+        cause = "the sites of a federation approve the digest of the initial model, but the operator reads no files"
+        yield Problem("spec.model.initFrom", f"{cause}; use federatedJob, or `fedjob run` with the file")

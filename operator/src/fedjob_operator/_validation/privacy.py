@@ -1,13 +1,19 @@
-"""Settings that would defeat secure sums or differential privacy, or cannot work with them."""
+"""Refuse the settings that would defeat secure aggregation or differential privacy, or cannot work with them.
+
+Secure aggregation hides each party's input in a sum. A party is a pod or a member, so a pod with several clients counts
+once. Differential privacy adds noise that protects a unit: one record, or a whole client.
+
+The checks run before a job is accepted. They protect the coordinator from mistakes. A site does not rely on them, and
+enforces its own policy.
+"""
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-from fedjob_operator._api.problems import Problem, comparable_name, show
+from fedjob_operator._api.problems import Problem, show
 from fedjob_operator._api.resolve import (
-    built_in_model,
     client_privacy,
     evaluation_modes,
     federation_of,
@@ -18,20 +24,17 @@ from fedjob_operator._api.resolve import (
     lacks_sites,
     min_reports,
     over_select,
-    reads_table,
-    traits,
 )
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import EvaluationMode, as_object, count_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import rules_of
+from fedjob_operator._api.workload import built_in_model_name
+from fedjob_operator._validation.private_tables import private_table_problems
 from fedjob_operator._validation.traits import PRIVACY_RULES, broken_rules
-from fedjob_protocol._messages.group_data import effective_data, united_parameters
-from fedjob_protocol._privacy.settings import MAX_PARTIES, Differential, Privacy, PrivacyUnit, differential
+from fedjob_protocol._privacy.settings import MAX_PARTIES, Differential, Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
-from fedjob_protocol._tables.summary import TABLE, Outcome
 from fedjob_protocol.aggregator_api import Acknowledgement, Weighting
-from fedjob_protocol.config import DataOverride, Device
+from fedjob_protocol.config import Device
 
 LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _FLOWER: Final = "fedjob_client.flower:App"
@@ -46,7 +49,7 @@ _EITHER: Final = "secure aggregation or differential privacy"
 
 
 def privacy_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield the problems that the CRD states in CEL, too."""
+    """Yield the fields that contradict ``spec.privacy``. The CRD states these rules in CEL, too."""
     if (privacy := spec.privacy) is None:
         return
     if privacy.tls is False and privacy.hides_clients:
@@ -61,7 +64,7 @@ def privacy_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
 
 
 def privacy_problems(spec: FederatedJobSpec, *, is_packed_later: bool = False) -> Iterator[Problem]:
-    """Yield the other problems of a spec without `spec_problems`.
+    """Yield the settings that do not work with a job's protections, given a spec without `spec_problems`.
 
     Args:
         spec: The spec.
@@ -70,14 +73,13 @@ def privacy_problems(spec: FederatedJobSpec, *, is_packed_later: bool = False) -
     if (privacy := client_privacy(spec)) is None:
         return
     if privacy.secure_aggregation and not lacks_sites(spec):
-        yield from _parties(spec, privacy.secure_aggregation.min_parties, is_packed_later=is_packed_later)
-    yield from _strategy(spec, privacy)
+        yield from _party_problems(spec, privacy.secure_aggregation.min_parties, is_packed_later=is_packed_later)
+    yield from _strategy_problems(spec, privacy)
     if privacy.of_unit(PrivacyUnit.RECORD):
-        yield from _for_records(spec)
+        yield from _record_privacy_problems(spec)
     if settings := privacy.of_unit(PrivacyUnit.CLIENT):
-        yield from _for_clients(spec, settings)
-    yield from _columns(privacy)
-    yield from dict.fromkeys(_tables(spec, privacy))
+        yield from _client_privacy_problems(spec, settings)
+    yield from private_table_problems(spec, privacy)
 
 
 def valueless_privacy(document: Any) -> list[Problem]:
@@ -92,7 +94,8 @@ def valueless_privacy(document: Any) -> list[Problem]:
 
 def dropped_privacy(job: FederatedJob) -> list[Problem]:
     """Return a problem if a protection is lost on a cluster: it has no value, or an older CRD does not know it."""
-    text, applied = job.metadata.annotations.get(LAST_APPLIED_ANNOTATION, ""), None
+    text = job.metadata.annotations.get(LAST_APPLIED_ANNOTATION, "")
+    applied = None
     if '"privacy"' in text:
         with suppress(ValueError, RecursionError):
             applied = json.loads(text)
@@ -121,8 +124,9 @@ def party_sizes(spec: FederatedJobSpec, size_of: Callable[[ClientGroup], int] = 
     """Return the number of clients in each pod or member."""
     sizes = []
     for group in spec.client_groups:
-        size, each = size_of(group), group.clients_per_pod or 1
-        sizes += [min(each, size - first) for first in range(0, size, each)]
+        size = size_of(group)
+        per_pod = group.clients_per_pod or 1
+        sizes += [min(per_pod, size - first) for first in range(0, size, per_pod)]
     return sizes
 
 
@@ -138,46 +142,52 @@ def largest_sum(spec: FederatedJobSpec) -> tuple[str, int]:
     return "a round", min(wanted + count_of(policy.over_select, wanted), len(sizes))
 
 
-def _parties(spec: FederatedJobSpec, least: int, *, is_packed_later: bool) -> Iterator[Problem]:
-    hosts = any((group.clients_per_pod or 1) > 1 for group in spec.client_groups)
-    if (parties := len(party_sizes(spec))) < least:
-        remedy = "a host counts once, so lower clientsPerPod" if hosts else "add clients"
-        if federation_of(spec) and not hosts:
+def _party_problems(spec: FederatedJobSpec, min_parties: int, *, is_packed_later: bool) -> Iterator[Problem]:
+    """Yield the problems of secure sums with too few or too many parties."""
+    has_hosts = any((group.clients_per_pod or 1) > 1 for group in spec.client_groups)
+    parties = len(party_sizes(spec))
+    requirement = f"secure aggregation needs {min_parties} (minParties)"
+    if parties < min_parties:
+        if has_hosts:
+            remedy = "a host counts once, so lower clientsPerPod"
+        elif federation_of(spec):
             remedy = "invite more sites, or remove spec.privacy if the sites agree to do without secure aggregation"
-        counted = f"{parties} {'party' if parties == 1 else 'parties'}"
-        found = f"have {counted}, but secure aggregation needs {least} (minParties)"
-        yield Problem("spec.clientGroups", f"{found}; {remedy}")
-    elif (reports := min_reports(spec)) < least:
+        else:
+            remedy = "add clients"
+        noun = "party" if parties == 1 else "parties"
+        yield Problem("spec.clientGroups", f"have {parties} {noun}, but {requirement}; {remedy}")
+    elif min_reports(spec) < min_parties:
         field = "minReports" if spec.round_policy.min_reports else "clientsPerRound"
-        yield Problem(
-            f"spec.roundPolicy.{field}", f"{reports}, but secure aggregation needs {least} (minParties); raise it"
-        )
-    purpose, most = largest_sum(_most_packed(spec) if is_packed_later and not over_select(spec) else spec)
-    if most > MAX_PARTIES:
-        other = ", or lower roundPolicy.clientsPerRound" if purpose == "a round" else ""
-        found = f"{purpose} could have {most} parties, but secure aggregation takes at most {MAX_PARTIES}"
-        yield Problem("spec.clientGroups", f"{found}; let clients share pods with clientsPerPod{other}")
-    if hosts and over_select(spec):
-        message = (
-            "is not possible with secure aggregation and clientsPerPod, as a host's sum cannot be divided; remove one"
-        )
-        yield Problem("spec.roundPolicy.overSelect", message)
+        yield Problem(f"spec.roundPolicy.{field}", f"{min_reports(spec)}, but {requirement}; raise it")
+
+    may_be_packed = is_packed_later and not over_select(spec)
+    purpose, most_parties = largest_sum(_most_packed(spec) if may_be_packed else spec)
+    if most_parties > MAX_PARTIES:
+        cause = f"{purpose} could have {most_parties} parties, but secure aggregation takes at most {MAX_PARTIES}"
+        remedy = "let clients share pods with clientsPerPod"
+        if purpose == "a round":
+            remedy += ", or lower roundPolicy.clientsPerRound"
+        yield Problem("spec.clientGroups", f"{cause}; {remedy}")
+    if has_hosts and over_select(spec):
+        cause = "is not possible with secure aggregation and clientsPerPod, as a host's sum cannot be divided"
+        yield Problem("spec.roundPolicy.overSelect", f"{cause}; remove one")
 
 
 def _most_packed(spec: FederatedJobSpec) -> FederatedJobSpec:
-    groups = tuple(
-        group
-        if group.external or group.clients_per_pod
-        else group.model_copy(update={"clients_per_pod": max(group_capacity(group), 1)})
-        for group in spec.client_groups
-    )
-    return spec.model_copy(update={"client_groups": groups})
+    """Return the spec in which each group without ``clientsPerPod`` has all its clients in one pod."""
+    groups = []
+    for group in spec.client_groups:
+        if group.external or group.clients_per_pod:
+            groups.append(group)
+        else:
+            groups.append(group.model_copy(update={"clients_per_pod": max(group_capacity(group), 1)}))
+    return spec.model_copy(update={"client_groups": tuple(groups)})
 
 
 # Strategies, models and trainers
 
 
-def _strategy(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
+def _strategy_problems(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
     yield from broken_rules(spec, PRIVACY_RULES)
     is_directed = spec.client_groups[0].trainer == _FLOWER and "stage" in spec.model.parameters
     if is_directed and not privacy.of_unit(PrivacyUnit.RECORD):
@@ -185,10 +195,9 @@ def _strategy(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
         yield Problem("spec.privacy", f"{message}; run the app as a manifest, from `fedjob init --flower`")
 
 
-def _for_records(spec: FederatedJobSpec) -> Iterator[Problem]:
-    model = MODEL_TRAITS.get(spec.model.name)
-    is_trained = model and not model.algorithm and any(group.trainer is None for group in spec.client_groups)
-    if model and is_trained and not model.has_example_gradients:
+def _record_privacy_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+    model = MODEL_TRAITS.get(built_in_model_name(spec) or "")
+    if model is not None and not model.algorithm and not model.has_example_gradients:
         remedy = "use mlp, or a TorchTrainer" if model.takes_images else "use unit Client, or secure aggregation alone"
         message = f"{spec.model.name} has no gradients per example, which differential privacy for records clips"
         yield Problem("spec.model.name", f"{message}; {remedy}")
@@ -203,9 +212,10 @@ def _for_records(spec: FederatedJobSpec) -> Iterator[Problem]:
             yield Problem(f"spec.clientGroups[{index}].trainer", f"{message}; use unit Client, or a TorchTrainer")
 
 
-def _for_clients(spec: FederatedJobSpec, settings: Differential) -> Iterator[Problem]:
-    if (own := spec.strategy.parameters.get("clipNorm")) is not None and own != settings.clip_norm:
-        message = f"{show(own)}, but privacy.differential clips each update to {settings.clip_norm:g}; remove it"
+def _client_privacy_problems(spec: FederatedJobSpec, settings: Differential) -> Iterator[Problem]:
+    clip_norm = spec.strategy.parameters.get("clipNorm")
+    if clip_norm is not None and clip_norm != settings.clip_norm:
+        message = f"{show(clip_norm)}, but privacy.differential clips each update to {settings.clip_norm:g}; remove it"
         yield Problem("spec.strategy.parameters.clipNorm", message)
     if spec.aggregator.replicas > 1 and spec.aggregator.replication.ack is not Acknowledgement.MAJORITY:
         message = "None, so a failover could repeat a round, and spend its budget twice; use Majority"
@@ -218,95 +228,3 @@ def _for_clients(spec: FederatedJobSpec, settings: Differential) -> Iterator[Pro
         else:
             remedy = "set it to [], or to [Evaluator] with data that need no protection in spec.evaluation.data"
             yield Problem("spec.evaluation.modes", f"has Clients, but {leak}; {remedy}")
-
-
-# Tables
-
-
-def _columns(privacy: Privacy) -> Iterator[Problem]:
-    columns = privacy.columns or ()
-    if twice := _repeated(column.name for column in columns):
-        yield Problem(_COLUMNS, f"{show(twice)} is listed twice; letter case and blanks make no difference")
-    for index, column in enumerate(columns):
-        path, figures = f"{_COLUMNS}[{index}]", {"mean": column.mean, "scale": column.scale}
-        if column.categories is None:
-            if privacy.differential and (absent := [name for name, value in figures.items() if value is None]):
-                found = f"{show(column.name)} has no {' and '.join(absent)}, and differential privacy computes none"
-                yield Problem(path, f"{found}; state rough values from public knowledge, not from the data")
-            continue
-        if twice := _repeated(column.categories):
-            yield Problem(f"{path}.categories", f"{show(twice)} is listed twice")
-        for name in (name for name, value in figures.items() if value is not None):
-            yield Problem(f"{path}.{name}", f"is only for numbers, but {show(column.name)} has categories; remove it")
-
-
-def _tables(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
-    """Check what the manifest knows: a member's policy may make any data a table, and may fix its parameters."""
-    is_needed = not traits(spec).trains or any(reads_table(spec, group) for group in spec.client_groups)
-    if is_needed and not privacy.columns:
-        found = f"missing; with {_EITHER} no site tells its columns"
-        yield Problem(_COLUMNS, f'{found}, so list them: [{{name: age}}, {{name: sex, categories: ["f", "m"]}}]')
-    if privacy.columns and not is_needed and not any(group.trainer or group.external for group in spec.client_groups):
-        yield Problem(_COLUMNS, f"are only for the data set {TABLE}; remove them")
-    for index, group in enumerate(spec.client_groups):
-        if effective_data(spec.data, group.data).name != TABLE or (group.trainer and not privacy.columns):
-            continue
-        override = group.data or DataOverride()
-        given, own = united_parameters(spec.data, override), f"spec.clientGroups[{index}].data.parameters"
-        for name, message in _parameters(spec, privacy, group, given):
-            is_own = spec.data is None or override.name is not None or name in (override.parameters or {})
-            yield Problem(f"{own if is_own else 'spec.data.parameters'}.{name}", message)
-        if privacy.columns and group.trainer is None and built_in_model(spec).outcome is not Outcome.NONE:
-            yield from _outcomes(spec, privacy, given)
-
-
-def _parameters(
-    spec: FederatedJobSpec, privacy: Privacy, group: ClientGroup, given: Mapping[str, Any]
-) -> Iterator[tuple[str, str]]:
-    outcome = built_in_model(spec).outcome
-    for name in {Outcome.SURVIVAL: ("time", "event"), Outcome.NONE: ()}.get(outcome, ("label",)):
-        if (value := given.get(name)) is None and group.external is None:
-            yield name, f"missing; with {_EITHER} no site tells its columns, so name this one"
-        elif value is not None and not isinstance(value, str | bool):  # YAML reads the name y as true
-            yield name, f"{show(value)} is a number, but with {_EITHER} the column needs its name, as a string"
-    is_classifier = group.trainer is None and outcome is Outcome.CLASSES
-    states_classes = given.get("classes") or given.get("positive")
-    if is_classifier and group.external is None and not states_classes:
-        remedy = rules_of(spec).missing_classes_remedy(given)
-        if remedy is not None:
-            yield "classes", f"missing; with {_EITHER} no site tells its labels, so {remedy}"
-    if privacy.differential and given.get("classWeights") == "Balanced":
-        yield "classWeights", "Balanced needs exact counts, which differential privacy rules out; state the weights"
-    if differential(privacy, PrivacyUnit.RECORD):
-        if given.get("missing") == "Drop":
-            yield "missing", "Drop makes the public number of rows depend on their cells; use Fill"
-        if given.get("heldOut") == 0 and not given.get("testPath") and EvaluationMode.CLIENTS in evaluation_modes(spec):
-            remedy = "hold rows out, or set spec.evaluation.modes to []"
-            yield "heldOut", f"0, so the clients would send exact metrics of their protected rows; {remedy}"
-
-
-def _outcomes(spec: FederatedJobSpec, privacy: Privacy, given: Mapping[str, Any]) -> Iterator[Problem]:
-    listed = {comparable_name(column.name): column for column in privacy.columns or ()}
-    for name in ("label", "time", "event"):
-        if not isinstance(value := given.get(name), str):
-            continue
-        column = listed.get(comparable_name(value))
-        if built_in_model(spec).outcome is not Outcome.VALUES:
-            if column:
-                yield Problem(_COLUMNS, f"{show(value)} is the {name}, not an input; remove it from the list")
-        elif column and column.categories:
-            yield Problem(
-                _COLUMNS, f"{show(value)} is the label of a {spec.model.name} model, so it cannot have categories"
-            )
-        elif column is None and privacy.differential:
-            found = f"the label {show(value)} is missing, and differential privacy computes no mean and scale for it"
-            yield Problem(_COLUMNS, f"{found}; list it with both")
-
-
-def _repeated(names: Iterable[str]) -> str | None:
-    seen = set[str]()
-    for name in names:
-        if comparable_name(name) in seen:
-            return name
-        seen.add(comparable_name(name))
-    return None

@@ -1,4 +1,12 @@
-"""The settings that an algorithm's traits rule out. No rule asks for its name."""
+"""Refuse the settings that an algorithm's traits rule out. No rule asks for its name.
+
+Traits are the facts that an algorithm declares, such as that it trains a model, or needs all sites in each round. Those
+of a user's algorithm are in the manifest, so the operator decides by them without running the user's code. Aggregator
+and clients check them against the class.
+
+Each `Rule` in the two tables has a condition on the traits, the fields that it then refuses, and the message.
+`broken_rules` applies a table before a job is accepted.
+"""
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, NamedTuple, TypeAlias
@@ -44,10 +52,12 @@ class Rule(NamedTuple):
 
 
 def _field(path: str, is_set: Callable[[FederatedJobSpec], object]) -> _Fields:
+    """Return a function that gives the path of one field of a spec, if the condition holds."""
     return lambda spec: [f"spec.{path}"] if is_set(spec) else []
 
 
 def _groups(path: str, is_set: Callable[[FederatedJobSpec, ClientGroup], object]) -> _Fields:
+    """Return a function that gives the path of a field in each group for which the condition holds."""
     return lambda spec: [
         f"spec.clientGroups[{index}]{path}" for index, group in enumerate(spec.client_groups) if is_set(spec, group)
     ]
@@ -61,15 +71,22 @@ def _partial_participation(spec: FederatedJobSpec) -> list[str]:
         "spec.roundPolicy.minReports": min_reports(spec),
         "spec.minClients": min_clients(spec),
     }
-    return [path for path, count in counts.items() if count < sum(map(group_capacity, spec.client_groups))][:1]
+    capacity = sum(map(group_capacity, spec.client_groups))
+    for path, count in counts.items():
+        if count < capacity:
+            return [path]
+    return []
 
 
-def _weights(spec: FederatedJobSpec) -> list[str]:
-    given = {"weighting": spec.strategy.weighting is Weighting.UNIFORM, "maxExamples": spec.strategy.max_examples}
-    return [f"spec.strategy.{name}" for name, value in given.items() if value]
+def _weighting_fields(spec: FederatedJobSpec) -> Iterator[str]:
+    if spec.strategy.weighting is Weighting.UNIFORM:
+        yield "spec.strategy.weighting"
+    if spec.strategy.max_examples:
+        yield "spec.strategy.maxExamples"
 
 
 def _prepares_rows(spec: FederatedJobSpec) -> bool:
+    """Return whether the job's model would make the sites hold out rows of their tables, or drop some."""
     has_table = any(group.external or reads_table(spec, group) for group in spec.client_groups)
     model = built_in_model(spec)
     return has_table and model.outcome is not Outcome.NONE and not model.algorithm
@@ -142,7 +159,7 @@ TRAINING_RULES: Final = (
         _field("model.exclude", lambda spec: spec.model.exclude),
         "trains no layers at the clients; remove it",
     ),
-    Rule(lambda traits: not traits.trains, _weights, "counts all rows alike; remove it"),
+    Rule(lambda traits: not traits.trains, _weighting_fields, "counts all rows alike; remove it"),
     Rule(
         lambda traits: not traits.trains,
         _field("training.updateType", lambda spec: spec.training.update_type),

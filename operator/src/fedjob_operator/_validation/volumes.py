@@ -9,7 +9,7 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.volumes import VOUCHED_ANNOTATION, VolumeRecord, annotation, digest_of_privacy
-from fedjob_operator._validation.rules import immutable_changes
+from fedjob_operator._validation.changes import immutable_changes
 from fedjob_protocol._codes.errors import shortened
 
 

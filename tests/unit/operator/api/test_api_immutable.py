@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedjob_operator._api.resolve import layout
-from fedjob_operator._validation.rules import immutable_changes
+from fedjob_operator._validation.changes import immutable_changes
 from tests.support.spec_changes import ALLOWED, GROUP, REFUSED, SUSPENDED
 from tests.unit.operator.api_samples import spec
 

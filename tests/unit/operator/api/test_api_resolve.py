@@ -15,7 +15,7 @@ from fedjob_operator._api.resolve import (
 )
 from fedjob_operator._api.spec import RoundPolicy, Storage
 from fedjob_operator._api.types import count_of
-from fedjob_operator._validation.rules import spec_problems
+from fedjob_operator._validation.contradictions import spec_problems
 from tests.unit.operator.api_samples import spec
 
 THREE_GROUPS = [

@@ -11,7 +11,7 @@ from pydantic import ValidationError
 from fedjob_client.errors import SettingsError
 from fedjob_client.settings import read_config
 from fedjob_operator._build.pods import build_pod, server_deployment
-from fedjob_operator._validation.rules import spec_problems
+from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_protocol._messages.registration import ExternalGroups
 from fedjob_protocol._runtime.long_variables import MAX_BYTES, as_variables, long_variable
 from fedjob_protocol.config import ClientConfig

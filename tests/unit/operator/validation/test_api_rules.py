@@ -4,14 +4,10 @@ import pytest
 
 from fedjob_operator._api.status import KeptVolume
 from fedjob_operator._api.volumes import VolumeRecord
-from fedjob_operator._validation.rules import (
-    builtin_problems,
-    immutable_changes,
-    local_notes,
-    local_problems,
-    spec_problems,
-    unsupported_on_cluster,
-)
+from fedjob_operator._validation.changes import immutable_changes
+from fedjob_operator._validation.contradictions import spec_problems
+from fedjob_operator._validation.parameters import builtin_problems
+from fedjob_operator._validation.rules import local_notes, local_problems, unsupported_on_cluster
 from fedjob_protocol._registry.builtin import DATA_SETS, STRATEGIES
 from tests.unit.operator.api_samples import job, spec
 

@@ -8,8 +8,9 @@ import fedjob
 from fedjob_operator._api.status import KeptVolume
 from fedjob_operator._api.volumes import VOUCHED_ANNOTATION, VolumeRecord
 from fedjob_operator._core.state.actions import CreatePod
+from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.privacy import LAST_APPLIED_ANNOTATION
-from fedjob_operator._validation.rules import local_problems, spec_problems, unsupported_on_cluster
+from fedjob_operator._validation.rules import local_problems, unsupported_on_cluster
 from fedjob_operator._validation.volumes import mismatch
 from fedjob_protocol._codes.reasons import Reason
 from tests.support.builders import CLUSTER, a_job, of_type, seen, settled

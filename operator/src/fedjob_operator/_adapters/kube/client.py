@@ -110,14 +110,18 @@ def _configuration(authenticator: Authenticator) -> Configuration:
     async def refresh(settings: Configuration) -> None:
         settings.api_key[_TOKEN] = (await valid_ticket(authenticator)).credentials.authorization
 
-    credentials, profile = authenticator.ticket().credentials, authenticator.profile
+    credentials = authenticator.ticket().credentials
+    profile = authenticator.profile
     tls = credentials.tls
     settings: Any = Configuration(host=authenticator.server, api_key={_TOKEN: credentials.authorization})
-    settings.refresh_api_key_hook, settings.client_session_kwargs = refresh, {"trust_env": False}
+    settings.refresh_api_key_hook = refresh
+    settings.client_session_kwargs = {"trust_env": False}
     settings.ca_cert_data = tls.authority.decode("ascii", "ignore") if tls.authority else None
-    settings.verify_ssl, settings.tls_server_name = not tls.is_insecure, profile.cluster.tls_server_name
+    settings.verify_ssl = not tls.is_insecure
+    settings.tls_server_name = profile.cluster.tls_server_name
     if proxy := authenticator.proxy:
-        settings.proxy, settings.proxy_headers = proxy.url, proxy.headers
+        settings.proxy = proxy.url
+        settings.proxy_headers = proxy.headers
     if tls.certificate:
         settings.cert_file, settings.key_file = (
             FileOrData({"data": pem}, None, "data", base64_file_content=False).as_file()  # type: ignore[no-untyped-call] # as above
@@ -250,7 +254,10 @@ class KubeClient:
         """Send a request until there is a usable answer."""
         wanted = {key: value for key, value in (query or {}).items() if value}
         url = f"{self._login.server}{quote(path)}" + (f"?{urlencode(wanted)}" if wanted else "")
-        loop, spent, asked, problem = asyncio.get_running_loop(), 0.0, 0.0, "no answer"
+        loop = asyncio.get_running_loop()
+        spent = 0.0
+        asked = 0.0
+        problem = "no answer"
         backoff = wait_exponential(FIRST_PAUSE_SECONDS, max=MAX_PAUSE_SECONDS)
         retrying = AsyncRetrying(
             retry=retry_always,
@@ -260,7 +267,8 @@ class KubeClient:
         )
         async for attempt in retrying:
             async with flow, self._in_flight:
-                began, left = loop.time(), DEADLINE_SECONDS - spent - attempt.retry_state.idle_for
+                began = loop.time()
+                left = DEADLINE_SECONDS - spent - attempt.retry_state.idle_for
                 status, headers, answer = await self._try(verb, url, body, min(left, TRY_SECONDS))
             if 200 <= status < 300:
                 return answer
@@ -269,7 +277,8 @@ class KubeClient:
             problem = text(answer.get("message"))[:MAX_MESSAGE] or fallback
             if 0 < status < HTTPStatus.INTERNAL_SERVER_ERROR and status != HTTPStatus.TOO_MANY_REQUESTS:
                 raise ApiRefusedError(problem, status=status, reason=text(answer.get("reason")))
-            spent, asked = spent + loop.time() - began, _retry_after(headers)
+            spent = spent + loop.time() - began
+            asked = _retry_after(headers)
             attempt.retry_state.set_result(status)  # tenacity would keep an exception, and so the body, alive
         raise ApiUnavailableError(f"{METHODS[verb]} {path}: {problem}")
 

@@ -75,7 +75,8 @@ class DisruptionBudgets:
         except ApiError as error:
             log.warning("cannot keep the PodDisruptionBudgets of job %s: %s; trying again", self.key, error)
             return False
-        self._kept, self._has_warned = wanted, False
+        self._kept = wanted
+        self._has_warned = False
         return True
 
     async def _write(self, job: FederatedJob, wanted: dict[str, Document]) -> None:

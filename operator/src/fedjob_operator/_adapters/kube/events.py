@@ -47,7 +47,8 @@ class Change:
 def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Change, ...]:
     """Return the reportable changes between two statuses of a job, at most one of each kind. Pure."""
     found: list[Change] = []
-    reason, message = after.reason or after.phase.value, after.message or ""
+    reason = after.reason or after.phase.value
+    message = after.message or ""
     if after.phase != before.phase:
         text = f"{before.phase} -> {after.phase}" + (f": {message}" if message else "")
         found.append(Change(reason=reason, message=text, is_warning=after.phase in _TROUBLED))
@@ -59,7 +60,8 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
     if lost:
         text = f"lost clients: {shortened(lost, 20)}"
         found.append(Change(reason=Reason.CLIENT_LOST, message=text, is_warning=True))
-    now, then = after.current_round, before.current_round
+    now = after.current_round
+    then = before.current_round
     if now and then and now.number == then.number and (now.attempt, now.resample) > (then.attempt, then.resample):
         text = f"retrying round {now.number}: attempt {now.attempt}, resample {now.resample}"
         found.append(Change(reason="RoundRetried", message=text, is_warning=True))

@@ -73,17 +73,20 @@ class Federations:
             watched.task = asyncio.get_running_loop().create_task(self._run(watched), name=f"federation {watched.key}")
 
     async def _run(self, watched: _Watched) -> None:
-        keeper, failures = self.keep(watched.key), 0
+        keeper = self.keep(watched.key)
+        failures = 0
         while True:
             watched.changed.clear()
             try:
-                seconds, failures = await keeper.reconcile(), 0
+                seconds = await keeper.reconcile()
+                failures = 0
             except Exception as error:
                 failures += 1
                 seconds = backoff_seconds(failures, FIRST_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS)
                 is_race = failures == 1 and isinstance(error, ApiRefusedError) and error.is_conflict
                 message = "reconciling federation %s failed, retrying in %g s: %s"
-                level, is_bug = logging.DEBUG if is_race else logging.WARNING, not isinstance(error, ApiError)
+                level = logging.DEBUG if is_race else logging.WARNING
+                is_bug = not isinstance(error, ApiError)
                 log.log(level, message, watched.key, seconds, error, exc_info=is_bug and failures == 1)
             if seconds is None:
                 break

@@ -75,7 +75,8 @@ def waiting_from_events(events: Iterable[Document]) -> Cause | None:
     newest = max(relevant, key=_relevance, default=None)
     if newest is None:
         return None
-    reason, message = text(newest.get("reason")), text(newest.get("message"))
+    reason = text(newest.get("reason"))
+    message = text(newest.get("message"))
     return Cause(reason=_REASONS[reason], message=one_line(f"{reason}: {message}" if message else reason))
 
 
@@ -116,7 +117,8 @@ class HoldUps:
         while await self.cache.stopped.wait():
             self.cache.stopped.clear()
             for uid in self.cache.unexplained():
-                fields, events = f"involvedObject.uid={uid}", []
+                fields = f"involvedObject.uid={uid}"
+                events = []
                 try:
                     events = await self.api.list(EVENTS, self.cache.key.namespace, fields=fields, limit=EVENTS_PER_POD)
                 except ApiError as error:
@@ -126,7 +128,8 @@ class HoldUps:
 
     async def _explain_hold_ups(self) -> None:
         while True:
-            now, held = self.clock(), self.cache.held_up()
+            now = self.clock()
+            held = self.cache.held_up()
             overdue = [pod for pod in held if pod.since + PATIENCE <= now]
             if not overdue:
                 # A pod that gets held up during this pause is not overdue before its end.

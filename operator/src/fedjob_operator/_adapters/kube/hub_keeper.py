@@ -79,7 +79,8 @@ class HubKeeper:
     clock: Callable[[], datetime]
 
     def __post_init__(self) -> None:
-        self._api, self._namespace = self.hubs.api, self.key.namespace
+        self._api = self.hubs.api
+        self._namespace = self.key.namespace
         self._checked: tuple[int, datetime] | None = None
         """Generation and time for which the objects beside the pod were in place."""
 
@@ -126,7 +127,8 @@ class HubKeeper:
         return seen
 
     async def _explained(self, pod: Document) -> PodView:
-        view, held = hub_view(pod), hub_held_up(pod)
+        view = hub_view(pod)
+        held = hub_held_up(pod)
         if held is None or self.clock() - held.since < PATIENCE:
             return view
         return replace(view, waiting=await explain(self._api, self._namespace, held) or view.waiting)
@@ -158,7 +160,9 @@ class HubKeeper:
 
     async def _prepare(self, objects: HubObjects, *, is_urgent: bool) -> None:
         """Put the objects beside the pod in place."""
-        federation, now, checked = objects.federation, self.clock(), self._checked
+        federation = objects.federation
+        now = self.clock()
+        checked = self._checked
         if checked and checked[0] == federation.metadata.generation and now - checked[1] < RECHECK and not is_urgent:
             return
         self._checked = None
@@ -175,7 +179,8 @@ class HubKeeper:
         self._checked = federation.metadata.generation, now
 
     async def _keep_claim(self, objects: HubObjects) -> None:
-        name, known = objects.names.claim, objects.federation.status.hub
+        name = objects.names.claim
+        known = objects.federation.status.hub
         is_given = objects.federation.spec.storage.claim_name is not None
         found = await self._api.get(CLAIMS, self._namespace, name)
         if found and meta(found).get("deletionTimestamp"):
@@ -213,7 +218,8 @@ class HubKeeper:
     async def _report_invalid(self, document: Document, error: ValidationError | UnreadableJobError) -> None:
         problems = problems_of(error, Federation) if isinstance(error, ValidationError) else [error]
         obstacle = Obstacle(Reason.INVALID_SPEC, shortened([str(each) for each in problems], MAX_PROBLEMS, "; "))
-        before, generation = FederationStatus.model_validate(document.get("status", {})), meta(document)["generation"]
+        before = FederationStatus.model_validate(document.get("status", {}))
+        generation = meta(document)["generation"]
         await self._write(
             document, with_conditions(before, obstacle, obstacle, generation=generation, now=self.clock())
         )

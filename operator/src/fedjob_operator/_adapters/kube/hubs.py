@@ -76,7 +76,8 @@ class Hubs:
 
     def access(self, federation: Federation, pod: Document) -> HubAccess | None:
         """Return the access to a pod; ``None`` unless it is the ready hub of this Federation."""
-        url, key = hub_view(pod).url, self.key_of(federation.metadata.uid)
+        url = hub_view(pod).url
+        key = self.key_of(federation.metadata.uid)
         if url is None or not is_owned(pod, federation):
             return None
         if self.proxy:
@@ -86,7 +87,8 @@ class Hubs:
 
     async def code(self, job: FederatedJob) -> bytes:
         """Return the archive of ``spec.code``. By its digest, a job gets only content that its author knows."""
-        code, remedy = job.spec.code, "submit the job again with `fedjob submit --replace`"
+        code = job.spec.code
+        remedy = "submit the job again with `fedjob submit --replace`"
         if code is None:
             raise CallError(f"the job has no spec.code; {remedy}")
         try:

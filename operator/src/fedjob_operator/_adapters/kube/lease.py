@@ -139,7 +139,8 @@ class LeaseKeeper:
     def _has_expired(self, lease: Document, spec: Document) -> bool:
         """Return whether the Lease has expired by our own clock: the holder's may be wrong."""
         now = self.monotonic()
-        looked_at, self._looked_at = self._looked_at, now
+        looked_at = self._looked_at
+        self._looked_at = now
         if version_of(lease) != self._version:
             # Renewed since the last check, so it is valid from then on at least.
             self._version = version_of(lease)

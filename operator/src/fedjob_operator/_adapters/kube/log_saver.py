@@ -78,7 +78,8 @@ class LogSaver:
                 async with asyncio.timeout(WRITE_SECONDS):
                     await self._write(job, self._add(found))
         except (ApiError, TimeoutError) as error:
-            level, self._has_warned = logging.DEBUG if self._has_warned else logging.WARNING, True
+            level = logging.DEBUG if self._has_warned else logging.WARNING
+            self._has_warned = True
             log.log(level, "cannot save the logs of deleted pods: %s", str(error) or "the API server is too slow")
         finally:
             self._under_way -= 1
@@ -126,11 +127,13 @@ class LogSaver:
 
     async def _write(self, job: FederatedJob, secret: _Secret) -> None:
         """Store a Secret. One request serves all pods that have waited for the previous one."""
-        needed, namespace = secret.changes, job.metadata.namespace
+        needed = secret.changes
+        namespace = job.metadata.namespace
         async with secret.writing:
             if secret.stored >= needed:
                 return
-            changes, name = secret.changes, unique_name(job, secret.suffix)
+            changes = secret.changes
+            name = unique_name(job, secret.suffix)
             document = owned(job, "v1", "Secret", name, type=SECRET_TYPE, data=dict(secret.data))
             first, second = (
                 (self.api.replace, self.api.create) if secret.stored else (self.api.create, self.api.replace)

@@ -32,7 +32,9 @@ def cut(raw: bytes, levels: int = MAX_DEPTH) -> bytes:
     """Return a JSON document with all objects and arrays below this many levels emptied."""
     if not is_nested(raw, levels):
         return raw
-    parts, depth, start = [], 0, 0
+    parts = []
+    depth = 0
+    start = 0
     for mark in _MARKS.finditer(raw):
         if mark[0] in (b"{", b"["):
             depth += 1

@@ -105,7 +105,8 @@ class PodCache:
     def put(self, document: Document) -> None:
         """Record a pod from the watch."""
         self._ticks += 1
-        uid, seen = uid_of(document), view(document)
+        uid = uid_of(document)
+        seen = view(document)
         if seen is None or job_of(document) != self.key or uid in self._gone:
             return
         before = self._entries.get(uid)

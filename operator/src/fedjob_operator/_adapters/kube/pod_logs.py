@@ -36,7 +36,8 @@ def logged_container(pod: PodView) -> str:
 async def read_log(login: Login, job: JobKey, pod: PodView) -> PodLog:
     """Return the last lines of a pod's `logged_container`; raise `CallError` if they cannot be read."""
     url = f"{login.server}{PODS.path(job.namespace, pod_name(job.name, pod.role, pod.index, pod.ordinal))}/log"
-    query, tail = {"container": logged_container(pod), **LIMITS}, b""
+    query = {"container": logged_container(pod), **LIMITS}
+    tail = b""
     try:
         async with (
             asyncio.timeout(TRY_SECONDS),

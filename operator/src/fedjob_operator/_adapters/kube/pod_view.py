@@ -153,7 +153,8 @@ def hub_view(document: Document) -> PodView:
 
 
 def _view(document: Document, role: PodRole, index: int, ordinal: int) -> PodView:
-    pod, uid = _Pod(document, role), uid_of(document)
+    pod = _Pod(document, role)
+    uid = uid_of(document)
     phase, end = _phase(pod)
     # A pod holds its GPUs from scheduling to its end, also while it is being deleted.
     holds_gpus = bool(pod.spec.get("nodeName")) and not pod.is_over
@@ -359,7 +360,8 @@ def _waiting_reason(state: Document) -> str:
 def _container_waiting(pod: _Pod, container: Document) -> Cause | None:
     """Return why a container does not start."""
     state = as_object(container.get("state"))
-    reason, message = _waiting_reason(state), text(as_object(state.get("waiting")).get("message"))
+    reason = _waiting_reason(state)
+    message = text(as_object(state.get("waiting")).get("message"))
     last = _terminated(container) or _last_terminated(container)
     is_done = pod.is_init(container) and not integer(last.get("exitCode"))
     if last and reason in ("", "CrashLoopBackOff") and not is_done and not container.get("ready"):
@@ -381,7 +383,8 @@ def _container_waiting(pod: _Pod, container: Document) -> Cause | None:
 
 def _end(pod: _Pod) -> Cause:
     """Return why a pod ended for good."""
-    reason, message = text(pod.status.get("reason")), text(pod.status.get("message"))
+    reason = text(pod.status.get("reason"))
+    message = text(pod.status.get("message"))
     if stop := _shown(stop_of(pod.status)):
         return stop
     for container in entries(pod.status.get("initContainerStatuses")):
@@ -413,7 +416,8 @@ def _exit(pod: _Pod, terminated: Document) -> Cause:
 
 def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> Cause:
     """Return why a container ended; ``container`` is its name, or empty for our program."""
-    reason, code = text(terminated.get("reason")), integer(terminated.get("exitCode")) or 0
+    reason = text(terminated.get("reason"))
+    code = integer(terminated.get("exitCode")) or 0
     prefix = f"container {one_line(container, 63)}: " if container else ""
     message = text(terminated.get("message"))
     if reason in LOST_CONTAINER:

@@ -313,7 +313,8 @@ def through_api_server(server: str, cache: PodCache, url: str) -> str:
     Only the operator's own calls use the proxy; tasks contain the pods' URLs. The proxy forwards the header with the
     credential, and removes our ``Authorization``. It encrypts the way to a pod with TLS, but verifies no certificate.
     """
-    parts, key = urlsplit(url), cache.key
+    parts = urlsplit(url)
+    key = cache.key
     pod = next((pod for pod in cache.pods() if pod.url == f"{parts.scheme}://{parts.netloc}"), None)
     if pod is None:
         raise CallError(f"{url}: there is no ready pod at this address")

@@ -52,7 +52,8 @@ def disruption_of(status: Document) -> Cause | None:
 
 def stop_of(status: Document) -> Cause | None:
     """Return why Kubernetes has ended a pod; ``None`` if its status has no such reason."""
-    reason, message = text(status.get("reason")), text(status.get("message")).strip()
+    reason = text(status.get("reason"))
+    message = text(status.get("message")).strip()
     for pattern, remedy in _OWN_LIMITS.items():
         if re.search(pattern, message):
             return Cause(reason=Reason.EVICTED, message=f"{message.rstrip('.')}; {remedy} in the template")
@@ -75,7 +76,8 @@ def stop_from_events(events: Iterable[Document]) -> Cause | None:
     It drops its reason if the program exits with 0, and never records a failed probe or hook there.
     """
     for event in events:
-        reason, message = text(event.get("reason")), text(event.get("message"))
+        reason = text(event.get("reason"))
+        message = text(event.get("message"))
         if reason == "Killing" and _OWN_CHECKS.search(message):
             # The kubelet promises a restart whatever the pod's policy is.
             return Cause(reason=Reason.TERMINATED, message=message.removesuffix(", will be restarted"))

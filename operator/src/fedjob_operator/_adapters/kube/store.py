@@ -123,7 +123,8 @@ class KubeJobStore:
         Only the job's own namespace is searched, since users who can create jobs there can already use its Secrets. The
         only secret that is passed on is a credential for one model.
         """
-        ask, known = action.ask, action.origin
+        ask = action.ask
+        known = action.origin
         try:
             document = await self.api.get(JOBS, self.key.namespace, ask.name)
             other = parse(document) if document is not None else None

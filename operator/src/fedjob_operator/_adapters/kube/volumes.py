@@ -65,7 +65,8 @@ class Volumes:
     """The claims of one job. Its methods raise `ApiError`."""
 
     def __init__(self, api: KubeClient, key: JobKey) -> None:
-        self._api, self._key = api, key
+        self._api = api
+        self._key = key
         self.recorded: object = None
         """The changing parts of the record as they were written last."""
 
@@ -75,7 +76,8 @@ class Volumes:
 
     async def keep(self, job: FederatedJob) -> None:
         """Record the job on its claims and a claim on the job, and free the claims unless they end with it."""
-        status, recovery = job.status, _recovery(job)
+        status = job.status
+        recovery = _recovery(job)
         names = tuple(claim_name(job, index) for index in range(job.spec.aggregator.replicas))
         first = status.volume.job if status.volume else self._key.name
         record = VolumeRecord(
@@ -93,7 +95,8 @@ class Volumes:
         self.recorded = job.metadata.generation, recovery
 
     async def _mark(self, job: FederatedJob, claim: str) -> None:
-        annotations, mark = job.metadata.annotations, f"{self._key.name}/{claim}"
+        annotations = job.metadata.annotations
+        mark = f"{self._key.name}/{claim}"
         if annotations.get(CLAIM_ANNOTATION) == mark:
             return
         try:
@@ -129,7 +132,8 @@ class Volumes:
 
     async def _restored_claim(self, job: FederatedJob) -> str | None:
         """Return the claim of a job from a backup. A manifest that is only applied again has none."""
-        key, mark = self._key, job.metadata.annotations.get(CLAIM_ANNOTATION, "")
+        key = self._key
+        mark = job.metadata.annotations.get(CLAIM_ANNOTATION, "")
         if mark == START_ANEW or mark.startswith(f"{key.name}/"):
             return mark.partition("/")[2] or None
         listed = await self._api.list(CLAIMS, key.namespace, labels=f"{JOB_LABEL}={key.name}")
@@ -174,7 +178,8 @@ class Volumes:
             )
         if problem := mismatch(job, claim, record):
             raise refusal(problem)
-        count, names = job.spec.aggregator.replicas, record.volume.claims
+        count = job.spec.aggregator.replicas
+        names = record.volume.claims
         if count == 1 == len(names):
             names = (name,)  # it may be a copy
         elif record.spec is None:
@@ -185,7 +190,8 @@ class Volumes:
 
     async def _check_gone(self, job: FederatedJob, claim: str, name: str, uid: str) -> None:
         """Refuse while a claim's holder or its aggregators exist. Delete a mere reader, and restored pods."""
-        api, namespace = self._api, self._key.namespace
+        api = self._api
+        namespace = self._key.namespace
         holder = await api.get(JOBS, namespace, name) if name else None
         if holder is not None and uid_of(holder) == uid:
             storage = as_object(as_object(holder["spec"].get("aggregator")).get("storage"))
@@ -206,7 +212,9 @@ class Volumes:
 
     async def _hold(self, job: FederatedJob, claim: Document, record: VolumeRecord, *, may_own: bool) -> None:
         """Write holder and record. A job owns a claim only if it trains on it."""
-        key, storage, metadata = self._key, job.spec.aggregator.storage, dict(meta(claim))
+        key = self._key
+        storage = job.spec.aggregator.storage
+        metadata = dict(meta(claim))
         notes = {HOLDER_ANNOTATION: f"{key.name}/{key.uid}"}
         if not storage.read_only:
             notes[RECORD_ANNOTATION] = record.model_copy(update={"claim_uid": uid_of(claim)}).text()

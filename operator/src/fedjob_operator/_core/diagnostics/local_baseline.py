@@ -1,4 +1,9 @@
-"""Judge a client's comparison of the federated model with the one it trained alone, and sum up all for the status."""
+"""Sum up for the status whether the federated model beats the models that the clients have trained alone.
+
+With ``training.localBaseline``, each client evaluates both models on its held-out data. The decision calls
+`baseline_after` for each committed round. The report and the command line use the same verdicts. With secure
+aggregation the figures stay at the sites, and the status only says so.
+"""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -37,7 +42,7 @@ def in_words(findings: Mapping[str, Finding]) -> str:
     """Sum up the findings of some sites, by their names."""
     parts = []
     for finding in Finding:
-        names = [name for name, own in findings.items() if own is finding]
+        names = [name for name, site_finding in findings.items() if site_finding is finding]
         if names:
             where = shortened(names, MAX_NAMED) if len(names) <= MAX_NAMED else f"{len(names)} of {len(findings)} sites"
             parts.append(f"{finding} at {where}")
@@ -54,10 +59,11 @@ def baseline_after(job: FederatedJob, before: BaselineStatus | None, record: Rou
     restarted = tuple(sorted({*before.restarted, *(record.lost_state or ())}))[:MAX_RESTARTED]
     if not record.expects_evaluation:
         return before.model_copy(update={"restarted": restarted})
-    findings = {
-        site_name(job, item.client): judged(job, None if item.client in restarted else item.baseline).finding
-        for item in record.client_evaluations
-    }
+    findings = {}
+    for evaluation in record.client_evaluations:
+        # A client that has lost its state has trained alone for fewer rounds, so its comparison does not count.
+        baseline = None if evaluation.client in restarted else evaluation.baseline
+        findings[site_name(job, evaluation.client)] = judged(job, baseline).finding
     counts = Counter(findings.values())
     return BaselineStatus(
         round=record.round,
@@ -71,7 +77,7 @@ def baseline_after(job: FederatedJob, before: BaselineStatus | None, record: Rou
 
 def baseline_line(job: FederatedJob) -> str:
     """Return the summary for a terminal; empty if there is none."""
-    if (found := job.status.local_baseline) is None:
+    if (summary := job.status.local_baseline) is None:
         return ""
-    reason = "; `fedjob report` says why a site is not compared" if Finding.MISSING in found.message else ""
-    return f"{found.message} (round {found.round}, on each site's own held-out data){reason}"
+    reason = "; `fedjob report` says why a site is not compared" if Finding.MISSING in summary.message else ""
+    return f"{summary.message} (round {summary.round}, on each site's own held-out data){reason}"

@@ -1,8 +1,14 @@
-"""Direct the survey's advice to the policies of members, which do not let a job say how their files are read."""
+"""Reword the survey's advice for members, the clients that sites start themselves.
+
+The survey of tables advises users to set entries of ``data.parameters``. But a member takes only some of them from a
+job: its site's policy says how its files are read. Before the survey goes into the status, the other names are replaced
+by the keys of that policy.
+"""
 
 import re
 from typing import Final
 
+from fedjob_operator._api.resolve import data_set_name
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.wire import MAX_MESSAGE
@@ -20,13 +26,15 @@ def with_member_advice(spec: FederatedJobSpec, survey: TableSurvey) -> TableSurv
     members = [group for group in spec.client_groups if group.external]
     if not members:
         return survey
-    name = next((data.name for data in (members[0].data, spec.data) if data and data.name), "NAME")
+    name = data_set_name(spec, members[0].data) or "NAME"
 
     def reworded(parameter: re.Match[str]) -> str:
         if parameter[1] in JOB_PARAMETERS:
             return parameter[0]
         key = f"the site policy's data.{name}.{parameter[1]}"
-        return key if len(members) == len(spec.client_groups) else f"{parameter[0]} or, at a member, {key}"
+        if len(members) == len(spec.client_groups):
+            return key
+        return f"{parameter[0]} or, at a member, {key}"
 
     def lines(texts: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(_PARAMETER.sub(reworded, text)[:MAX_MESSAGE] for text in texts)

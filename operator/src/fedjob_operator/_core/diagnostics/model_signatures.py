@@ -1,7 +1,8 @@
-"""Fail a job whose clients disagree about the numbers of their classes, or about their base model.
+"""Fail a job whose clients disagree about the numbering of their classes, or about their base model.
 
-The aggregator compares the updates before each commit. This module covers the programs that send none: those that are
-ready before round 1, and those that evaluate.
+Their tensors would have equal shapes, so the average would be wrong without any error. Each program therefore reports a
+signature of its model (`Meaning`). The aggregator compares those of the updates before each commit. The decision uses
+this module for the programs that send no update: those that are ready before round 1, and those that evaluate.
 """
 
 from collections.abc import Iterable, Iterator
@@ -23,7 +24,7 @@ from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
 
 CLASSES_DIFFER: Final = "ClassesDiffer"
 EVALUATOR: Final = -1
-"""Its place among the clients in a comparison."""
+"""The index that stands for the evaluator among those of the clients."""
 
 
 def compare_announced(context: Context) -> Step | None:
@@ -38,52 +39,63 @@ def compare_evaluations(context: Context, record: RoundRecord) -> Step | None:
     for client, answer in _evaluations(context, record):
         if answer.reason == Reason.CLIENTS_DISAGREE:
             return _failure(context, f"{_name(context.job, client)}: {answer.message}")
-    return _failure(context, disagreement(_told(context, record), partial(_name, context.job)))
+    return _failure(context, disagreement(_round_signatures(context, record), partial(_name, context.job)))
 
 
 def with_class_warning(context: Context, status: FederatedJobStatus, record: RoundRecord) -> FederatedJobStatus:
     """Warn once of classes that differ in the data sets of trainers whose own code may make up for that."""
     known = status.warnings or ()
-    if any(each.reason == CLASSES_DIFFER for each in known):
+    if any(earlier.reason == CLASSES_DIFFER for earlier in known):
         return status
-    if (message := doubt(_told(context, record), partial(_name, context.job))) is None:
+    if (message := doubt(_round_signatures(context, record), partial(_name, context.job))) is None:
         return status
     warning = JobWarning(reason=CLASSES_DIFFER, round=record.round, message=message)
     return status.model_copy(update={"warnings": (warning, *known)[:MAX_WARNINGS]})
 
 
 def _evaluations(context: Context, record: RoundRecord) -> Iterator[tuple[int, ClientAnswer]]:
+    """Yield the index and the answer of each program that has evaluated a round."""
     for exchange, replies in context.seen.replies.items():
-        if exchange.purpose is Purpose.EVALUATION and exchange.round == record.round:
-            for (role, index), reply in sorted(replies.items()):
-                if reply.answer:
-                    yield index if role is PodRole.CLIENT else EVALUATOR, reply.answer
+        if exchange.purpose is not Purpose.EVALUATION or exchange.round != record.round:
+            continue
+        for (role, index), reply in sorted(replies.items()):
+            client = index if role is PodRole.CLIENT else EVALUATOR
+            if reply.answer:
+                yield client, reply.answer
 
 
-def _told(context: Context, record: RoundRecord) -> list[tuple[int, Meaning]]:
-    told: list[tuple[int, Meaning]] = [(each.client, each) for each in record.meanings or ()]
+def _round_signatures(context: Context, record: RoundRecord) -> list[tuple[int, Meaning]]:
+    """Return the signatures of a round's trainings and evaluations, and if there are any, those of all ready pods."""
+    signatures: list[tuple[int, Meaning]] = [(signature.client, signature) for signature in record.meanings or ()]
     for client, answer in _evaluations(context, record):
-        if meaning := getattr(answer.value, "meaning", None):
-            told.append((client, meaning))
-    return [*told, *_announced(context)] if told else []
+        if signature := getattr(answer.value, "meaning", None):
+            signatures.append((client, signature))
+    if signatures:
+        signatures += _announced(context)
+    return signatures
 
 
 def reported_disagreement(context: Context, failures: Iterable[FailedClient]) -> Step | None:
     """Fail a job in which the aggregator or a participant has found a disagreement. No other attempt would mend it."""
     for failure in failures:
         if failure.reason == Reason.CLIENTS_DISAGREE:
-            named = with_site_names(failure.message, partial(_name, context.job))
-            is_own = named == failure.message
-            return _failure(context, f"{_name(context.job, failure.client)}: {named}" if is_own else named)
+            message = with_site_names(failure.message, partial(_name, context.job))
+            if message == failure.message:  # it names no sites, so it is a participant's message about itself
+                message = f"{_name(context.job, failure.client)}: {message}"
+            return _failure(context, message)
     return None
 
 
 def _announced(context: Context) -> Iterator[tuple[int, Meaning]]:
-    pods, infos = context.pods, context.seen.infos
+    """Yield the signatures that the ready clients and the evaluator reported when they started."""
+    pods = context.pods
     ready = {index: pod for index, pod in pods.clients.items() if index == pod.index and index in pods.ready}
-    evaluator = [(EVALUATOR, pods.evaluator.pod)] if pods.evaluator and pods.evaluator.pod else []
-    for client, pod in (*sorted(ready.items()), *evaluator):
-        if (info := infos.get(pod.incarnation)) and info.meaning:
+    programs = sorted(ready.items())
+    if pods.evaluator and pods.evaluator.pod:
+        programs.append((EVALUATOR, pods.evaluator.pod))
+    for client, pod in programs:
+        info = context.seen.infos.get(pod.incarnation)
+        if info and info.meaning:
             yield client, info.meaning
 
 

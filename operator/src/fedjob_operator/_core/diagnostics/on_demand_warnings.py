@@ -1,8 +1,19 @@
-"""Warn where on-demand pods give another model, since most clients have told nothing when a job or a round starts."""
+"""Warn where ``clientPods: PerRound`` gives another model than permanent pods would.
+
+With that setting, most clients have no pod when the job or a round starts. So the operator knows neither their numbers
+of examples, which limit the weights, nor their columns. The warnings go into the status after each committed round.
+"""
 
 from collections.abc import Iterator
 
-from fedjob_operator._api.resolve import group_size, has_on_demand_pods, traits, update_weighting, weight_limit
+from fedjob_operator._api.resolve import (
+    built_in_data,
+    group_size,
+    has_on_demand_pods,
+    traits,
+    update_weighting,
+    weight_limit,
+)
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_title
 from fedjob_protocol.aggregator_api import RoundRecord, Weighting
@@ -22,8 +33,8 @@ def _unlimited_weight(job: FederatedJob, record: RoundRecord) -> str | None:
     strategy = job.spec.strategy
     if update_weighting(job.spec) is Weighting.UNIFORM or traits(job.spec).keeps_memory:
         return None
-    limit = weight_limit(strategy, [item.examples for item in record.contributors])
-    largest = max(record.contributors, key=lambda item: item.examples, default=None)
+    limit = weight_limit(strategy, [contributor.examples for contributor in record.contributors])
+    largest = max(record.contributors, key=lambda contributor: contributor.examples, default=None)
     if limit is None or largest is None or limit == strategy.max_examples or largest.examples <= limit:
         return None
     return (
@@ -34,12 +45,7 @@ def _unlimited_weight(job: FederatedJob, record: RoundRecord) -> str | None:
 
 
 def _unmatched_columns(job: FederatedJob) -> str | None:
-    default = job.spec.data.name if job.spec.data else None
-    groups = [
-        group
-        for group in job.spec.client_groups
-        if group.trainer is None and ((group.data.name if group.data else None) or default) == "csv"
-    ]
+    groups = [group for group in job.spec.client_groups if built_in_data(job.spec, group) == "csv"]
     if job.status.columns is not None or sum(map(group_size, groups)) < 2:
         return None
     return (

@@ -1,4 +1,8 @@
-"""Warnings and limits of a regression on a label."""
+"""The limits and warnings of an exact regression on a table's label, as the strategy ``Newton`` fits it.
+
+`excess_parameters` can fail a job after the survey of its tables, which gives the number of coefficients.
+`regression_warnings` reads the record of each committed round for the status.
+"""
 
 from collections.abc import Iterator
 
@@ -24,14 +28,16 @@ def excess_parameters(spec: FederatedJobSpec, preparation: Preparation) -> str |
 def regression_warnings(record: RoundRecord) -> Iterator[tuple[str, str]]:
     """Yield the reason and the message of each warning about a round."""
     if record.confounded:
-        found = f"the site confounds the model: within sites, the coefficient of {shortened(record.confounded, 4)}"
-        yield "SiteConfounds", f"{found}; to adjust for the site, use --formula with the term .site"
+        cause = f"the site confounds the model: within sites, the coefficient of {shortened(record.confounded, 4)}"
+        yield "SiteConfounds", f"{cause}; to adjust for the site, use --formula with the term .site"
     if record.fit is None:
         return
-    names: dict[str, list[str]] = {}
-    for each in record.fit.inestimable or ():
-        names.setdefault(each.reason, []).append("=".join(filter(None, (each.column, each.level))) or INTERCEPT)
-    if lines := [f"there is no estimate of {shortened(own, 6)}: {reason}" for reason, own in names.items()]:
+    terms_by_reason: dict[str, list[str]] = {}
+    for term in record.fit.inestimable or ():
+        name = "=".join(part for part in (term.column, term.level) if part)
+        terms_by_reason.setdefault(term.reason, []).append(name or INTERCEPT)
+    lines = [f"there is no estimate of {shortened(names, 6)}: {reason}" for reason, names in terms_by_reason.items()]
+    if lines:
         yield "NoEstimate", shortened(lines, 4, "; ")
     if record.fit.doubt:
         yield "DoubtfulFit", record.fit.doubt

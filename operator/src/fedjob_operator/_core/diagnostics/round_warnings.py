@@ -1,9 +1,14 @@
-"""Warn of a round whose training or evaluation is not what the manifest suggests."""
+"""Warn of a round whose training or evaluation is not what the manifest suggests.
+
+Clients watch their trainers, and the aggregator notes their observations in the round's record: an update of zeros, a
+setting that was never read, data or code that have changed. After each committed round, `round_warnings` turns these
+into messages for the status, each with its remedy.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from fedjob_operator._api.resolve import evaluation_modes, learning_rate, num_clients, takes_mean
+from fedjob_operator._api.resolve import evaluation_modes, has_flower_app, learning_rate, num_clients, takes_mean
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_title, groups_of, needs_evaluator, site_name
@@ -34,10 +39,10 @@ DISCREPANCIES: Final[Mapping[str, str]] = {
     Discrepancy.CODE_DIFFERS: "the code of the trainer or algorithm at {} differs from that of other clients with the "
     "same class; their logs list its modules: install one version everywhere, and restart the clients",
 }
-"""Each record lists the clients of the earlier ones too."""
+"""The warnings whose message each round renews. A record also lists the clients of the earlier rounds."""
 
 
-def doubts(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
+def round_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
     """Yield the reason and the message of each warning."""
     checks = {
         "ZeroUpdate": _zero_update,
@@ -52,10 +57,12 @@ def doubts(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
     for reason, message in DISCREPANCIES.items():
         if clients := (record.discrepancies or {}).get(reason):
             names = ", ".join(site_name(job, client) for client in clients[: MAX_LISTED - 1])
-            yield str(reason), message.format(names + " and others" * (len(clients) >= MAX_LISTED))
+            if len(clients) >= MAX_LISTED:
+                names += " and others"
+            yield str(reason), message.format(names)
 
 
-def _has_own_trainer(job: FederatedJob, client: int) -> bool:
+def _has_custom_trainer(job: FederatedJob, client: int) -> bool:
     return any(group.trainer for entry, group in groups_of(job) if 0 <= client - entry.first < entry.count)
 
 
@@ -65,19 +72,20 @@ def _named(job: FederatedJob, clients: Iterable[int]) -> str:
 
 def _is_directed(job: FederatedJob) -> bool:
     """Return whether a running ServerApp of Flower sends the settings, and combines the metrics."""
-    is_flower = any((group.trainer or "").startswith("fedjob_client.flower") for group in job.spec.client_groups)
-    return is_flower and "stage" in job.spec.model.parameters
+    return has_flower_app(job.spec) and "stage" in job.spec.model.parameters
 
 
 def _zero_update(job: FederatedJob, record: RoundRecord) -> str | None:
-    zeros = [item for item in record.contributors if record.is_zero_total or Notice.ZERO_UPDATE in (item.notices or ())]
+    zeros = list(record.contributors)
+    if not record.is_zero_total:
+        zeros = [update for update in zeros if Notice.ZERO_UPDATE in (update.notices or ())]
     if record.round > 1:  # a built-in model that stops moving has converged
-        zeros = [item for item in zeros if _has_own_trainer(job, item.client)]
+        zeros = [update for update in zeros if _has_custom_trainer(job, update.client)]
     if _is_directed(job):  # a round that only evaluates has such placeholders
-        zeros = [item for item in zeros if item.examples != 1]
+        zeros = [update for update in zeros if update.examples != 1]
     if not zeros:
         return None
-    whose = "all clients together" if record.is_zero_total else _named(job, (item.client for item in zeros))
+    whose = "all clients together" if record.is_zero_total else _named(job, (update.client for update in zeros))
     return (
         f"the update of {whose} in round {record.round} is all zeros; unless the model has converged, check that the "
         "loop runs in every round, and that its optimizer has the shared parameters and a learning rate above 0"
@@ -86,22 +94,36 @@ def _zero_update(job: FederatedJob, record: RoundRecord) -> str | None:
 
 def _ignored_settings(job: FederatedJob, record: RoundRecord) -> str | None:
     # A trainer may keep what it has read in round 1. Only a schedule has to be read again.
-    is_scheduled = learning_rate(job.spec, record.round) != learning_rate(job.spec, 1)
-    judged = SETTINGS if record.round == 1 else SCHEDULE if is_scheduled else {}
-    clients = [item for item in record.contributors if item.unread and judged.keys() & item.unread]
+    if record.round == 1:
+        expected = SETTINGS
+    elif learning_rate(job.spec, record.round) != learning_rate(job.spec, 1):
+        expected = SCHEDULE
+    else:
+        return None
+    clients = []
+    unread: set[str] = set()
+    for contributor in record.contributors:
+        if names := expected.keys() & (contributor.unread or ()):
+            clients.append(contributor.client)
+            unread |= names
     if not clients or _is_directed(job):
         return None
-    ignored = [words for name, words in judged.items() if any(name in (item.unread or ()) for item in clients)]
-    settings, sources = (", ".join(dict.fromkeys(words)) for words in zip(*ignored, strict=True))
+    ignored = [expected[name] for name in expected if name in unread]
+    settings = ", ".join(setting for setting, _ in ignored)
+    sources = ", ".join(dict.fromkeys(source for _, source in ignored))
     return (
-        f"the trainer of {_named(job, (item.client for item in clients))} did not read {settings} in round "
+        f"the trainer of {_named(job, clients)} did not read {settings} in round "
         f"{record.round}, so that had no effect; use {sources} in the trainer, or remove it from the manifest"
     )
 
 
 def _unweighted_evaluation(job: FederatedJob, record: RoundRecord) -> str | None:
-    answers = (item for item in record.client_evaluations if item.metrics or (record.metrics and not item.problem))
-    clients = [item.client for item in answers if item.examples is None and _has_own_trainer(job, item.client)]
+    clients = []
+    for evaluation in record.client_evaluations:
+        # With secure aggregation, a client's own metrics are not in the record.
+        is_in_mean = evaluation.metrics or (record.metrics and not evaluation.problem)
+        if is_in_mean and evaluation.examples is None and _has_custom_trainer(job, evaluation.client):
+            clients.append(evaluation.client)
     if not clients or num_clients(job.spec) == 1 or not takes_mean(job.spec.strategy) or _is_directed(job):
         return None
     return (
@@ -122,7 +144,8 @@ def _untrained_layers(job: FederatedJob, record: RoundRecord) -> str | None:
         )
     # A record does not tell the participants of earlier rounds, so this is the expected number.
     clients = max(num_clients(spec), len(record.participants), len(record.client_evaluations))
-    untrained = round(clients * (1 - len(record.participants) / clients) ** record.round)
+    chance_to_miss_a_round = 1 - len(record.participants) / clients
+    untrained = round(clients * chance_to_miss_a_round**record.round)
     if not untrained or EvaluationMode.CLIENTS not in evaluation_modes(spec):
         return None
     return (

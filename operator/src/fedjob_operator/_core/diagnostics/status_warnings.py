@@ -1,4 +1,8 @@
-"""Find the warnings about a committed round, and a loss that is not finite."""
+"""Collect all warnings about a committed round for ``status.warnings``, and find a loss that is not finite.
+
+The decision calls both functions when it takes a round's record into the status. A warning has a reason, which is one
+word, and a message with the remedy. It stays for the rest of the job, with the round in which it first appeared.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
@@ -11,7 +15,7 @@ from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.on_demand_warnings import on_demand_warnings
 from fedjob_operator._core.diagnostics.regression import regression_warnings
-from fedjob_operator._core.diagnostics.round_warnings import DISCREPANCIES, doubts
+from fedjob_operator._core.diagnostics.round_warnings import DISCREPANCIES, round_warnings
 from fedjob_operator._core.diagnostics.transfers import given_up, with_remedy
 from fedjob_operator._core.state.client_state import state_warnings
 from fedjob_operator._core.state.clients import client_title
@@ -51,78 +55,123 @@ def with_warnings(job: FederatedJob, known: Sequence[JobWarning], record: RoundR
 
 
 def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
-    def named(clients: Sequence[int]) -> str:
-        return shortened([client_title(job, client) for client in clients], MAX_NAMED)
-
-    limits = [item.evidence.get("limit", 0) for item in record.judgements if item.verdict == Verdict.LIMITED]
-    if any(limits) and (
-        text := _limited(job, {item.client: item.examples for item in record.contributors}, max(limits))
-    ):
-        yield "WeightLimited", text
-    elif record.sums is None and takes_mean(job.spec.strategy):
-        held_out = {item.client: item.examples or 0 for item in record.client_evaluations}
-        limit = max((item.weight or 0 for item in record.client_evaluations), default=0)
-        if limit and (text := _limited(job, held_out, limit)):
-            yield "MetricWeightLimited", f"in the mean of the metrics, {text}"
-    empty = [item.client for item in record.contributors if not item.examples]
-    if record.round and empty and not status_rules_of(job.spec).warns_of_empty_clients:
-        yield "NoExamples", f"no training examples at {named(empty)}, so the weight is 0; check the data and batchSize"
-    if transfers := given_up(job, record.failed):
-        yield "UpdateNotDelivered", f"round {record.round} lacks the update of {transfers}"
-    if f": {Reason.TRANSFER_FAILED}: " in (problem := record.evaluation_problem or ""):
-        yield "EvaluationNotDelivered", with_remedy(f"the evaluation of round {record.round} is incomplete: {problem}")
-    if record.round and job.spec.training.update_type and is_secure(job.spec):
-        found = (
-            "spec.training.updateType rounds the updates, but secure aggregation has 8 bytes for each value of any type"
-        )
-        yield (
-            "UpdatesNotSmaller",
-            f"{found}; remove it, unless you compare this job with one without secure aggregation",
-        )
+    """Yield the reason and the message of each warning, in the order of the status."""
+    yield from _weight_warnings(job, record)
+    yield from _transfer_warnings(job, record)
     if reversal := reversed_objective(job.spec):
         yield "ObjectiveReversed", reversal
-    yield from doubts(job, record)
+    yield from round_warnings(job, record)
     yield from status_rules_of(job.spec).round_warnings(job, record)
     yield from site_warnings(job, record)
     yield from state_warnings(job, record)
     yield from on_demand_warnings(job, record)
     yield from regression_warnings(record)
-    for notice, message in MESSAGES.items():
-        clients = [item.client for item in record.contributors if notice in (item.notices or ())]
-        if clients and (notice is not Notice.ROUNDED or takes_mean(job.spec.strategy)):
-            yield notice.value, message.format(named(clients))
+    yield from _notice_warnings(job, record)
 
 
-def _limited(job: FederatedJob, examples: Mapping[int, int], limit: float) -> str | None:
-    """Return how a limit changes the share of the largest client, if it does."""
+def _weight_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
+    if message := _limited_update(job, record):
+        yield "WeightLimited", message
+    elif message := _limited_metrics(job, record):
+        yield "MetricWeightLimited", f"in the mean of the metrics, {message}"
+    empty = [contributor.client for contributor in record.contributors if not contributor.examples]
+    if record.round and empty and not status_rules_of(job.spec).warns_of_empty_clients:
+        cause = f"no training examples at {_named(job, empty)}, so the weight is 0"
+        yield "NoExamples", f"{cause}; check the data and batchSize"
+
+
+def _limited_update(job: FederatedJob, record: RoundRecord) -> str | None:
+    judgements = [judgement for judgement in record.judgements if judgement.verdict == Verdict.LIMITED]
+    limits = [judgement.evidence.get("limit", 0) for judgement in judgements]
+    if not any(limits):
+        return None
+    examples = {contributor.client: contributor.examples for contributor in record.contributors}
+    return _describe_limit(job, examples, max(limits))
+
+
+def _limited_metrics(job: FederatedJob, record: RoundRecord) -> str | None:
+    if record.sums is not None or not takes_mean(job.spec.strategy):
+        return None
+    limit = max((evaluation.weight or 0 for evaluation in record.client_evaluations), default=0)
+    if not limit:
+        return None
+    held_out = {evaluation.client: evaluation.examples or 0 for evaluation in record.client_evaluations}
+    return _describe_limit(job, held_out, limit)
+
+
+def _describe_limit(job: FederatedJob, examples: Mapping[int, int], limit: float) -> str | None:
+    """Return how a limit of the weights changes the share of the largest client, if it does."""
     client = max(examples, key=lambda index: examples[index])
     if all(count in (0, examples[client]) for count in examples.values()):
         return None
-    own, counted = examples[client] / sum(examples.values()), limit / sum(min(n, limit) for n in examples.values())
+    full_share = examples[client] / sum(examples.values())
+    share = limit / sum(min(count, limit) for count in examples.values())
     strategy = job.spec.strategy
     setting = "maxExamples" if limit == strategy.max_examples else f"maxWeightRatio (now {strategy.max_weight_ratio:g})"
     return (
         f"{client_title(job, client)} has {examples[client]} examples, but its weight is limited to {limit:.0f}: its "
-        f"share is {counted:.1%} instead of {own:.1%}; if you trust its count, raise spec.strategy.{setting}"
+        f"share is {share:.1%} instead of {full_share:.1%}; if you trust its count, raise spec.strategy.{setting}"
     )
 
 
+def _transfer_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
+    if transfers := given_up(job, record.failed):
+        yield "UpdateNotDelivered", f"round {record.round} lacks the update of {transfers}"
+    problem = record.evaluation_problem or ""
+    if f": {Reason.TRANSFER_FAILED}: " in problem:
+        yield "EvaluationNotDelivered", with_remedy(f"the evaluation of round {record.round} is incomplete: {problem}")
+    if record.round and job.spec.training.update_type and is_secure(job.spec):
+        message = (
+            "spec.training.updateType rounds the updates, but secure aggregation has 8 bytes for each value of any "
+            "type; remove it, unless you compare this job with one without secure aggregation"
+        )
+        yield "UpdatesNotSmaller", message
+
+
+def _notice_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
+    """Yield the warnings that clients have attached to their updates."""
+    for notice, message in MESSAGES.items():
+        if notice is Notice.ROUNDED and not takes_mean(job.spec.strategy):
+            continue
+        clients = [contributor.client for contributor in record.contributors if notice in (contributor.notices or ())]
+        if clients:
+            yield notice.value, message.format(_named(job, clients))
+
+
+def _named(job: FederatedJob, clients: Sequence[int]) -> str:
+    return shortened([client_title(job, client) for client in clients], MAX_NAMED)
+
+
 def non_finite_loss(spec: FederatedJobSpec, record: RoundRecord) -> str | None:
-    """Return which loss of a round is not finite. That of the training counts only if none was evaluated."""
-    if not traits(spec).trains:  # it judges its own fit
+    """Return which loss of a round is not finite. The training loss counts only if no loss was evaluated."""
+    if not traits(spec).trains:  # such an algorithm judges its own fit
         return None
-    objective = spec.objective.metric if spec.objective and spec.objective.mode is ObjectiveMode.MIN else None
-
-    def lost(problem: str | None, finite: Mapping[str, float]) -> str | None:
-        names = non_finite_metrics(problem)
-        others = [] if any(map(is_loss, finite)) else [name for name in names if is_loss(name)]
-        return next((name for name in ("loss", objective, *others) if name in names), None)
-
-    if name := lost(record.evaluation_problem, record.metrics or {}):
+    minimised = None
+    if spec.objective and spec.objective.mode is ObjectiveMode.MIN:
+        minimised = spec.objective.metric
+    metrics = record.metrics or {}
+    if name := _non_finite_name(record.evaluation_problem, metrics, minimised):
         return f"the metric {name[:MAX_METRIC_NAME]}"
-    for item in record.client_evaluations if takes_mean(spec.strategy) else ():
-        if item.examples and (name := lost(item.problem, item.metrics)):
-            return f"the metric {name[:MAX_METRIC_NAME]} of client {item.client}"
-    trained = [Notice.NON_FINITE_LOSS in (item.notices or ()) for item in record.contributors if item.examples]
-    is_evaluated = any(is_loss(name) or name == objective for name in record.metrics or {})
-    return "the training loss of every client" if trained and all(trained) and not is_evaluated else None
+    if takes_mean(spec.strategy):  # a robust strategy expects some clients to be faulty
+        for evaluation in record.client_evaluations:
+            name = _non_finite_name(evaluation.problem, evaluation.metrics, minimised)
+            if name and evaluation.examples:
+                return f"the metric {name[:MAX_METRIC_NAME]} of client {evaluation.client}"
+    if minimised in metrics or any(map(is_loss, metrics)):
+        return None
+    trained = [contributor for contributor in record.contributors if contributor.examples]
+    if trained and all(Notice.NON_FINITE_LOSS in (contributor.notices or ()) for contributor in trained):
+        return "the training loss of every client"
+    return None
+
+
+def _non_finite_name(problem: str | None, finite: Mapping[str, float], minimised: str | None) -> str | None:
+    """Return the loss that an evaluation's problem calls not finite. Other losses count only if none is finite."""
+    names = non_finite_metrics(problem)
+    if "loss" in names:
+        return "loss"
+    if minimised in names:
+        return minimised
+    if any(map(is_loss, finite)):
+        return None
+    return next(filter(is_loss, names), None)

@@ -1,4 +1,8 @@
-"""Explain the transfers that clients have given up. The coordinator has no logs of members to look at."""
+"""Explain the downloads and uploads that clients have given up, with a remedy.
+
+The coordinator cannot read the logs at other sites. So a client reports the cause, such as a proxy's limit, and the
+decision puts it into the job's conditions and warnings.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Final
@@ -18,16 +22,17 @@ REMEDIES: Final[Mapping[str, str]] = {
     "bytes, the limit is": "Use a smaller model, or raise `model.maxBytes` or the site's `limits.maxModelBytes`.",
     "audit log cannot be written": "Ask the site to free space in the state folder of its client.",
 }
-"""By words of the client's message."""
+"""The remedy for each phrase that a client's message may contain."""
 
 
 def given_up(job: FederatedJob, failures: Iterable[FailedClient]) -> str | None:
     """Return the clients that gave up a transfer, with the first one's cause and its remedy; ``None`` if none did."""
-    found = sorted((each.client, each.message) for each in failures if each.reason == Reason.TRANSFER_FAILED)
-    if not found:
+    transfers = [failure for failure in failures if failure.reason == Reason.TRANSFER_FAILED]
+    if not transfers:
         return None
-    names = shortened([client_title(job, client) for client, _ in found], MAX_NAMED)
-    return with_remedy(f"{names}: {Reason.TRANSFER_FAILED}: {found[0][1]}")
+    transfers.sort(key=lambda failure: (failure.client, failure.message))
+    names = shortened([client_title(job, failure.client) for failure in transfers], MAX_NAMED)
+    return with_remedy(f"{names}: {Reason.TRANSFER_FAILED}: {transfers[0].message}")
 
 
 def with_remedy(cause: str) -> str:

@@ -35,7 +35,9 @@ from fedjob_protocol._privacy.secure_api import Purpose
 
 def await_admission(context: Context) -> Step | None:
     """Return the step that waits for the hub, or records its answer; ``None`` if the job may go on."""
-    status, known, analysis = context.status, context.status.federation, context.seen.analysis
+    status = context.status
+    known = context.status.federation
+    analysis = context.seen.analysis
     if known is None or not needs_hub(context.job):
         return None
     if context.seen.is_stopped:
@@ -83,12 +85,14 @@ def _verdicts(known: JobFederation, view: JobView) -> tuple[SiteVerdict, ...]:
 def _hopeless(context: Context, view: JobView) -> Cause | None:
     """Return why waiting cannot help. As long as one site does not refuse, the others may change their policies."""
     gone = [site for site in view.sites if site.verdict in GONE]
-    left, needed = [site for site in view.sites if site.verdict not in GONE], min_sites(context.spec)
+    left = [site for site in view.sites if site.verdict not in GONE]
+    needed = min_sites(context.spec)
     is_rejected = any(site.verdict is Verdict.REJECTED for site in gone)
     reason = Reason.REJECTED_BY_SITE if is_rejected else Reason.SITE_REMOVED
     if len(left) < needed:
         return Cause(reason=reason, message=f"the job needs {needed} of its {len(view.sites)} sites; {lacks(gone)}")
-    status, sealed = context.status, context.status.secure_sum
+    status = context.status
+    sealed = context.status.secure_sum
     is_open = sealed and sealed.round > status.rounds.committed and sealed.purpose is not Purpose.EVALUATION
     if sealed and sealed.seal and is_open and quorum_loss(status):
         indices = site_indices(context.job)
@@ -101,7 +105,8 @@ def _hopeless(context: Context, view: JobView) -> Cause | None:
 
 def _cannot_start(context: Context, view: JobView | None) -> bool:
     """Return whether the hub or sites went away after the admission. The start is called off before it can fail."""
-    status, startup = context.status, context.status.startup
+    status = context.status
+    startup = context.status.startup
     if status.start_time is not None or status.holds(ConditionType.CLIENTS_READY):
         return False
     if startup and context.now < after(startup.began_at, context.spec.startup_deadline_seconds / 2):
@@ -153,7 +158,8 @@ def _admitted(context: Context, status: FederatedJobStatus) -> Step:
 
 def with_admitted_members(context: Context) -> Context:
     """Count the members that the hub shuts out as lost, so that they get no task. The aggregator takes longer."""
-    view, members = active_view(context), context.seen.members
+    view = active_view(context)
+    members = context.seen.members
     if view is None or not members or all(site.is_admitted for site in view.sites):
         return context
     indices = site_indices(context.job)

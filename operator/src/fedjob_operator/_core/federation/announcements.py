@@ -29,7 +29,8 @@ LOCAL_TIME: Final = timedelta(minutes=5)
 
 def announcements(context: Context) -> tuple[Action, ...]:
     """Return the calls to the hub of a job that is not finished."""
-    known, analysis = context.status.federation, context.seen.analysis
+    known = context.status.federation
+    analysis = context.seen.analysis
     if known is None or analysis is None or known.analysis is None:
         return ()
     if is_suspended(context.status):
@@ -43,11 +44,13 @@ def announcements(context: Context) -> tuple[Action, ...]:
 
 
 def _announce(context: Context, state: JobState, message: str = "") -> Announce:
-    seen, pod = context.seen, _aggregator(context) if state in (JobState.ACTIVE, JobState.COMPLETE) else None
+    seen = context.seen
+    pod = _aggregator(context) if state in (JobState.ACTIVE, JobState.COMPLETE) else None
     assert seen.analysis is not None
     url = pod.url if pod else None
     action = Announce(term=context.status.term, analysis=seen.analysis, state=state, message=message, aggregator=url)
-    view, failure = _answer(context, action), seen.failures.get(action.key)
+    view = _answer(context, action)
+    failure = seen.failures.get(action.key)
     # A quick answer shows that the hub is back. But only a call that waits learns whether it can fetch the model.
     may_wait = failure is None or (state is JobState.COMPLETE and failure.code == ErrorCode.UNAVAILABLE)
     return replace(action, seen=view.tag) if view and may_wait else action
@@ -92,11 +95,14 @@ def publish(context: Context, step: Step) -> Step:
     if not fields and (obstacle := _obstacle(context)):
         is_complete = context.status.holds(ConditionType.COMPLETE)
         lack = "the sites do not have the results" if is_complete else "the sites were not told of the failure"
-        outage, remedy = hub_outage(context), "the operator keeps trying"
+        outage = hub_outage(context)
+        remedy = "the operator keeps trying"
         if not context.platform.looks_after_finished:
-            actions, remedy = (), "run the job again with --resume while the hub is running"
+            actions = ()
+            remedy = "run the job again with --resume while the hub is running"
         elif outage and outage.reason is Reason.FEDERATION_NOT_FOUND:
-            fields, remedy = {"is_published": False}, "the federation is gone"
+            fields = {"is_published": False}
+            remedy = "the federation is gone"
         fields["message"] = f"{lack} ({obstacle[: MAX_MESSAGE // 2]}); {remedy}"
     return replace(step, status=with_federation(step.status, **fields)).acting(*actions)
 
@@ -111,7 +117,9 @@ def _obstacle(context: Context) -> str | None:
 
 def _publication(context: Context, known: JobFederation) -> tuple[dict[str, object], tuple[Action, ...]]:
     """Return the progress to record in the status, or else the calls that lead to it."""
-    status, model, report = context.status, resulting_model(context.job), context.seen.hub.report
+    status = context.status
+    model = resulting_model(context.job)
+    report = context.seen.hub.report
     if model is None or not status.holds(ConditionType.COMPLETE):
         # The job's message may have the errors of other sites.
         reason = Reason(status.reason or "") if status.reason in frozenset(Reason) else None

@@ -82,7 +82,8 @@ def _has_members(federation: Federation, view: FederationView) -> bool:
 
 def status_of(federation: Federation, seen: HubObservation, now: datetime) -> FederationStatus:
     """Return the status. It equals the stored one while only the times of contact advance a little."""
-    before, view = federation.status, seen.view
+    before = federation.status
+    view = seen.view
     facts = view or before.hub or seen.names
     hub = seen.names.model_copy(update={"id": facts.id, "version": facts.version, "authority": facts.authority})
     status = _of_view(view) if view else FederationStatus(sites=tuple(map(_unobserved, before.sites)))
@@ -98,7 +99,8 @@ def with_conditions(
     """Return a status with the conditions Accepted and Ready."""
 
     def condition(kind: str, obstacle: Obstacle | None, healthy: str) -> FederationCondition:
-        value, before = ConditionStatus.FALSE if obstacle else ConditionStatus.TRUE, status.condition(kind)
+        value = ConditionStatus.FALSE if obstacle else ConditionStatus.TRUE
+        before = status.condition(kind)
         return FederationCondition(
             type=kind,
             status=value,
@@ -108,13 +110,15 @@ def with_conditions(
             last_transition_time=before.last_transition_time if before and before.status is value else now,
         )
 
-    accepted, ready = condition(ACCEPTED, refusal, Reason.ACCEPTED), condition(READY, unready, HubReason.READY)
+    accepted = condition(ACCEPTED, refusal, Reason.ACCEPTED)
+    ready = condition(READY, unready, HubReason.READY)
     told = {"conditions": (accepted, ready), "reason": (accepted if refusal else ready).reason}
     return status.model_copy(update={"observed_generation": generation, **told})
 
 
 def _unready(federation: Federation, seen: HubObservation, now: datetime) -> Obstacle | None:
-    pod, name = seen.pod, seen.names.pod
+    pod = seen.pod
+    name = seen.names.pod
     if seen.view and (seen.refusal or not seen.is_outdated):
         return None if _has_members(federation, seen.view) else Obstacle(HubReason.STARTING, "updating the members")
     if seen.refusal or pod is None:

@@ -21,7 +21,8 @@ from fedjob_protocol.wire import MAX_SAFE_INTEGER
 
 def await_sites(context: Context) -> Step | None:
     """Return the step that begins, continues or ends a wait for sites; ``None`` if there is none."""
-    status, known = context.status, context.status.federation
+    status = context.status
+    known = context.status.federation
     if known is None or status.start_time is None:
         return None
     if known.waiting_since is None:
@@ -41,7 +42,8 @@ def await_sites(context: Context) -> Step | None:
 
 def _is_short(context: Context) -> bool:
     """Return whether the job needs more sites for its next step than are connected, and is to wait for them."""
-    spec, current = context.spec, context.status.current_round
+    spec = context.spec
+    current = context.status.current_round
     if not context.pods.disconnected or spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL:
         return False
     present = set(site_indices(context.job).values()).intersection(context.pods.wanted) - context.pods.disconnected
@@ -62,7 +64,10 @@ def _since(context: Context, known: JobFederation) -> datetime:
 
 def _waits_until(context: Context, known: JobFederation) -> datetime | None:
     """Return the end of the wait. Once enough sites are back, the others have as long as at the start."""
-    spec, pods, view, indices = context.spec, context.pods, active_view(context), site_indices(context.job)
+    spec = context.spec
+    pods = context.pods
+    view = active_view(context)
+    indices = site_indices(context.job)
     ready = pods.ready.intersection(indices.values())
     if len(ready) < min_sites(spec):
         may_fail = spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL
@@ -74,14 +79,17 @@ def _waits_until(context: Context, known: JobFederation) -> datetime | None:
 
 
 def _missing(context: Context) -> str:
-    view, indices, ready = active_view(context), site_indices(context.job), context.pods.ready
+    view = active_view(context)
+    indices = site_indices(context.job)
+    ready = context.pods.ready
     absent = [site for site in view.sites if indices.get(site.name) not in ready] if view else []
     counted = f"{len(ready.intersection(indices.values()))} of {len(indices)} sites are ready"
     return f"{counted}; {lacks(absent) or missing_clients(context)}"
 
 
 def _after_wait(context: Context, known: JobFederation) -> FederatedJobStatus:
-    status, current = context.status, context.status.current_round
+    status = context.status
+    current = context.status.current_round
     seconds = max(ceil((context.now - (known.waiting_since or context.now)).total_seconds()), 0)
     update = {
         "suspended_seconds": min(status.suspended_seconds + seconds, MAX_SAFE_INTEGER),

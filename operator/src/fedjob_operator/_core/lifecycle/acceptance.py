@@ -33,9 +33,11 @@ from fedjob_operator._core.state.context import Context, Platform, Step
 from fedjob_operator._core.state.inventory import creation_reason
 from fedjob_operator._core.state.observed import Cause, after
 from fedjob_operator._core.state.sites import changed_sites, listed_sites, needs_hub
+from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.federation import unapprovable
+from fedjob_operator._validation.parameters import training_problems
 from fedjob_operator._validation.privacy import dropped_privacy, privacy_problems
-from fedjob_operator._validation.rules import spec_problems, training_problems, unsupported_on_cluster
+from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_operator._validation.tables import table_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
@@ -130,7 +132,8 @@ def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
     status = job.status
     if status.layout and (status.images or not platform.images):
         return job
-    images, torch = platform.images, platform.jobs.client_torch
+    images = platform.images
+    torch = platform.jobs.client_torch
     needs_torch = (job.spec.code and job.spec.code.torch) or rules_of(job.spec).uses_torch
     if images and torch and needs_torch:
         images = images.model_copy(update={"client_torch": torch.image})
@@ -147,8 +150,10 @@ def check_pods(context: Context) -> Step | None:
     """
     if not context.platform.has_containers:
         return None
-    generation, check = context.job.metadata.generation, context.seen.pod_check
-    action, status = CheckPods(generation=generation), context.status
+    generation = context.job.metadata.generation
+    check = context.seen.pod_check
+    action = CheckPods(generation=generation)
+    status = context.status
     if check is None or check.generation != generation:
         if failure := context.seen.failures.get(action.key):
             status = judged(context, creation_reason(failure), f"the pods cannot be checked: {failure.message}")
@@ -170,7 +175,8 @@ def accepted(context: Context) -> FederatedJobStatus:
 
 def judged(context: Context, reason: Reason, message: str) -> FederatedJobStatus:
     """Return the status with its Accepted condition: true for the reason Accepted, and false for all others."""
-    kind, generation = ConditionType.ACCEPTED, context.job.metadata.generation
+    kind = ConditionType.ACCEPTED
+    generation = context.job.metadata.generation
     holds = reason is Reason.ACCEPTED
     return set_condition(context.status, kind, reason, message, holds=holds, now=context.now, generation=generation)
 
@@ -180,7 +186,8 @@ def spec_drift(context: Context) -> str | None:
 
     The API server refuses such edits, unless its validation was off. Running pods stay until the spec is fixed.
     """
-    job, condition = context.job, context.status.condition(ConditionType.ACCEPTED)
+    job = context.job
+    condition = context.status.condition(ConditionType.ACCEPTED)
     generation = condition.observed_generation if condition and job.status.holds(ConditionType.ACCEPTED) else None
     problems = [*_dropped(context), *layout_problems(job)]  # an annotation changes no generation
     problems += changed_sites(job)
@@ -239,7 +246,8 @@ def layout_problems(job: FederatedJob) -> list[Problem]:
         if name not in names
     ]
     for position, group in enumerate(job.spec.client_groups):
-        path, count = f"spec.clientGroups[{position}]", counts.get(group.name)
+        path = f"spec.clientGroups[{position}]"
+        count = counts.get(group.name)
         if count is None:
             problems.append(Problem(path, f'group "{group.name}" was added after the job was accepted; remove it'))
         elif group.external is not None and count == 0:
@@ -254,11 +262,13 @@ def layout_problems(job: FederatedJob) -> list[Problem]:
 
 def contradiction(context: Context, state: AggregatorState) -> tuple[Reason, str] | None:
     """Return reason and message if the aggregator's folder does not match the status; ``None`` if it does."""
-    status, uid = context.status, context.job.training_uid
+    status = context.status
+    uid = context.job.training_uid
     if state.job_uid not in (None, uid):
         message = f"the aggregator's folder belongs to job {state.job_uid}, not to {uid}; use an empty folder"
         return Reason.FOREIGN_VOLUME, message
-    known, current = status.rounds.committed, status.current_round
+    known = status.rounds.committed
+    current = status.current_round
     number, digest = context.committed()
     expected = status.model.digest if status.model else None
     if number == known and digest != expected:

@@ -38,7 +38,8 @@ def with_record(status: FederatedJobStatus, record: VolumeRecord) -> FederatedJo
 
 def replay(context: Context, volume: KeptVolume) -> Step:
     """Adopt the next page of the round log, from the most advanced of all aggregators."""
-    status, seen = context.status, context.seen
+    status = context.status
+    seen = context.seen
     pods = [pod for pod in context.pods.aggregators.values() if pod.incarnation in seen.replicas and pod.url]
     if len(pods) < context.spec.aggregator.replicas:
         return Step(status=status)

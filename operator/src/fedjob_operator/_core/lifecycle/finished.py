@@ -51,7 +51,10 @@ def wind_up(context: Context) -> Step:
 
 def look_after(context: Context) -> Step:
     """Run the aggregator while its model is requested, and delete the job after its time to live."""
-    job, seen, now, platform = context.job, context.seen, context.now, context.platform
+    job = context.job
+    seen = context.seen
+    now = context.now
+    platform = context.platform
     finished_at = _finished_at(context)
     ttl = job.spec.ttl_seconds_after_finished
     ttl = platform.jobs.ttl_seconds_after_finished if ttl is None else ttl
@@ -76,7 +79,8 @@ def look_after(context: Context) -> Step:
 
 def _serve(context: Context, status: FederatedJobStatus) -> Step:
     """Return the status with the requested model servers, the action that creates them, and the next check."""
-    written, seen = context.status.serving, context.seen.model_servers
+    written = context.status.serving
+    seen = context.seen.model_servers
     replicas = context.spec.serve.replicas if status.holds(ConditionType.COMPLETE) else 0
     is_gone = status.serving is None or (status.serving.replicas == 0 and seen is not None and seen.replicas == 0)
     best = status.best or status.model
@@ -95,7 +99,9 @@ def _serve(context: Context, status: FederatedJobStatus) -> Step:
 
 def _served_until(context: Context) -> datetime:
     """Return when a finished job releases its aggregator; a time that has passed if it does not need one."""
-    job, seen, now = context.job, context.seen, context.now
+    job = context.job
+    seen = context.seen
+    now = context.now
     if not _has_record(job.status):
         return now
     if hub_needs_aggregator(context) or (job.spec.serve.replicas > 0 and job.status.holds(ConditionType.COMPLETE)):
@@ -139,7 +145,9 @@ def _has_record(status: FederatedJobStatus) -> bool:
 
 def _observed(context: Context, leader: SlotState, *, is_served: bool) -> FederatedJobStatus:
     """Return the status with the live fields of a finished job: GPUs, the aggregator, the observed generation."""
-    job, now, pod = context.job, context.now, leader.pod
+    job = context.job
+    now = context.now
+    pod = leader.pod
     # The name outlives the pod: with standbys, only the last leader is known to hold the model.
     known = AggregatorStatus(leader=job.status.aggregator.leader) if job.status.aggregator else None
     update = {
@@ -148,12 +156,15 @@ def _observed(context: Context, leader: SlotState, *, is_served: bool) -> Federa
         "observed_generation": job.metadata.generation,
     }
     is_ready = is_served and pod is not None and pod.phase is PodPhase.READY
-    reason, message = Reason.AGGREGATOR_READY, ""
+    reason = Reason.AGGREGATOR_READY
+    message = ""
     if not is_served:
-        reason, message = Reason.AGGREGATOR_RELEASED, _released(job, now)
+        reason = Reason.AGGREGATOR_RELEASED
+        message = _released(job, now)
     elif not is_ready:
         found = leader.problem(context.seen, now)
-        reason, message = found.reason or Reason.AGGREGATOR_STARTING, f"the aggregator: {found.message}"
+        reason = found.reason or Reason.AGGREGATOR_STARTING
+        message = f"the aggregator: {found.message}"
     status = job.status.model_copy(update=update)
     status = set_condition(status, ConditionType.AGGREGATOR_READY, reason, message, holds=is_ready, now=now)
     return describe(job, status)
@@ -172,7 +183,8 @@ def _released(job: FederatedJob, now: datetime) -> str:
 
 def _dismissals(context: Context) -> tuple[Dismiss, ...]:
     """Return the calls that stop the clients whose exceptions failed the job: deleting a pod would delete its log."""
-    job, (_, view) = context.job, context.last_answers()
+    job = context.job
+    (_, view) = context.last_answers()
     ended = job.status.completion_time
     is_over = ended is None or context.now >= after(ended, EXIT_TIME)
     if view is None or is_over or not job.status.holds(ConditionType.FAILED):
@@ -186,7 +198,8 @@ def _dismissals(context: Context) -> tuple[Dismiss, ...]:
 
 def _final_notice(job: FederatedJob, model_root: str | None = None) -> Dismissal:
     """Return the notice that a job is finished, with its model if the aggregator's URL is given."""
-    message, last = (job.status.message or "")[:MAX_MESSAGE], job.status.model
+    message = (job.status.message or "")[:MAX_MESSAGE]
+    last = job.status.model
     model = None
     if model_root and last is not None:
         model = ModelOrigin(model_url=model_root + model_path(last.round), digest=last.digest, round=last.round)
@@ -195,7 +208,8 @@ def _final_notice(job: FederatedJob, model_root: str | None = None) -> Dismissal
 
 def notify_members(context: Context) -> tuple[Action, ...]:
     """Notify the members of a finished job, each once."""
-    seen, aggregator = context.seen, newest_aggregator(context.job, context.seen.pods)
+    seen = context.seen
+    aggregator = newest_aggregator(context.job, context.seen.pods)
     notice = _final_notice(context.job, aggregator.url if aggregator else None)
     members = (pod for pod in uninformed(context.job, seen) if pod.incarnation in seen.infos)
     actions = (Dismiss(pod=pod, notice=notice) for pod in members)
@@ -214,7 +228,9 @@ def resume_point(status: FederatedJobStatus) -> tuple[Checkpoint, int] | None:
 
 def with_resume_hint(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status of a job that has just failed, with the command that continues it in the message."""
-    job, failure, point = context.job, status.condition(ConditionType.FAILED), resume_point(status)
+    job = context.job
+    failure = status.condition(ConditionType.FAILED)
+    point = resume_point(status)
     if failure is None or not status.holds(failure.type) or point is None or not context.platform.has_containers:
         return status
     if not can_resume(job.spec):  # its message says what to change

@@ -52,7 +52,9 @@ def awaiting_verdicts(seen: Observed, now: datetime) -> tuple[Observed, datetime
 def with_tallies(context: Context, step: Step) -> Step:
     """Return the step that also counts the pods that have ended, and leaves their slots alone until that is stored."""
     has_fewer = _has_fewer_clients(context)
-    tallies, stops, held = dict[PodSlot, Tally](), list[StoppedPod](), set[PodSlot]()
+    tallies = dict[PodSlot, Tally]()
+    stops = list[StoppedPod]()
+    held = set[PodSlot]()
     for slot, state in context.pods.inventory.items():
         if state.is_external:
             continue
@@ -79,7 +81,8 @@ def _replaces(action: Action, slots: Collection[PodSlot]) -> bool:
 
 def _counted(context: Context, state: SlotState) -> tuple[Tally, Cause | None]:
     """Return the tally with the end of a slot's newest pod, and its cause if that is news."""
-    pod, tally = state.pod, state.tally
+    pod = state.pod
+    tally = state.tally
     if pod is None or state.is_blocked or pod.ordinal < tally.ordinal:
         return tally, None
     passed = replace(tally, ordinal=pod.ordinal + 1, failures=tally.failures_with(pod, state.first_ordinal))
@@ -104,7 +107,8 @@ def _short_id(pod: PodView) -> str:
 
 def _updated(context: Context, state: SlotState, *, has_fewer: bool) -> Tally:
     """Return the tally of a slot whose newest pod needs no counting."""
-    pod, tally = None if state.is_blocked else state.pod, state.tally
+    pod = None if state.is_blocked else state.pod
+    tally = state.tally
     if tally.disrupted_at is None and (_is_cut_off(pod) or (has_fewer and _has_vanished(context, state))):
         tally = replace(tally, disrupted_at=context.now)
     elif tally.disrupted_at is not None and _is_back(context, state, tally.disrupted_at):
@@ -152,7 +156,8 @@ def _replaced(context: Context, state: SlotState) -> list[ReplacedClient]:
 
 def _is_back(context: Context, state: SlotState, disrupted_at: datetime) -> bool:
     """Return whether a disruption cannot affect the current attempt any more."""
-    pod, current = state.pod, context.status.current_round
+    pod = state.pod
+    current = context.status.current_round
     if pod is None:
         return state.slot not in context.pods.slots and _has_worked(context.status, state, disrupted_at)
     began = (current.started_at if current else None) or context.now

@@ -18,7 +18,9 @@ from fedjob_protocol._messages.client_api import ClientInfo
 
 def device_rechecks(context: Context) -> list[FetchInfo]:
     """Ask clients with GPUs again once they have trained: before that, they only expect to use them."""
-    seen, pods, row = context.seen, context.pods, next(reversed(context.status.recent_rounds), None)
+    seen = context.seen
+    pods = context.pods
+    row = next(reversed(context.status.recent_rounds), None)
     local = _local_requests(context)
     if (context.status.gpus is None and not local) or row is None or row.number == 0 or row.committed_at is None:
         return []
@@ -34,16 +36,19 @@ def device_rechecks(context: Context) -> list[FetchInfo]:
 
 def with_gpu_use(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status with the condition GpusUsed, which outlasts the pods that it is about."""
-    kind, requests = ConditionType.GPUS_USED, gpu_requests(context) or _local_requests(context)
+    kind = ConditionType.GPUS_USED
+    requests = gpu_requests(context) or _local_requests(context)
     if not requests:
         return _without_condition(status)
-    infos, is_cluster = context.seen.infos, context.platform.has_containers
+    infos = context.seen.infos
+    is_cluster = context.platform.has_containers
     ready = (pod for pod in context.seen.pods if pod.phase is PodPhase.READY and (pod.role, pod.index) in requests)
     answers = {(pod.role, pod.index): infos[pod.incarnation] for pod in ready if pod.incarnation in infos}
     if message := _complaint(answers, counts_cpu=is_cluster):
         return set_condition(status, kind, Reason.GPU_UNUSED, message, holds=False, now=context.now)
     # The pod that used the CPU may be among those that have not answered. On-demand pods never all exist.
-    before, released = status.condition(kind), status.released_at
+    before = status.condition(kind)
+    released = status.released_at
     is_outdated = before is None or (released is not None and before.last_transition_time < released)
     if len(answers) < len(requests) and not (answers and is_outdated and has_on_demand_pods(context.spec)):
         return status
@@ -61,7 +66,8 @@ def _local_requests(context: Context) -> dict[PodSlot, int]:
 
 
 def _complaint(answers: Mapping[PodSlot, ClientInfo], *, counts_cpu: bool) -> str | None:
-    on_cpu, idle = dict[str, list[str]](), dict[str, list[str]]()
+    on_cpu = dict[str, list[str]]()
+    idle = dict[str, list[str]]()
     for (role, index), info in sorted(answers.items()):
         name = f"client {index}" if role is PodRole.CLIENT else "the evaluator"
         if counts_cpu and is_on_cpu(info):

@@ -70,7 +70,9 @@ def needed_replicas(spec: FederatedJobSpec) -> int:
 
 def lead(context: Context) -> Step | None:
     """Return the next step towards a leader; ``None`` once one leads."""
-    status, replicas, uid = context.status, _replicas(context), context.job.training_uid
+    status = context.status
+    replicas = _replicas(context)
+    uid = context.job.training_uid
     for replica in replicas:
         if replica.state.job_uid not in (None, uid):
             owner = f"belongs to job {replica.state.job_uid}, not to {uid}"
@@ -132,7 +134,8 @@ def _refusal(context: Context, known: AggregatorStatus) -> CallFailure | None:
 
 
 def _elect(context: Context, known: AggregatorStatus, replicas: Sequence[_Replica]) -> Step:
-    status, job = context.status, context.job
+    status = context.status
+    job = context.job
     bound = [replica for replica in replicas if _is_bound(replica, status)]
     eligible = [replica for replica in bound if _has_committed(replica, status)]
     if len(bound) >= needed_replicas(job.spec) and eligible:
@@ -174,7 +177,8 @@ def _is_bound(replica: _Replica, status: FederatedJobStatus) -> bool:
 
 def _has_committed(replica: _Replica, status: FederatedJobStatus) -> bool:
     """Return whether the newest round of a replica is the committed one, or the current one on top of it."""
-    newest, current = replica.view.newest, status.current_round
+    newest = replica.view.newest
+    current = status.current_round
     committed = status.model.digest if status.model else None
     if (newest.round if newest else -1) == status.rounds.committed:
         return (newest.digest if newest else None) == committed
@@ -184,7 +188,9 @@ def _has_committed(replica: _Replica, status: FederatedJobStatus) -> bool:
 
 
 def _leadership(context: Context, known: AggregatorStatus) -> Leadership:
-    job, pod, model = context.job, context.pods.aggregator, context.status.model
+    job = context.job
+    pod = context.pods.aggregator
+    model = context.status.model
     leadership = Leadership(
         job_uid=job.training_uid,
         term=max(job.status.term, 1),
@@ -200,7 +206,8 @@ def _leadership(context: Context, known: AggregatorStatus) -> Leadership:
 
 def await_standbys(context: Context, view: RoundView) -> Step:
     """Watch a round that is durable on the leader until enough aggregators hold it."""
-    status, waiting = context.status, view.replication
+    status = context.status
+    waiting = view.replication
     if waiting is not None and waiting.seconds >= UNREACHABLE_AFTER.total_seconds():
         message = (
             f"round {view.round} is on {waiting.holders} of {waiting.needed} needed aggregators; "
@@ -212,11 +219,14 @@ def await_standbys(context: Context, view: RoundView) -> Step:
 
 def leadership_condition(context: Context) -> tuple[bool, Reason, str]:
     """Return status, reason and message of the AggregatorReady condition of a job with standbys."""
-    known, status = context.status.aggregator, context.status
+    known = context.status.aggregator
+    status = context.status
     if context.state is not None:
         return True, Reason.AGGREGATOR_READY, ""
-    is_new, ready = status.start_time is None, _num_ready(context)
-    total, needed = context.spec.aggregator.replicas, needed_replicas(context.spec)
+    is_new = status.start_time is None
+    ready = _num_ready(context)
+    total = context.spec.aggregator.replicas
+    needed = needed_replicas(context.spec)
     problems = (found for (role, _), found in context.pods.not_ready.items() if role is PodRole.AGGREGATOR)
     found = next((problem for problem in problems if problem.reason), None)
     why = f"; {found.message}" if found else ""
@@ -243,7 +253,8 @@ def _num_ready(context: Context) -> int:
 
 
 def _seen_standbys(context: Context) -> Sequence[StandbyView]:
-    state, (_, view) = context.state, context.last_answers()
+    state = context.state
+    (_, view) = context.last_answers()
     if state is None:
         return []
     if view is not None and view.standbys:

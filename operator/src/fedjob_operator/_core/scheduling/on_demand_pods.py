@@ -64,7 +64,8 @@ def _demand(
     context: Context, inventory: Inventory, asked: frozenset[int] | None
 ) -> tuple[frozenset[int], frozenset[PodSlot]]:
     """Return the clients that the job waits for, and all slots that need a pod now, except the aggregators'."""
-    job, current = context.job, context.status.current_round
+    job = context.job
+    current = context.status.current_round
     candidates = tuple(index for state in inventory.values() if not state.is_lost for index in state.clients)
     if quorum_loss(context.status) and len(candidates) < min_clients(job.spec):
         return frozenset(), frozenset()  # others may use the GPUs until a lost client is replaced
@@ -87,7 +88,8 @@ def _demand(
         return clients_in(inventory[slot] for slot in running).intersection(current.selected), running
     needed = _unsettled(current, state, view) & frozenset(candidates)
     slots = frozenset(_client_slots(job, needed))
-    is_evaluated, is_committed = _needs_evaluation(job, current, view), _is_committed(current, state, view)
+    is_evaluated = _needs_evaluation(job, current, view)
+    is_committed = _is_committed(current, state, view)
     if is_evaluated and not is_committed and EvaluationMode.CLIENTS in evaluation_modes(job.spec):
         return needed, slots | _ahead(context, inventory, slots, current.selected)  # they evaluate first
     if is_evaluated and is_committed and EVALUATOR in inventory:
@@ -134,7 +136,8 @@ def _ahead(
     is_evaluated: bool = False,
 ) -> frozenset[PodSlot]:
     """Return the slots that are filled ahead of time: the evaluator first, then the clients that are needed next."""
-    job, clients = context.job, slots - {EVALUATOR}
+    job = context.job
+    clients = slots - {EVALUATOR}
     if any(inventory[slot].is_queued(context.seen, context.now) for slot in slots & inventory.keys()):
         return frozenset()
     running = frozenset(slot for slot, state in inventory.items() if state.is_running)

@@ -72,14 +72,17 @@ def replacement_delay(ordinal: int) -> timedelta:
 
 def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
     """Plan the pods of a job that is not finished; ``asked`` is as for `plan_on_demand`."""
-    job, seen, now = context.job, context.seen, context.now
+    job = context.job
+    seen = context.seen
+    now = context.now
     inventory = take_inventory(job, seen)
     is_on_demand = has_on_demand_pods(job.spec)
     plan = plan_on_demand(context, inventory, asked) if is_on_demand else _plan_permanent(context, inventory)
     if job.status.volume and job.status.volume.round is None:  # its rounds may be complete
         plan = PodPlan(slots=frozenset(slot for slot in inventory if slot[0] is PodRole.AGGREGATOR))
     lost = frozenset(slot for slot, state in inventory.items() if state.is_lost)
-    states, remaining = [state for slot, state in inventory.items() if slot in plan.slots], plan.slots | lost
+    states = [state for slot, state in inventory.items() if slot in plan.slots]
+    remaining = plan.slots | lost
     pods = {slot: state.pod for slot, state in inventory.items() if state.pod and slot in remaining}
     actions, due = _pod_actions(context, states, pods)
     # The job does not wait for clients whose pods are created ahead of time.
@@ -161,7 +164,8 @@ def _release(context: Context, inventory: Inventory) -> tuple[bool, datetime | N
     While a job waits, its clients have pods for ``startupDeadlineSeconds``, then none for as long, and so on. If the
     job can only continue once a lost client is replaced, they have none from then on.
     """
-    status, spec = context.status, context.spec
+    status = context.status
+    spec = context.spec
     progress = quorum_loss(status)
     if progress is None:
         return False, None
@@ -185,10 +189,14 @@ def _pod_actions(
 
     `states` are the slots that need a pod now. All pods are deleted except `pods` and those kept for their logs.
     """
-    seen, now = context.seen, context.now
+    seen = context.seen
+    now = context.now
     blocked = {state.slot for state in states if state.is_blocked}
     kept = {pod.incarnation for slot, pod in pods.items() if slot not in blocked} | kept_pods(context)
-    group, creations, introductions, due = _pod_group(context, pods.values()), [], [], []
+    group = _pod_group(context, pods.values())
+    creations = []
+    introductions = []
+    due = []
     # A creation that is still under way when its group ends leaves two incomplete groups, which are never admitted.
     starting = (pod for pod in pods.values() if group is not None and pod.phase is PodPhase.STARTING)
     kept -= {pod.incarnation for pod in starting if pod.pod_group not in (None, group)}
@@ -248,11 +256,13 @@ def _introduction(seen: Observed, pod: PodView) -> list[Action]:
 
 def _late_dismissals(context: Context) -> list[Action]:
     """Notify members that came too late, or for which the job has no index."""
-    job, seen = context.job, context.seen
+    job = context.job
+    seen = context.seen
     if job.status.start_time is None or not has_external(job):
         return []
     refuses = job.spec.late_joiners is LateJoiners.REFUSE
-    late, slot_count = frozenset(job.status.clients.late_indices), len(client_indices(job.status.layout))
+    late = frozenset(job.status.clients.late_indices)
+    slot_count = len(client_indices(job.status.layout))
     unwanted = [index for index in seen.members or () if index >= slot_count or (refuses and index in late)]
     if not unwanted:
         return []
@@ -298,7 +308,8 @@ def release_pods(
     context: Context, *, keep_aggregators: bool = False, dismissed: Collection[str] = ()
 ) -> tuple[Action, ...]:
     """Return the actions that delete all pods but those kept for their logs, some incarnations, and the aggregators."""
-    aggregators, kept = PodRole.AGGREGATOR if keep_aggregators else None, kept_pods(context).union(dismissed)
+    aggregators = PodRole.AGGREGATOR if keep_aggregators else None
+    kept = kept_pods(context).union(dismissed)
     return _deletions(pod for pod in context.seen.pods if pod.role is not aggregators and pod.incarnation not in kept)
 
 
@@ -314,7 +325,8 @@ def _deletions(pods: Iterable[PodView]) -> tuple[Action, ...]:
 def serve_model(context: Context, leader: SlotState) -> tuple[tuple[Action, ...], datetime | None]:
     """Return the actions that keep only the aggregator that led last, and when its replacement is due."""
     aggregators = (pod for pod in context.seen.pods if pod.role is PodRole.AGGREGATOR)
-    deletions, at = _deletions(pod for pod in aggregators if pod is not leader.pod), _creation_time(context, leader)
+    deletions = _deletions(pod for pod in aggregators if pod is not leader.pod)
+    at = _creation_time(context, leader)
     if at is None or at > context.now:
         return deletions, at
     return (*deletions, leader.successor), None
@@ -324,7 +336,8 @@ def _leader(job: FederatedJob, aggregators: Mapping[int, PodView]) -> PodView | 
     """Return the aggregator's pod; with standbys, the very program that was elected, if it still exists."""
     if job.spec.aggregator.replicas == 1:
         return aggregators.get(0)
-    known, pod = job.status.aggregator, aggregators.get(leading_index(job))
+    known = job.status.aggregator
+    pod = aggregators.get(leading_index(job))
     is_elected = known is not None and known.boot_id is not None and pod is not None and pod.incarnation == known.uid
     return pod if is_elected else None
 
@@ -350,7 +363,8 @@ def listening(context: Context, step: Step) -> Step:
 
 def _expects_sites(context: Context, aggregator: PodView) -> bool:
     """Return whether the agents of a federation are starting members that the job lacks."""
-    known, pods = context.status.federation, context.pods
+    known = context.status.federation
+    pods = context.pods
     if known is None or known.admitted_at is None:
         return False
     since = max(known.admitted_at, known.waiting_since or known.admitted_at, aggregator.since)

@@ -24,7 +24,8 @@ from fedjob_protocol._codes.reasons import Reason
 
 def observe(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status with current counts and readiness."""
-    pods, now = context.pods, context.now
+    pods = context.pods
+    now = context.now
     lost = tuple(sorted(pods.lost | (pods.disconnected & pods.clients.keys())))
     clients = {"ready": len(pods.ready), "lost": len(lost), "lost_indices": lost}
     status = with_gpu_use(context, with_counts(context, status, clients, _aggregators(context, status)))
@@ -41,7 +42,8 @@ def _aggregators(context: Context, status: FederatedJobStatus) -> AggregatorStat
 
 
 def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bool, Reason, str]:
-    pods, clients = context.pods, status.clients
+    pods = context.pods
+    clients = status.clients
     is_enough = num_available(context) >= min_clients(context.spec)
     counted = f"{clients.ready} of {clients.desired} are ready"
     if has_on_demand_pods(context.spec):

@@ -35,7 +35,8 @@ def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[
 def _first(prefix: bytes, candidates: tuple[int, ...], count: int) -> tuple[int, ...]:
     if count >= len(candidates):
         return tuple(sorted(candidates))
-    start, ranks = sha256(prefix).copy, []
+    start = sha256(prefix).copy
+    ranks = []
     for digits in _digits(candidates):
         hasher = start()  # a copy is cheaper than a new one
         hasher.update(digits)
@@ -50,7 +51,8 @@ def _digits(candidates: tuple[int, ...]) -> list[bytes]:
 
 def draw(context: Context, *, round_number: int, resample: int) -> tuple[int, ...]:
     """Return the participants of a round; for round 0 one ready client, which creates the initial model."""
-    spec, pods = context.spec, context.pods
+    spec = context.spec
+    pods = context.pods
     excluded = pods.lost | pods.disconnected | pods.joining
     candidates = [index for index in pods.wanted if index not in excluded] if excluded else pods.wanted
     if round_number == 0:

@@ -76,7 +76,8 @@ def watch_startup(context: Context, step: Step) -> Step:
     limit = after(status.startup.began_at, context.spec.startup_deadline_seconds)
     if context.now < limit:
         return step.waking(limit)
-    attempt, most = status.startup.attempt, context.platform.startup_attempts
+    attempt = status.startup.attempt
+    most = context.platform.startup_attempts
     message = f"not started within {context.spec.startup_deadline_seconds} s: {_missing(context)}"
     if most is not None and attempt >= most:
         message = f"{message}; given up after {attempt} attempts"
@@ -131,7 +132,9 @@ def suspend(context: Context) -> Step:
 
 def suspending(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status of a job that is to have no pods: suspended once the last one is gone."""
-    kind, now, left = ConditionType.SUSPENDED, context.now, len(remaining_pods(context))
+    kind = ConditionType.SUSPENDED
+    now = context.now
+    left = len(remaining_pods(context))
     # A pod that appears after the job was suspended is deleted without a change of the status.
     if left and not status.holds(kind):
         return set_condition(status, kind, Reason.SUSPENDING, f"{left} pods are being released", holds=False, now=now)
@@ -140,7 +143,8 @@ def suspending(context: Context, status: FederatedJobStatus) -> FederatedJobStat
 
 def resume(context: Context, status: FederatedJobStatus) -> Step:
     """Return the step after which pods are created again."""
-    kind, now = ConditionType.SUSPENDED, context.now
+    kind = ConditionType.SUSPENDED
+    now = context.now
     condition = status.condition(kind)
     if condition and status.holds(kind) and status.start_time is not None:
         seconds = max(ceil((now - condition.last_transition_time).total_seconds()), 0)
@@ -156,7 +160,8 @@ def resume(context: Context, status: FederatedJobStatus) -> Step:
 
 def await_origin(context: Context) -> Step | None:
     """Return the step that finds the checkpoint of another job; ``None`` once it is known, or if none is needed."""
-    origin, status = context.spec.model.init_from, context.status
+    origin = context.spec.model.init_from
+    status = context.status
     if origin is None or origin.federated_job is None or status.origin or status.start_time or status.model:
         return None
     if status.volume:
@@ -174,7 +179,8 @@ def await_origin(context: Context) -> Step | None:
 
 def await_model_url(context: Context, attempt: int, step: Step) -> Step | None:
     """Return the step that finds the URL of another job's model; ``None`` once it is known, or if none is needed."""
-    origin, wanted = context.status.origin, context.spec.model.init_from
+    origin = context.status.origin
+    wanted = context.spec.model.init_from
     if origin is None or origin.path is not None or wanted is None or wanted.federated_job is None:
         return None
     found = found_for(context, attempt)
@@ -197,7 +203,8 @@ def choose_checkpoint(ask: JobCheckpoint, other: FederatedJob, *, attempt: int =
     Best and Final are known once the other job has finished, a round's as soon as it is committed. The aggregator keeps
     the two newest checkpoints and the best one. The attempt is copied into the result.
     """
-    status, name = other.status, other.metadata.name
+    status = other.status
+    name = other.metadata.name
     over = is_finished(status)
     if ask.checkpoint is not Checkpoint.ROUND and not over:
         return OriginSeen(attempt=attempt, message=f"job {name} has not finished: it is {status.phase}")
@@ -220,7 +227,8 @@ def choose_checkpoint(ask: JobCheckpoint, other: FederatedJob, *, attempt: int =
 
 
 def _why_never(ask: JobCheckpoint, other: FederatedJob, kept: list[int]) -> str:
-    name, has = other.metadata.name, f"; it has round {' and '.join(map(str, kept))}" if kept else ""
+    name = other.metadata.name
+    has = f"; it has round {' and '.join(map(str, kept))}" if kept else ""
     if ask.checkpoint is Checkpoint.BEST:
         return f"job {name} has no best model; set an objective there, or use checkpoint Final{has}"
     if ask.checkpoint is Checkpoint.FINAL:
@@ -236,7 +244,8 @@ def found_for(context: Context, attempt: int) -> OriginSeen | None:
 
 def initial_model(context: Context, attempt: int) -> InitialModel | None:
     """Return where the aggregator finds the job's initial model; ``None`` if a client creates it."""
-    wanted, origin = context.spec.model.init_from, context.status.origin
+    wanted = context.spec.model.init_from
+    origin = context.status.origin
     if wanted is None:
         return None
     if wanted.claim is not None:
@@ -248,7 +257,8 @@ def initial_model(context: Context, attempt: int) -> InitialModel | None:
 
 def model_origin(context: Context, attempt: int) -> ModelOrigin | None:
     """Return where a client downloads the other job's model; ``None`` if it does not."""
-    origin, found = context.status.origin, found_for(context, attempt)
+    origin = context.status.origin
+    found = found_for(context, attempt)
     if origin is None or found is None or found.url is None or found.token is None:
         return None
     return ModelOrigin(

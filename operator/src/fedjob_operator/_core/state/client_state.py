@@ -81,7 +81,8 @@ def state_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str
 
 def _risks_sealed_updates(job: FederatedJob) -> bool:
     """Return whether a party on a cluster has only the scratch space of its pod."""
-    spec, is_on_cluster = job.spec, job.status.images is not None
+    spec = job.spec
+    is_on_cluster = job.status.images is not None
     if (
         not (is_on_cluster and is_secure(spec))
         or has_state_claims(job)

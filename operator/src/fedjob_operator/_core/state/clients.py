@@ -129,9 +129,11 @@ def hosted_clients(job: FederatedJob, role: str, index: int) -> range | None:
 
 def wanted_pods(job: FederatedJob) -> dict[int, tuple[ClientGroup, Sequence[int]]]:
     """Return the `wanted_clients` by the index of their pod, with their group."""
-    late, pods = frozenset(job.status.clients.late_indices), dict[int, tuple[ClientGroup, Sequence[int]]]()
+    late = frozenset(job.status.clients.late_indices)
+    pods = dict[int, tuple[ClientGroup, Sequence[int]]]()
     for entry, group in groups_of(job):
-        size, end = clients_per_pod(group), entry.first + min(entry.count, group_size(group))
+        size = clients_per_pod(group)
+        end = entry.first + min(entry.count, group_size(group))
         for first in range(entry.first, end, size):
             indices = range(first, min(first + size, end))
             if clients := tuple(index for index in indices if index not in late) if late else indices:

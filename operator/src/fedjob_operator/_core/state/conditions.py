@@ -64,7 +64,8 @@ def is_progress_only(before: FederatedJobStatus, after: FederatedJobStatus) -> b
 
 
 def _without_details(status: FederatedJobStatus) -> FederatedJobStatus:
-    leader, current = status.aggregator, status.current_round
+    leader = status.aggregator
+    current = status.current_round
     if current is not None:
         state = IntentState.OPEN if current.state is IntentState.EVALUATING else current.state
         turns = current.turns if current.turns and current.turns.skipped else None
@@ -97,8 +98,10 @@ def set_condition(
     generation: int | None = None,
 ) -> FederatedJobStatus:
     """Return the status with one condition set; its transition time changes only when its status does."""
-    value, message = ConditionStatus.TRUE if holds else ConditionStatus.FALSE, message[:MAX_MESSAGE]
-    before, new = status.condition(kind), (value, reason, message, generation)
+    value = ConditionStatus.TRUE if holds else ConditionStatus.FALSE
+    message = message[:MAX_MESSAGE]
+    before = status.condition(kind)
+    new = (value, reason, message, generation)
     if before and new == (before.status, before.reason, before.message, before.observed_generation):
         return status
     condition = Condition(
@@ -244,7 +247,8 @@ def num_available(context: Context) -> int:
 
 def refusing_members(context: Context) -> dict[int, Cause]:
     """Return the members that keep refusing the job, with their reason."""
-    pods, patience = context.pods, max(context.platform.patience, UNREACHABLE_AFTER)
+    pods = context.pods
+    patience = max(context.platform.patience, UNREACHABLE_AFTER)
     return {
         index: refusal
         for index in sorted(pods.joining)
@@ -272,7 +276,8 @@ def quorum_remedy(job: FederatedJob, available: int) -> str:
 
 def missing_clients(context: Context) -> str:
     """Return a message about up to three clients that are not ready, starting with reasons that can be fixed."""
-    pods, until = context.pods, context.pods.released_until
+    pods = context.pods
+    until = context.pods.released_until
     found = [(index, problem) for (role, index), problem in pods.not_ready.items() if role is PodRole.CLIENT]
     found.sort(key=lambda item: (not item[1].is_actionable, item[1].message in ORDINARY, item[0]))
     parts = [shortened([f"{pod_title(context.job, index)}: {problem.message}" for index, problem in found], 3, "; ")]

@@ -145,7 +145,8 @@ class Context:
 
     def last_answers(self) -> tuple[AggregatorState | None, RoundView | None]:
         """Return state and round of the aggregator or leader as last reported in one boot, ready or not."""
-        newest, known = newest_aggregator(self.job, self.seen.pods), self.status.aggregator
+        newest = newest_aggregator(self.job, self.seen.pods)
+        known = self.status.aggregator
         incarnation = newest.incarnation if newest else None
         if self.has_standbys:
             incarnation = known.uid if known else None
@@ -167,7 +168,8 @@ class Context:
 
 def _is_leading(state: AggregatorState, status: FederatedJobStatus) -> bool:
     """Return whether an aggregator leads in the term of the status, in the boot that was elected."""
-    replica, known = state.replica, status.aggregator
+    replica = state.replica
+    known = status.aggregator
     if replica is None or known is None or state.boot_id != known.boot_id:
         return False
     return replica.role is ReplicaRole.LEADER and replica.term == status.term

@@ -48,7 +48,9 @@ def names_gpu(message: str) -> bool:
 
 def gpus_of(pod: object) -> int:
     """Return the number of GPUs that a node counts for a pod or PodTemplateSpec; malformed parts count as none."""
-    spec, running, peak = as_object(as_object(pod).get("spec")), Counter[str](), Counter[str]()
+    spec = as_object(as_object(pod).get("spec"))
+    running = Counter[str]()
+    peak = Counter[str]()
     for container in entries(spec.get("initContainers")):
         peak |= running + _limits(container)
         if container.get("restartPolicy") == "Always":  # other init containers pass their devices on
@@ -78,7 +80,8 @@ def _count(text: str) -> int:
 
 def count_gpus(context: Context) -> Gpus | None:
     """Return the GPUs of a job; ``None`` if it neither requests nor holds any."""
-    requests, pods = gpu_requests(context), context.seen.pods
+    requests = gpu_requests(context)
+    pods = context.seen.pods
     held = sum(pod.gpus_held for pod in pods)
     unscheduled = (pod for pod in pods if pod.phase is PodPhase.STARTING and pod.gpus_held == 0)
     waiting = sum(requests.get((pod.role, pod.index), 0) for pod in unscheduled)
@@ -102,7 +105,9 @@ def is_on_cpu(info: ClientInfo) -> bool:
 
 def clients_on_cpu(context: Context) -> str | None:
     """Return a message about ready clients that requested GPUs and compute on the CPU; ``None`` if there are none."""
-    requests, pods, infos = gpu_requests(context), context.pods, context.seen.infos
+    requests = gpu_requests(context)
+    pods = context.pods
+    infos = context.seen.infos
     requesting = sorted(index for role, index in requests if role is PodRole.CLIENT and index in pods.ready)
     slow = [index for index in requesting if is_on_cpu(infos[pods.clients[index].incarnation])]
     if not slow:

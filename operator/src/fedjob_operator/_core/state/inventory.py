@@ -202,7 +202,8 @@ class SlotState:
         """Return why the pod is not ready."""
         if self.is_external:
             return _member_problem(self.pod, seen, now)
-        pod, refused = self.pod, seen.failures.get(self.successor.key)
+        pod = self.pod
+        refused = seen.failures.get(self.successor.key)
         if refused and (pod is None or pod.phase is PodPhase.EXITED):
             return named(creation_reason(refused), refused.message)
         if pod is None:
@@ -238,13 +239,16 @@ Inventory = Mapping[PodSlot, SlotState]
 
 def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
     """Return the state of every slot that the spec declares."""
-    firsts, pods = _first_ordinals(job, seen), _by_slot(seen.pods)
+    firsts = _first_ordinals(job, seen)
+    pods = _by_slot(seen.pods)
     members = _by_slot(member_pods(job, seen)) if has_external(job) else {}
-    inventory, tallies = {}, read_tallies(job.status)
+    inventory = {}
+    tallies = read_tallies(job.status)
     has_claims = has_state_claims(job) or differential(job.spec.privacy, PrivacyUnit.RECORD) is not None
     for slot, (group, clients) in _declared_slots(job).items():
         is_external = group is not None and group.external is not None
-        first, existing = firsts.get(slot, 0), (members if is_external else pods).get(slot, [])
+        first = firsts.get(slot, 0)
+        existing = (members if is_external else pods).get(slot, [])
         has_volume = (
             bool(group.volume_claim_templates or (has_claims and not is_external)) if group else slot != EVALUATOR
         )
@@ -281,7 +285,9 @@ def _first_ordinals(job: FederatedJob, seen: Observed) -> dict[PodSlot, int]:
     """Return the first ordinal that counts, for slots where it is not 0."""
     replaced = sorted(job.status.clients.replaced, key=lambda entry: entry.first_ordinal)
     firsts = {(PodRole.CLIENT, pod_index(job, entry.index)): entry.first_ordinal for entry in replaced}
-    released, lost, selected_at = job.status.released_at, frozenset(job.status.clients.lost_indices), None
+    released = job.status.released_at
+    lost = frozenset(job.status.clients.lost_indices)
+    selected_at = None
     if job.status.current_round and has_on_demand_pods(job.spec):
         selected_at = job.status.current_round.started_at
     for pod in seen.pods:

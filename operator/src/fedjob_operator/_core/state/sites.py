@@ -85,7 +85,8 @@ def num_gone(status: FederatedJobStatus) -> int:
 
 def site_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
     """Yield a warning if a round lacks sites, unless the sampling may have left them out."""
-    known, present = job.status.federation, {item.client for item in record.contributors}
+    known = job.status.federation
+    present = {item.client for item in record.contributors}
     if known is None or not record.round or not present:
         return
     is_sampled = clients_per_round(job.spec) < num_clients(job.spec)
@@ -97,7 +98,8 @@ def site_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str,
 
 def active_view(context: Context) -> JobView | None:
     """Return the hub's last answer, if it is about the analysis in the status and the job is active there."""
-    view, known = context.seen.hub.job, context.status.federation
+    view = context.seen.hub.job
+    known = context.status.federation
     return view if view and known and (view.state, view.analysis) == (JobState.ACTIVE, known.analysis) else None
 
 

@@ -1,4 +1,9 @@
-"""Take a committed round and its metrics into the status."""
+"""Take a committed round into the job's status.
+
+The aggregator's record of a round is authoritative. Once the round is committed and evaluated, the decision calls
+`adopted`, which copies from the record what users and later decisions need: the model's digest, metrics, warnings, the
+best model so far, and the spent privacy budget.
+"""
 
 from collections.abc import Mapping
 from typing import Final
@@ -38,19 +43,21 @@ MAX_NUMBERS: Final = 4
 
 def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
     """Return the status with a committed and evaluated round, and without a current one."""
-    status, spec = context.status, context.spec
+    status = context.status
+    spec = context.spec
     metrics = usable_metrics(spec, record.metrics or {})
     problem = record.evaluation_problem or missing_objective(spec, record)
-    row = _row(record, metrics).model_copy(
+    row = _recent_round(record, metrics).model_copy(
         update={"evaluation_problem": problem, "not_finite": non_finite_loss(spec, record)}
     )
+    earlier_warnings = with_restart_warning(spec, status.warnings or ())
     update: dict[str, object] = {
         "rounds": status.rounds.model_copy(update={"committed": record.round}),
         "model": CommittedModel(round=record.round, digest=record.digest, path=checkpoint_name(record.round)),
         "recent_rounds": (*status.recent_rounds, row)[-MAX_RECENT_ROUNDS:],
         "current_round": None,
         "failed_attempts": 0,
-        "warnings": with_warnings(context.job, with_restart_warning(spec, status.warnings or ()), record) or None,
+        "warnings": with_warnings(context.job, earlier_warnings, record) or None,
         "local_baseline": baseline_after(context.job, status.local_baseline, record),
         "privacy": spent_after(spec, status.privacy, record),
     }
@@ -67,7 +74,7 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
     return status.model_copy(update=update)
 
 
-def _row(record: RoundRecord, metrics: Mapping[str, float]) -> RecentRound:
+def _recent_round(record: RoundRecord, metrics: Mapping[str, float]) -> RecentRound:
     return RecentRound(
         number=record.round,
         digest=record.digest,
@@ -78,7 +85,7 @@ def _row(record: RoundRecord, metrics: Mapping[str, float]) -> RecentRound:
         refused=len(record.refused),
         failed=len(record.failed),
         judged=len({judgement.client for judgement in record.judgements}),
-        judgements=tuple(map(_judged, record.judgements[:MAX_JUDGEMENTS])),
+        judgements=tuple(map(_judged_client, record.judgements[:MAX_JUDGEMENTS])),
         examples=min(record.examples, MAX_SAFE_INTEGER),
         committed_at=record.committed_at,
         duration_seconds=record.duration_seconds,
@@ -86,7 +93,7 @@ def _row(record: RoundRecord, metrics: Mapping[str, float]) -> RecentRound:
     )
 
 
-def _judged(judgement: Judgement) -> JudgedClient:
+def _judged_client(judgement: Judgement) -> JudgedClient:
     numbers = [f"{name[:40]} {value:.4g}" for name, value in judgement.evidence.items()]
     evidence = ", ".join(numbers[:MAX_NUMBERS])
     return JudgedClient(client=judgement.client, verdict=judgement.verdict[:40], evidence=evidence)

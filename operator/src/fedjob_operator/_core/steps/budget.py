@@ -1,5 +1,8 @@
 """Follow the budget of differential privacy, and end the job before a round could exceed it.
 
+Each training spends some epsilon, up to ``maxEpsilon``. The protected unit is either a whole client or one record of
+its data. After each round, the decision copies the spent epsilon from the aggregator's record into the status.
+
 The operator keeps no ledger. The aggregator refuses a round beyond the budget of clients, and a site a training beyond
 that of its records, whatever the status says.
 """
@@ -13,6 +16,7 @@ from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, JobWar
 from fedjob_operator._core.state.clients import client_title
 from fedjob_operator._core.state.conditions import failed, finish
 from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.steps.divergence import last_non_finite_loss
 from fedjob_operator._core.steps.hosts import announced
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
@@ -36,11 +40,14 @@ def settings_of(spec: FederatedJobSpec) -> Differential | None:
 def too_small(spec: FederatedJobSpec) -> str | None:
     """Return a message if one round exceeds the budget of clients. Only the sites know that of their records."""
     settings = differential(spec.privacy, PrivacyUnit.CLIENT)
-    if settings is None or (first := spent(1.0, settings.noise_multiplier, 1, settings.delta)) <= settings.max_epsilon:
+    if settings is None:
+        return None
+    epsilon = spent(1.0, settings.noise_multiplier, 1, settings.delta)
+    if epsilon <= settings.max_epsilon:
         return None
     needed = noise_for(1.0, 1, settings.delta, settings.max_epsilon)
     remedy = f"raise that, or noiseMultiplier to at least {needed:g}" if math.isfinite(needed) else "raise that"
-    return f"one round spends epsilon {rounded_up(first)}, but maxEpsilon is {settings.max_epsilon:g}; {remedy}"
+    return f"one round spends epsilon {rounded_up(epsilon)}, but maxEpsilon is {settings.max_epsilon:g}; {remedy}"
 
 
 def spent_after(spec: FederatedJobSpec, before: PrivacyStatus | None, record: RoundRecord) -> PrivacyStatus | None:
@@ -49,20 +56,26 @@ def spent_after(spec: FederatedJobSpec, before: PrivacyStatus | None, record: Ro
         return before
     known = before or PrivacyStatus()
     # The client that has spent most need not be the first to run out.
-    reports = [each for each in (record.spending, *(item.spending for item in record.contributors)) if each]
+    reports = [contributor.spending for contributor in record.contributors if contributor.spending]
+    if record.spending:
+        reports.append(record.spending)
     return PrivacyStatus(
-        epsilon=max([known.epsilon, *(each.epsilon for each in reports)]),
-        is_exhausted=known.is_exhausted or any(each.is_exhausted for each in reports),
+        epsilon=max([known.epsilon, *(report.epsilon for report in reports)]),
+        is_exhausted=known.is_exhausted or any(report.is_exhausted for report in reports),
     )
 
 
 def with_committed_epsilon(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status with the epsilon of a model that is already served, but waits for its evaluation."""
-    view = context.view(context.committed()[0]) if status.privacy else None
-    if status.privacy is None or view is None or view.record is None or view.replication is not None:
+    if status.privacy is None:
+        return status
+    committed_round, _ = context.committed()
+    view = context.view(committed_round)
+    if view is None or view.record is None or view.replication is not None:
         return status
     after = spent_after(context.spec, status.privacy, view.record) or status.privacy
-    return status.model_copy(update={"privacy": status.privacy.model_copy(update={"epsilon": after.epsilon})})
+    privacy = status.privacy.model_copy(update={"epsilon": after.epsilon})
+    return status.model_copy(update={"privacy": privacy})
 
 
 def exhaustion(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Reason, str] | None:
@@ -71,11 +84,13 @@ def exhaustion(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Reas
     if settings is None or status.privacy is None or not status.privacy.is_exhausted:
         return None
     has_sites = settings.unit is PrivacyUnit.RECORD and any(group.external for group in spec.client_groups)
-    return Reason.PRIVACY_BUDGET_SPENT, (
+    message = (
         f"epsilon is {rounded_up(status.privacy.epsilon)} after {status.rounds.committed} of {spec.rounds} rounds; "
         f"another could exceed the budget (maxEpsilon {settings.max_epsilon:g})"
-        + (", or the one that a site has set for its data" if has_sites else "")
     )
+    if has_sites:
+        message += ", or the one that a site has set for its data"
+    return Reason.PRIVACY_BUDGET_SPENT, message
 
 
 def after_refusal(context: Context, failures: Iterable[FailedClient]) -> Step | None:
@@ -83,32 +98,34 @@ def after_refusal(context: Context, failures: Iterable[FailedClient]) -> Step | 
     refusals = [failure for failure in failures if failure.reason == Reason.PRIVACY_BUDGET_SPENT]
     if not refusals or settings_of(context.spec) is None:
         return None
-    status, committed = context.status, context.status.rounds.committed
+    status = context.status
+    committed = context.status.rounds.committed
     names = shortened([client_title(context.job, failure.client) for failure in refusals], MAX_NAMED)
     message = f"no budget for round {max(committed + 1, 1)} at {names}: {refusals[0].message}"
     privacy = (status.privacy or PrivacyStatus()).model_copy(update={"is_exhausted": True})
     status = status.model_copy(update={"privacy": privacy})
     if committed < 1:
         return failed(context, status, Reason.PRIVACY_BUDGET_TOO_SMALL, message)
-    if lost := next((row.not_finite for row in status.recent_rounds[-1:]), None):
-        return failed(context, status, Reason.DIVERGED, f"{lost} is not finite in the last round; {message}")
+    if loss := last_non_finite_loss(status):
+        return failed(context, status, Reason.DIVERGED, f"{loss} is not finite in the last round; {message}")
     reason = Reason.PRIVACY_BUDGET_SPENT
     return Step(status=finish(status, failed=False, reason=reason, message=message, now=context.now))
 
 
 def is_evaluated_as_last(context: Context, current: CurrentRound) -> bool:
     """Return whether a round is evaluated out of turn, because it may use up the budget."""
-    spec, settings = context.spec, settings_of(context.spec)
+    spec = context.spec
+    settings = settings_of(context.spec)
     if settings is None or not spec.evaluation.modes or current.number == 0:
         return False
-    trainings = {(1.0, 1)}
+    trainings = {(1.0, 1)}  # the sampling rate and the number of noisy steps in one round
     if settings.unit is PrivacyUnit.RECORD:
         infos = (announced(context, index) for index in current.selected)
         sizes = {info.examples for info in infos if info and info.examples}
         # The smallest clients spend fastest, and each further one would cost time in every pass.
         trainings = {record_steps(size, spec.training.batch_size, spec.training.epochs) for size in sorted(sizes)[:8]}
-    so_far = context.status.privacy.epsilon if context.status.privacy else 0.0
-    return any(so_far >= _before_last(settings, rate, steps) * (1 - 1e-9) for rate, steps in trainings)
+    epsilon = context.status.privacy.epsilon if context.status.privacy else 0.0
+    return any(epsilon >= _before_last(settings, rate, steps) * (1 - 1e-9) for rate, steps in trainings)
 
 
 def _before_last(settings: Differential, rate: float, steps: int) -> float:
@@ -119,6 +136,8 @@ def _before_last(settings: Differential, rate: float, steps: int) -> float:
 
 def with_restart_warning(spec: FederatedJobSpec, known: Sequence[JobWarning]) -> Sequence[JobWarning]:
     """Add the warning that the budget does not cover the initial model, if that comes from elsewhere."""
-    if settings_of(spec) is None or spec.model.init_from is None or any(each.reason == RESTARTED for each in known):
+    if settings_of(spec) is None or spec.model.init_from is None:
+        return known
+    if any(warning.reason == RESTARTED for warning in known):
         return known
     return (*known, JobWarning(reason=RESTARTED, round=0, message=RESTART_WARNING))

@@ -1,7 +1,11 @@
-"""Collect the answers to a statistic, from clients, hosts or parties, and update its state with them.
+"""Collect the clients' answers to one question of a statistic, and update the statistic's state with them.
 
-Answers are in memory only. Each pass replays the statistic from its first question, and asks for what is missing;
-after a crash, that is everything. The caller decides whom to ask, and how long to wait.
+A statistic is an exchange between commits, such as the survey of tables or an evaluation. Its answers go to the
+operator, since that decides on them. With secure aggregation they are masked, and only their total is known.
+
+In each pass, the caller creates a `Collector` and calls `intend`, `collect` and `update` in this order. It decides whom
+to ask, and how long to wait. Answers are in memory only: each pass replays the statistic from its first question, and
+asks for what is missing. After a crash, that is everything.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -37,10 +41,11 @@ class Collected:
     pending: Sequence[int] = ()
     """The clients that have neither answered nor failed, with or without a pod; none once a roster is fixed."""
     calls: tuple[AskClients, ...] = ()
-    """To those of their pods that are ready."""
+    """The calls to the ready pods of the pending clients."""
     is_sealed: bool = False
     """True if no client can be left out any more."""
     is_revealed: bool = False
+    """True if all parties of a secure sum have sent their seeds, so that the total can be read."""
 
     @property
     def answered(self) -> set[int]:
@@ -69,30 +74,37 @@ class Collector(Generic[QuestionT, ResultT]):
         """Return what some clients have answered, and the calls to the others."""
         if revealed := self._revealed():
             return revealed
-        intent = sum_of(self.context.status, self.statistic.purpose, self._round) if self.state.is_masked else None
-        assert intent or not self.state.is_masked
-        wanted = intent.clients if intent and (intent.seal or intent.roster) else sorted(clients)
+        wanted: Sequence[int] = sorted(clients)
+        intent = None
+        if self.state.is_masked:
+            intent = sum_of(self.context.status, self.statistic.purpose, self._round)
+            assert intent is not None
+            if intent.seal or intent.roster:
+                wanted = intent.clients
         task = self._task(intent.attempt if intent else None)
         answers = self._answers(task, frozenset(wanted))
-        parties, calls, done = [], [], set(answers)
-        for pod, share in self._pods(wanted):
+
+        parties = []
+        calls = []
+        done = set(answers)
+        for pod, pod_clients in self._pods(wanted):
             party = view_of(self.context, pod, task.sum_name) if task.sum_name else None
             if party and party.ready:
                 parties.append(party)
-                done.update(share)
-            elif missing := [client for client in share if client not in answers]:
-                asked = task.model_copy(
-                    update={"clients": (*(share if intent else missing[: self.statistic.max_clients]),)}
-                )
-                asked = with_columns(self.context, pod, asked) if asked.origin else asked
-                calls.append(AskClients(pod=pod, task=asked, api=api_of(self.context, pod)))
-        is_open = intent is None or intent.roster is None
+                done.update(pod_clients)
+            elif missing := [client for client in pod_clients if client not in answers]:
+                # A party masks one sum for all its clients, so it cannot be asked for a part of them.
+                asked = pod_clients if self.state.is_masked else missing[: self.statistic.max_clients]
+                calls.append(self._call(pod, task, asked))
+
+        pending = [client for client in wanted if client not in done]
+        has_roster = intent is not None and intent.roster is not None
         return Collected(
-            values={client: each.value for client, each in answers.items() if each.value is not None},
+            values={client: answer.value for client, answer in answers.items() if answer.value is not None},
             parties=parties,
-            failures={client: each for client, each in answers.items() if each.value is None},
-            pending=[client for client in wanted if client not in done] if is_open else (),
-            calls=tuple(calls) if is_open else (),
+            failures={client: answer for client, answer in answers.items() if answer.value is None},
+            pending=() if has_roster else pending,
+            calls=() if has_roster else tuple(calls),
             is_sealed=intent is not None and intent.seal is not None,
         )
 
@@ -102,29 +114,41 @@ class Collector(Generic[QuestionT, ResultT]):
         Raises:
             AlgorithmError: The answers do not fit together.
         """
-        statistic, roster = self.statistic, [party.ready for party in collected.parties if party.ready]
+        roster = [party.ready for party in collected.parties if party.ready]
         state = replace(
             self.state,
             schemas={party.ready.party: party.blank for party in collected.parties if party.ready},
             roster=roster,
-            failures={client: f"{each.reason}: {each.message}" for client, each in collected.failures.items()},
+            failures={client: f"{answer.reason}: {answer.message}" for client, answer in collected.failures.items()},
             absent=absent,
         )
-        values: Mapping[str, Any] | Step | Refused = {statistic.answer_channel: collected.values}
-        weights = dict.fromkeys(collected.values, 1)
+        values: Mapping[str, Any]
         if state.is_masked:
-            values = self._total(collected, statistic.layout(state) if roster else ())
+            layout = self.statistic.layout(state) if roster else ()
+            outcome = self._total(collected, layout)
+            if isinstance(outcome, Step | Refused):
+                return outcome
+            values = outcome
             weights = {client: count for ready in roster for client, count in ready.examples.items()}
-        if isinstance(values, Step | Refused):
-            return values
-        return statistic.update(state, Totals(values, weights, num_clients(self.context.spec)))
+        else:
+            values = {self.statistic.answer_channel: collected.values}
+            weights = dict.fromkeys(collected.values, 1)
+        return self.statistic.update(state, Totals(values, weights, num_clients(self.context.spec)))
+
+    def _call(self, pod: PodView, task: StepTask, clients: Sequence[int]) -> AskClients:
+        task = task.model_copy(update={"clients": tuple(clients)})
+        if task.origin:
+            task = with_columns(self.context, pod, task)
+        return AskClients(pod=pod, task=task, api=api_of(self.context, pod))
 
     @property
     def _round(self) -> int:
         return self.state.model.round if self.state.model else 0
 
     def _task(self, attempt: int | None) -> StepTask:
-        context, model, origin = self.context, self.state.model, None
+        context = self.context
+        model = self.state.model
+        origin = None
         if model is not None:
             url = (context.leader.url or "") + model_path(model.round)
             origin = ModelOrigin(**dict(model), model_url=url, max_model_bytes=context.spec.model.max_bytes)
@@ -148,12 +172,15 @@ class Collector(Generic[QuestionT, ResultT]):
     def _answers(self, task: StepTask, wanted: Collection[int]) -> dict[int, ClientAnswer]:
         """Return the answers that count. A measurement of a model does even if its client is no longer asked."""
         takes_all = self.statistic.measures_model and not self.state.is_masked
-        return {
-            index: reply.answer
-            for (role, index), reply in sorted(self.context.seen.replies.get(Exchange.of(task), {}).items())
-            if role is self.role and reply.answer and reply.attempt == task.masked_attempt
-            if (takes_all or index in wanted) and self._is_valid(index, reply)
-        }
+        replies = self.context.seen.replies.get(Exchange.of(task), {})
+        answers = {}
+        for (role, index), reply in sorted(replies.items()):
+            if role is not self.role or reply.answer is None or reply.attempt != task.masked_attempt:
+                continue
+            is_wanted = takes_all or index in wanted
+            if is_wanted and self._is_valid(index, reply):
+                answers[index] = reply.answer
+        return answers
 
     def _is_valid(self, index: int, reply: Reply) -> bool:
         """Return whether an answer still stands. A new program may have another file, or succeed where one failed."""
@@ -161,7 +188,8 @@ class Collector(Generic[QuestionT, ResultT]):
         if self.statistic.measures_model and reply.answer and reply.answer.value is not None:
             return True
         if self.role is PodRole.EVALUATOR:
-            return bool(pods.evaluator and pods.evaluator.pod and pods.evaluator.pod.incarnation == reply.incarnation)
+            pod = pods.evaluator.pod if pods.evaluator else None
+            return pod is not None and pod.incarnation == reply.incarnation
         if has_on_demand_pods(self.context.spec):  # a pod goes once it has answered
             return True
         if index not in pods.ready:
@@ -170,20 +198,26 @@ class Collector(Generic[QuestionT, ResultT]):
 
     def _revealed(self) -> Collected | None:
         """Return a secure sum with all its seeds. It needs neither its pods nor the status, so another can follow."""
-        exchange = Exchange(purpose=self.statistic.purpose, round=self._round)
-        replies = sorted(self.context.seen.replies.get(exchange, {}).items()) if self.state.is_masked else []
-        attempt = max((reply.attempt or 0 for _, reply in replies), default=0)
-        last = {index: reply for (_, index), reply in replies if reply.attempt == attempt}
-        parties = [reply.party for reply in last.values() if reply.party and reply.party.seed and reply.roster_size]
-        intent = sum_of(self.context.status, exchange.purpose, exchange.round)
-        if (
-            not parties
-            or len(parties) < max(reply.roster_size for reply in last.values())
-            or (intent and not intent.seal)
-        ):
+        if not self.state.is_masked:
             return None
-        failures = {index: reply.answer for index, reply in last.items() if reply.answer}
+        intent = sum_of(self.context.status, self.statistic.purpose, self._round)
+        if intent is not None and not intent.seal:
+            return None
+        replies = self._replies_of_last_attempt()
+        parties = [reply.party for reply in replies.values() if reply.party and reply.party.seed and reply.roster_size]
+        if not parties:
+            return None
+        roster_size = max(reply.roster_size for reply in replies.values())
+        if len(parties) < roster_size:
+            return None
+        failures = {index: reply.answer for index, reply in replies.items() if reply.answer}
         return Collected(parties=parties, failures=failures, is_sealed=True, is_revealed=True)
+
+    def _replies_of_last_attempt(self) -> dict[int, Reply]:
+        exchange = Exchange(purpose=self.statistic.purpose, round=self._round)
+        replies = self.context.seen.replies.get(exchange, {})
+        last_attempt = max((reply.attempt or 0 for reply in replies.values()), default=0)
+        return {index: reply for (_, index), reply in sorted(replies.items()) if reply.attempt == last_attempt}
 
     def _total(self, collected: Collected, layout: Sequence[str]) -> Step | Refused | Mapping[str, int]:
         if collected.is_revealed:
@@ -195,7 +229,7 @@ class Collector(Generic[QuestionT, ResultT]):
         intent = self.context.status.secure_sum
         assert intent is not None
         name = SumName(purpose=intent.purpose, round=intent.round, attempt=intent.attempt)
-        refusals = [refusal(each, [client]) for client, each in collected.failures.items()]
+        refusals = [refusal(answer, [client]) for client, answer in collected.failures.items()]
         return Inputs(
             name=name, views=collected.parties, refusals=refusals, pending=collected.pending, calls=collected.calls
         )

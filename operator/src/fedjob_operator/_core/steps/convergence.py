@@ -1,4 +1,9 @@
-"""End a job when its algorithm says so. One that stops by itself is complete only then."""
+"""End a job when its algorithm has reached its result, or cannot reach one.
+
+The decision calls `concluded` after each committed round. The round's record may have the algorithm's conclusion, or
+the state of a regression's fit. An algorithm that stops by itself is complete only then: if ``spec.rounds`` ends first,
+the job fails.
+"""
 
 from typing import Final
 
@@ -33,17 +38,20 @@ def with_fit(context: Context, status: FederatedJobStatus, fit: Fit) -> Federate
     steps = status.rounds.committed
     match fit.state:
         case FitState.CONVERGED:
-            reason, message = Reason.CONVERGED, f"converged after {steps} steps"
+            reason = Reason.CONVERGED
+            message = f"converged after {steps} steps"
         case FitState.COLLINEAR:
-            found = "these columns are constant or follow from one another, so their effects cannot be told apart"
-            reason, message = Reason.COLLINEAR_COLUMNS, f"{found} (collinear): {fit.message}; {_REMEDY}"
+            reason = Reason.COLLINEAR_COLUMNS
+            cause = "these columns are constant or follow from one another, so their effects cannot be told apart"
+            message = f"{cause} (collinear): {fit.message}; {_REMEDY}"
         case FitState.SEPARATED:
-            found = "these columns predict the outcome of some rows perfectly, so their estimates have no limit"
-            reason, message = Reason.SEPARATION, f"{found} (separation): {fit.message}; {_REMEDY}"
+            reason = Reason.SEPARATION
+            cause = "these columns predict the outcome of some rows perfectly, so their estimates have no limit"
+            message = f"{cause} (separation): {fit.message}; {_REMEDY}"
         case FitState.MOVING if steps >= context.spec.rounds:
-            found = f"no convergence within {steps} steps; still moving: {fit.message}"
-            more = max(40, 2 * steps)
-            reason, message = Reason.NOT_CONVERGED, f"{found}; raise spec.rounds to {more}; if they separate, {_REMEDY}"
+            reason = Reason.NOT_CONVERGED
+            cause = f"no convergence within {steps} steps; still moving: {fit.message}"
+            message = f"{cause}; raise spec.rounds to {max(40, 2 * steps)}; if they separate, {_REMEDY}"
         case FitState.MOVING:
             return status
     return finish(status, failed=reason is not Reason.CONVERGED, reason=reason, message=message, now=context.now)

@@ -1,4 +1,9 @@
-"""Fix the order of a job's ``csv`` columns when it starts, and compare each client's file with it."""
+"""Fix the order of a job's ``csv`` columns when it starts, and compare each client's file with it.
+
+The data set ``csv`` has no survey. Each client reports its columns when it is ready, and the first one with names fixes
+``status.columns``. The decision calls `compare_columns` in each pass, since clients may join later. A client with
+another order gets the job's order in its tasks, as hashes of the names.
+"""
 
 from collections.abc import Iterator
 from typing import Final, TypeVar
@@ -20,48 +25,67 @@ Task = TypeVar("Task", bound=Message)
 
 
 def intended_columns(context: Context) -> ColumnsStatus | None:
-    """Return the columns of a job that starts now: those of its first client that has names."""
-    files = [(name, found) for pod, name, found in _files(context) if pod.role is PodRole.CLIENT]
+    """Return the columns of a job that starts now: those of its initial model, or its first client that has names."""
+    files = [(name, columns) for pod, name, columns in _files(context) if pod.role is PodRole.CLIENT]
     if not files:
         return None
-    name, found = min(files, key=lambda file: not file[1].names)
-    origin = context.status.origin
-    if origin and origin.columns and origin.columns.names and origin.columns.count == found.count:
-        name, found = "the initial model", origin.columns.model_copy(update={"classes": found.classes})
-    return ColumnsStatus(source=name, model=found.model_copy(update={"notes": ()}))
+    with_names = [(name, columns) for name, columns in files if columns.names]
+    source, columns = (with_names or files)[0]
+    inherited = context.status.origin.columns if context.status.origin else None
+    if inherited and inherited.names and inherited.count == columns.count:
+        source = "the initial model"
+        columns = inherited.model_copy(update={"classes": columns.classes})
+    return ColumnsStatus(source=source, model=columns.model_copy(update={"notes": ()}))
 
 
 def with_columns(context: Context, pod: PodView, task: Task) -> Task:
     """Add the order to the task of a client that may have another. It learns no names of other sites."""
-    fixed, found = context.status.columns, _reported(context, pod)
-    if fixed is None or found is None or not fixed.model.names:
+    fixed = context.status.columns
+    columns = _reported(context, pod)
+    if fixed is None or columns is None or not fixed.model.names:
         return task
     order = tuple(map(hashed, fixed.model.names))
-    return task if order == tuple(map(hashed, found.names)) else task.model_copy(update={"columns": order})
+    if order == tuple(map(hashed, columns.names)):
+        return task
+    return task.model_copy(update={"columns": order})
 
 
 def compare_columns(context: Context) -> Step | None:
     """Record what is new about the clients' files, or fail a job that cannot train; ``None`` if nothing is new."""
-    status, fixed, spec = context.status, context.status.columns, context.spec
+    status = context.status
+    fixed = status.columns
     if fixed is None:
         return None
-    notes, warnings = list(fixed.notes), list(fixed.warnings)
-    for pod, name, found in _files(context):
-        notes += [f"{name}: {note}"[:MAX_TEXT] for note in found.notes if not any(note in old for old in notes)]
-        if problem := _other_label(found, fixed):
+    notes = list(fixed.notes)
+    warnings = list(fixed.warnings)
+    for pod, name, columns in _files(context):
+        new_notes = [note for note in columns.notes if not any(note in old for old in notes)]
+        notes += [f"{name}: {note}"[:MAX_TEXT] for note in new_notes]
+        if problem := _other_label(columns, fixed):
             is_fatal = True
-        elif problem := _other_shape(found, fixed):
-            # The job may go on without this client, and a custom trainer or personal layers may allow for it.
-            is_needed = pod.role is PodRole.CLIENT and min_reports(spec) >= len(context.pods.wanted)
-            is_fatal = is_needed and client_group(context.job, pod.index).trainer is None and not spec.model.exclude
+        elif problem := _other_shape(columns, fixed):
+            is_fatal = _needs_same_shape(context, pod)
         else:
-            is_fatal, problem = False, _other_names(context, found, fixed)
+            problem = _other_names(context, columns, fixed)
+            is_fatal = False
         if is_fatal and status.rounds.committed < 1:
             return failed(context, status, Reason.TABLE_MISMATCH, f"{name} {problem}")
-        warnings += [f"{name} {problem}"[:MAX_TEXT]] if problem else []
-    shown = {"notes": tuple(notes[:MAX_SHOWN]), "warnings": tuple(dict.fromkeys(warnings))[:MAX_SHOWN]}
-    changed = fixed.model_copy(update=shown)
-    return None if changed == fixed else Step(status=status.model_copy(update={"columns": changed}))
+        if problem:
+            warnings.append(f"{name} {problem}"[:MAX_TEXT])
+    distinct_warnings = tuple(dict.fromkeys(warnings))
+    updated = fixed.model_copy(update={"notes": tuple(notes[:MAX_SHOWN]), "warnings": distinct_warnings[:MAX_SHOWN]})
+    if updated == fixed:
+        return None
+    return Step(status=status.model_copy(update={"columns": updated}))
+
+
+def _needs_same_shape(context: Context, pod: PodView) -> bool:
+    """Return whether the job cannot train if this pod has another number of features or classes."""
+    is_needed = pod.role is PodRole.CLIENT and min_reports(context.spec) >= len(context.pods.wanted)
+    if not is_needed:
+        return False
+    # A custom trainer or personal layers may allow for the difference.
+    return client_group(context.job, pod.index).trainer is None and not context.spec.model.exclude
 
 
 def _reported(context: Context, pod: PodView) -> CsvColumns | None:
@@ -70,47 +94,53 @@ def _reported(context: Context, pod: PodView) -> CsvColumns | None:
 
 
 def _files(context: Context) -> Iterator[tuple[PodView, str, CsvColumns]]:
-    pods = context.pods
-    ready = (pod for index, pod in pods.clients.items() if index == pod.index and index in pods.ready)
-    for pod in (*ready, pods.evaluator.pod if pods.evaluator else None):
-        if pod and (found := _reported(context, pod)) and found.count:
-            yield pod, site_name(context.job, pod.index) if pod.role is PodRole.CLIENT else "the evaluator", found
+    """Yield each ready client and the evaluator that have reported columns: the pod, its name, and the columns."""
+    plan = context.pods
+    pods = [pod for index, pod in plan.clients.items() if index == pod.index and index in plan.ready]
+    if plan.evaluator and plan.evaluator.pod:
+        pods.append(plan.evaluator.pod)
+    for pod in pods:
+        columns = _reported(context, pod)
+        if columns and columns.count:
+            name = site_name(context.job, pod.index) if pod.role is PodRole.CLIENT else "the evaluator"
+            yield pod, name, columns
 
 
-def _other_label(found: CsvColumns, fixed: ColumnsStatus) -> str | None:
+def _other_label(columns: CsvColumns, fixed: ColumnsStatus) -> str | None:
     model = fixed.model
-    if not found.label or not model.label or hashed(found.label) == hashed(model.label):
+    if not columns.label or not model.label or hashed(columns.label) == hashed(model.label):
         return None
-    are_named = found.is_label_named and model.is_label_named
-    if are_named or not are_matched([*found.names, found.label], [*model.names, model.label]):
+    are_named = columns.is_label_named and model.is_label_named
+    if are_named or not are_matched([*columns.names, columns.label], [*model.names, model.label]):
         return None
-    label = only_in(model.names, found.names)
+    label = only_in(model.names, columns.names)
     return f"has {label} of {fixed.source} in the place of the label; set data.parameters.label to the label's name"
 
 
-def _other_shape(found: CsvColumns, fixed: ColumnsStatus) -> str | None:
+def _other_shape(columns: CsvColumns, fixed: ColumnsStatus) -> str | None:
     model = fixed.model
-    if found.count != model.count:
+    if columns.count != model.count:
         return (
-            f"has {found.count} features, {fixed.source} has {model.count}{_difference(found, fixed)}; "
+            f"has {columns.count} features, {fixed.source} has {model.count}{_difference(columns, fixed)}; "
             "list those to learn from in data.parameters.features"
         )
-    if found.classes and model.classes and found.classes != model.classes:
+    if columns.classes and model.classes and columns.classes != model.classes:
         return (
-            f"has labels up to {found.classes - 1}, {fixed.source} up to {model.classes - 1}; code them alike, or set "
-            f"data.parameters.classes to {max(found.classes, model.classes)} if a site lacks a class"
+            f"has labels up to {columns.classes - 1}, {fixed.source} up to {model.classes - 1}; code them alike, or set "
+            f"data.parameters.classes to {max(columns.classes, model.classes)} if a site lacks a class"
         )
     return None
 
 
-def _other_names(context: Context, found: CsvColumns, fixed: ColumnsStatus) -> str | None:
-    names, origin = fixed.model.names, context.status.origin
-    if found.names == names or list(map(hashed, found.names)) == list(map(hashed, names)):
+def _other_names(context: Context, columns: CsvColumns, fixed: ColumnsStatus) -> str | None:
+    names = fixed.model.names
+    origin = context.status.origin
+    if columns.names == names or list(map(hashed, columns.names)) == list(map(hashed, names)):
         return None
-    if not are_matched(found.names, names):
+    if not are_matched(columns.names, names):
         return (
-            f"has {'other column names than' if found.names else 'no column names, unlike'} {fixed.source}"
-            f"{_difference(found, fixed)}; the columns are matched by position, so check their order or rename them"
+            f"has {'other column names than' if columns.names else 'no column names, unlike'} {fixed.source}"
+            f"{_difference(columns, fixed)}; the columns are matched by position, so check their order or rename them"
         )
     if context.spec.model.init_from and not (origin and origin.columns):
         return (
@@ -120,9 +150,9 @@ def _other_names(context: Context, found: CsvColumns, fixed: ColumnsStatus) -> s
     return None
 
 
-def _difference(found: CsvColumns, fixed: ColumnsStatus) -> str:
+def _difference(columns: CsvColumns, fixed: ColumnsStatus) -> str:
     model = fixed.model
-    if len(found.names) != found.count or len(model.names) != model.count:
+    if len(columns.names) != columns.count or len(model.names) != model.count:
         return ""
-    parts = (("it", only_in(found.names, model.names)), (fixed.source, only_in(model.names, found.names)))
+    parts = (("it", only_in(columns.names, model.names)), (fixed.source, only_in(model.names, columns.names)))
     return "".join(f"; only {owner} has {names}" for owner, names in parts if names)

@@ -3,6 +3,9 @@
 A loss that is not finite, or is over ten times the lowest one in three evaluated rounds in a row, is a divergence. The
 next round then has the best model as its base, and the learning rate is halved from there on. After a second divergence
 the job fails.
+
+The decision updates ``status.divergence`` with `watched` after each evaluated round of a job that has an objective, and
+asks `diverges` before it begins the next.
 """
 
 from collections.abc import Mapping
@@ -41,18 +44,28 @@ def watched(
     spec: FederatedJobSpec, before: Divergence | None, metrics: Mapping[str, float], problem: str | None
 ) -> Divergence | None:
     """Return the state of divergence after a further evaluated model, given its finite metrics and its problem."""
-    name, known = _loss_name(spec), before or Divergence()
+    name = _loss_name(spec)
+    known = before or Divergence()
     if name is None:
         return before
     if name in metrics:
-        lowest = known.lowest_loss
-        too_high = lowest is not None and metrics[name] > DIVERGENCE_FACTOR * max(lowest, LEAST_LOSS)
-        update = {
-            "rounds": known.rounds + 1 if too_high else 0,
-            "lowest_loss": metrics[name] if lowest is None else min(lowest, metrics[name]),
-        }
-        return known.model_copy(update=update)
-    return known.model_copy(update={"rounds": DIVERGENCE_ROUNDS}) if name in non_finite_metrics(problem) else before
+        return _after_finite_loss(known, metrics[name])
+    if name in non_finite_metrics(problem):
+        return known.model_copy(update={"rounds": DIVERGENCE_ROUNDS})
+    return before
+
+
+def _after_finite_loss(before: Divergence, loss: float) -> Divergence:
+    if before.lowest_loss is None:
+        return before.model_copy(update={"rounds": 0, "lowest_loss": loss})
+    is_too_high = loss > DIVERGENCE_FACTOR * max(before.lowest_loss, LEAST_LOSS)
+    rounds = before.rounds + 1 if is_too_high else 0
+    return before.model_copy(update={"rounds": rounds, "lowest_loss": min(before.lowest_loss, loss)})
+
+
+def last_non_finite_loss(status: FederatedJobStatus) -> str | None:
+    """Return the name of a loss that was not finite in the last committed round."""
+    return status.recent_rounds[-1].not_finite if status.recent_rounds else None
 
 
 def diverges(status: FederatedJobStatus) -> bool:
@@ -68,8 +81,9 @@ def recovered(status: FederatedJobStatus, *, number: int, newest: bool = False) 
         number: The round.
         newest: Fall back to the newest model if none is the best, as the updates diverged and not a model.
     """
-    known, best = status.divergence or Divergence(), status.best
-    base = best or (status.model if newest else None)
+    known = status.divergence or Divergence()
+    fallback = status.model if newest else None
+    base = status.best or fallback
     if known.recovery is not None or base is None:
         return None
     recovery = Recovery(round=number, base=CommittedModel(round=base.round, digest=base.digest))

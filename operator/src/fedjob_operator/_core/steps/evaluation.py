@@ -1,4 +1,9 @@
-"""Evaluate a committed round, by an evaluator or by the clients."""
+"""Evaluate the model of a committed round, and send the metrics to the aggregator, which completes the round's record.
+
+The decision calls `evaluate` in each pass until the record has its evaluation. A job has one or both of two modes: an
+evaluator pod with its own data, and the clients with their held-out data. If a Flower ServerApp runs beside the job,
+its direction names the clients to ask, and it combines their metrics itself.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -68,24 +73,40 @@ def evaluate(context: Context, record: RoundRecord) -> Step:
         return _directed(context, direction, record, state)
     limit = _time_limit(context, record)
     by_clients = EvaluationMode.CLIENTS in evaluation_modes(context.spec)
-    results = [_by_evaluator(context, state, limit)] if needs_evaluator(context.job) or not by_clients else []
+    results = []
+    if needs_evaluator(context.job) or not by_clients:
+        results.append(_by_evaluator(context, state, limit))
     if by_clients:
         outcome = _by_clients(context, record, replace(state, is_masked=is_secure(context.spec)), limit)
         if isinstance(outcome, Step):
-            return outcome.acting(*(action for result in results for action in result.actions))
+            return outcome.acting(*_actions(results))
         results.append(outcome)
-    problem = next((result.problem for result in results if result.metrics is None and result.problem), None)
-    is_pending = any(result.metrics is None and result.problem is None for result in results)
-    if not is_pending and (problem is None or context.spec.stop is None):
-        return _recorded(context, record, results)
+
+    without_metrics = [result for result in results if result.metrics is None]
+    problems = [result.problem for result in without_metrics if result.problem]
+    is_pending = any(result.problem is None for result in without_metrics)
     if is_pending:
         status = _evaluating(context, record.round, [result.progress for result in results if result.progress])
-    else:
-        message = f"round {record.round}: {problem}; `stop` needs its metrics"
+    elif problems and context.spec.stop is not None:
+        message = f"round {record.round}: {problems[0]}; `stop` needs its metrics"
         status = progressing(context, context.status, Reason.EVALUATION_FAILED, message, holds=False)
-    actions = tuple(action for result in results for action in result.actions)
-    moments = (limit, after(limit, FINISH_SECONDS)) if is_secure(context.spec) else (limit,)
-    return Step(status=status, actions=actions, wake_at=next((at for at in moments if context.now < at), None))
+    else:
+        return _recorded(context, record, results)
+    return Step(status=status, actions=_actions(results), wake_at=_next_deadline(context, limit))
+
+
+def _actions(results: Sequence[Result]) -> tuple[Action, ...]:
+    return tuple(action for result in results for action in result.actions)
+
+
+def _next_deadline(context: Context, limit: datetime) -> datetime | None:
+    """Return the time limit, or after it the end of the extra time in which a secure sum may finish."""
+    if context.now < limit:
+        return limit
+    extended = after(limit, FINISH_SECONDS)
+    if is_secure(context.spec) and context.now < extended:
+        return extended
+    return None
 
 
 def client_answers(context: Context, record: RoundRecord) -> Collected:
@@ -123,8 +144,8 @@ def _directed(context: Context, direction: Direction, record: RoundRecord, state
     assert isinstance(outcome, Inquiry)  # without masks
     result = Result(**vars(outcome.result))
     finite = {name: value for name, value in direction.metrics.items() if abs(value) <= LARGEST_METRIC}
-    others = sorted(direction.metrics.keys() - finite.keys())
-    problem = NON_FINITE_METRICS + ", ".join(others) if others else result.problem
+    non_finite = sorted(direction.metrics.keys() - finite.keys())
+    problem = NON_FINITE_METRICS + ", ".join(non_finite) if non_finite else result.problem
     return _recorded(context, record, [replace(result, metrics=finite, problem=problem)])
 
 
@@ -140,27 +161,27 @@ def _time_limit(context: Context, record: RoundRecord) -> datetime:
 
 
 def _by_evaluator(context: Context, state: EvaluationInquiry, limit: datetime) -> Result:
-    collected, evaluator = (
-        Collector(context, Evaluation(), state, PodRole.EVALUATOR).collect([0]),
-        context.pods.evaluator,
-    )
+    collected = Collector(context, Evaluation(), state, PodRole.EVALUATOR).collect([0])
+    evaluator = context.pods.evaluator
     if answer := collected.values.get(0):
         return Result(metrics=answer.metrics, examples=answer.examples, problem=answer.message, sums=answer.sums)
     if failure := collected.failures.get(0):  # it is not repeated until another evaluator takes over
         return Result(problem=f"evaluation failed: {failure.reason}: {failure.message}")
-    problem, pod = None, evaluator.pod if evaluator else None
+    problem = None
+    pod = evaluator.pod if evaluator else None
     if evaluator and evaluator.is_lost and pod and pod.exit:
         problem = f"the evaluator is lost: {pod.exit.reason}: {pod.exit.message}"
     elif context.now >= limit:
         problem = f"no evaluation within {context.spec.evaluation.deadline_seconds} s"
-        if (found := context.pods.not_ready.get(EVALUATOR)) and found.reason:
-            problem = f"{problem}; the evaluator: {found.message}"
+        if (not_ready := context.pods.not_ready.get(EVALUATOR)) and not_ready.reason:
+            problem = f"{problem}; the evaluator: {not_ready.message}"
     return Result(problem=problem, actions=collected.calls)
 
 
 def _by_clients(context: Context, record: RoundRecord, state: EvaluationInquiry, limit: datetime) -> Result | Step:
     """Return the clients' result, or the step that writes the next intent of its secure sum."""
-    spec, pods = context.spec, context.pods
+    spec = context.spec
+    pods = context.pods
     algorithm = Evaluation(
         takes_mean=takes_mean(spec.strategy),
         weight_limit=partial(weight_limit, spec.strategy),
@@ -174,20 +195,27 @@ def _by_clients(context: Context, record: RoundRecord, state: EvaluationInquiry,
     answered = collected.answered
     departed = (expected & departed_members(context)) - answered
     remaining = len((expected - pods.lost - departed) | answered)
-    skipped = departed if remaining >= min_reports(spec) and not collected.is_sealed else frozenset()
+    may_skip = remaining >= min_reports(spec) and not collected.is_sealed
+    skipped = departed if may_skip else frozenset()
+    pending = set(collected.pending) - skipped - skipped_clients(context)
     has_time = has_on_demand_pods(spec) or context.now < limit  # each turn has a limit of its own
-    if (pending := set(collected.pending) - skipped - skipped_clients(context)) and has_time:
+    if pending and has_time:
         progress = f"{len(answered)} of {len(answered) + len(pending)} clients have evaluated it"
         if departed - skipped:
             parts = [progress, missing_clients(context), quorum_remedy(context.job, remaining)]
             progress = "; ".join(filter(None, parts))
         return Result(actions=collected.calls, progress=progress)
-    outcome = collector.update(collected, absent=sorted(((expected - pods.lost) | skipped) - answered))
+
+    absent = ((expected - pods.lost) | skipped) - answered
+    outcome = collector.update(collected, absent=sorted(absent))
     if isinstance(outcome, Refused):
         return Result(problem=f"no masked sum of the metrics: {described(context, outcome)}", actions=collected.calls)
     if isinstance(outcome, Step):
-        problem = "the masked sum of the metrics has not ended" if context.now >= after(limit, FINISH_SECONDS) else None
-        return Result(problem=problem, actions=outcome.actions) if outcome.status is context.status else outcome
+        if outcome.status is not context.status:
+            return outcome
+        if context.now >= after(limit, FINISH_SECONDS):
+            return Result(problem="the masked sum of the metrics has not ended", actions=outcome.actions)
+        return Result(actions=outcome.actions)
     result = Result(**vars(outcome.result))
     if result.metrics or non_finite_metrics(result.problem):
         return result
@@ -196,14 +224,17 @@ def _by_clients(context: Context, record: RoundRecord, state: EvaluationInquiry,
 
 
 def _evaluating(context: Context, number: int, progress: Sequence[str]) -> FederatedJobStatus:
+    """Return the status of a round that waits for its evaluation, with any problem of the evaluator's pod."""
     status = context.status
     if status.current_round is not None:
         current = status.current_round.model_copy(update={"state": IntentState.EVALUATING})
         status = status.model_copy(update={"current_round": current})
-    reason, message = Reason.EVALUATING, "; ".join([f"round {number} is committed and being evaluated", *progress])
-    found = context.pods.not_ready.get(EVALUATOR)
-    if found and found.reason and (found.is_actionable or found.reason is Reason.WAITING_FOR_CONTAINER):
-        reason, message = found.reason, f"round {number} is committed; its evaluator: {found.message}"
+    reason = Reason.EVALUATING
+    message = "; ".join([f"round {number} is committed and being evaluated", *progress])
+    not_ready = context.pods.not_ready.get(EVALUATOR)
+    if not_ready and not_ready.reason and (not_ready.is_actionable or not_ready.reason is Reason.WAITING_FOR_CONTAINER):
+        reason = not_ready.reason
+        message = f"round {number} is committed; its evaluator: {not_ready.message}"
     return progressing(context, status, reason, message)
 
 

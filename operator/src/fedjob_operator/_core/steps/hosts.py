@@ -6,7 +6,6 @@ with one write of the status, however soon that commit ends.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain
 from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods
@@ -35,7 +34,8 @@ def is_host(context: Context, pod: PodView) -> bool:
 
 def by_pod(context: Context, clients: Iterable[int]) -> Iterator[tuple[PodView, list[int]]]:
     """Yield the ready pods of some clients, each with its share of them."""
-    pods, shares = context.pods, dict[int, list[int]]()
+    pods = context.pods
+    shares: dict[int, list[int]] = {}
     for index in clients:
         if index in pods.ready:
             shares.setdefault(pods.clients[index].index, []).append(index)
@@ -48,7 +48,9 @@ def announced(context: Context, index: int) -> ClientInfo | ClientCount | None:
 
     With on-demand pods most participants are not there yet, and a repeated request has to be the same: none is used.
     """
-    return None if has_on_demand_pods(context.spec) else _report(context.seen, context.pods.clients.get(index), index)
+    if has_on_demand_pods(context.spec):
+        return None
+    return _report(context.seen, context.pods.clients.get(index), index)
 
 
 def _report(seen: Observed, pod: PodView | None, index: int) -> ClientInfo | ClientCount | None:
@@ -63,22 +65,25 @@ def countings(context: Context, clients: Sequence[int], *, is_ahead: bool = Fals
     """Return the calls that ask hosts about those of some clients that have not been `announced`."""
     if has_on_demand_pods(context.spec) or not has_hosts(context.spec):
         return []
-    seen, pods = context.seen, context.pods.clients
+    seen = context.seen
+    pods = context.pods.clients
     unknown = (index for index in clients if _report(seen, pods.get(index), index) is None)
-    uid = context.job.training_uid
-    return [
-        CountExamples(pod=pod, request=CountRequest(job_uid=uid, clients=tuple(share[:MAX_ASKED]), is_ahead=is_ahead))
-        for pod, share in by_pod(context, unknown)
-    ]
+    calls = []
+    for pod, share in by_pod(context, unknown):
+        request = CountRequest(job_uid=context.job.training_uid, clients=tuple(share[:MAX_ASKED]), is_ahead=is_ahead)
+        calls.append(CountExamples(pod=pod, request=request))
+    return calls
 
 
 def countings_ahead(context: Context, number: int) -> list[CountExamples]:
     """Return the `countings` for the two rounds after this one, if their participants follow from the seed."""
     if not has_hosts(context.spec) or context.seen.direction or number >= context.spec.rounds:
         return []
-    following = range(number + 1, min(number + 2, context.spec.rounds) + 1)
-    clients = dict.fromkeys(chain(*(draw(context, round_number=each, resample=0) for each in following)))
-    return countings(context, tuple(clients), is_ahead=True)
+    last_round = min(number + 2, context.spec.rounds)
+    clients: list[int] = []
+    for round_number in range(number + 1, last_round + 1):
+        clients += draw(context, round_number=round_number, resample=0)
+    return countings(context, tuple(dict.fromkeys(clients)), is_ahead=True)
 
 
 def api_of(context: Context, pod: PodView) -> ClientApi:

@@ -1,7 +1,16 @@
 """Lead the parties of a secure sum from its roster to their seeds.
 
+In a secure sum, each party (a pod or a member) adds masks to its input, so that only the total can be read. The masks
+between pairs of parties cancel in the total. Each party has one more mask of its own, which its seed removes. The
+decision calls `exchange` in each pass, for the updates of a round and for statistics. It takes one of three steps:
+
+1. Send each party the roster: the statements of all parties, with their keys. The party then masks its input.
+2. Write the seal into the status: a digest of the parties and their inputs.
+3. Ask each party for its seed.
+
 The seal is in the status before any party is asked for its seed. From then on the sum may have been read, so every
-further attempt needs the same parties with the same inputs.
+further attempt needs the same parties with the same inputs. Otherwise the totals of A + B + C + D and of A + B + C
+would give away the input of D.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -23,8 +32,8 @@ from fedjob_protocol._steps.api import ClientAnswer
 
 FINISH_SECONDS: Final = 60
 """Time after the seal for which a suspension waits, since new pods might not reproduce the inputs."""
-_RESTARTED: Final = frozenset({ErrorCode.NOT_FOUND, ErrorCode.WRONG_JOB})
-_FINAL: Final = frozenset(code for code in ErrorCode if not code.retryable)
+_RESTART_CODES: Final = frozenset({ErrorCode.NOT_FOUND, ErrorCode.WRONG_JOB})
+_FINAL_CODES: Final = frozenset(code for code in ErrorCode if not code.retryable)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +55,7 @@ class Revealed:
     """All parties have sent their seeds."""
 
     views: Mapping[int, PartyView]
-    """By party."""
+    """The answers of each party, by its index."""
 
     @property
     def seeds(self) -> dict[int, str]:
@@ -55,24 +64,30 @@ class Revealed:
 
 
 def sum_of(status: FederatedJobStatus, purpose: Purpose, number: int) -> SecureSum | None:
-    """Return the secure sum in the status, if it is this one."""
-    found = status.secure_sum
-    return found if found and (found.purpose, found.round) == (purpose, number) else None
+    """Return the secure sum in the status, if it has this purpose and round."""
+    stored = status.secure_sum
+    if stored is not None and stored.purpose == purpose and stored.round == number:
+        return stored
+    return None
 
 
 def sealed_clients(status: FederatedJobStatus, purpose: Purpose, number: int) -> tuple[int, ...] | None:
     """Return the clients that a sum must have; ``None`` if it is not sealed."""
-    found = sum_of(status, purpose, number)
-    return found.clients if found and found.seal else None
+    stored = sum_of(status, purpose, number)
+    if stored is None or not stored.seal:
+        return None
+    return stored.clients
 
 
 def finishing_until(context: Context) -> datetime | None:
     """Return until when a suspension waits for the commit of a sealed round; ``None`` if it does not."""
-    status, current = context.status, context.status.current_round
-    found = sum_of(status, Purpose.UPDATE, current.number) if current else None
-    if found is None or found.sealed_at is None or is_suspended(status):
+    status = context.status
+    if status.current_round is None or is_suspended(status):
         return None
-    until = after(found.sealed_at, FINISH_SECONDS)
+    stored = sum_of(status, Purpose.UPDATE, status.current_round.number)
+    if stored is None or stored.sealed_at is None:
+        return None
+    until = after(stored.sealed_at, FINISH_SECONDS)
     return until if context.now < until else None
 
 
@@ -82,14 +97,18 @@ def clients_of(roster: Iterable[Ready]) -> tuple[int, ...]:
 
 
 def view_of(context: Context, pod: PodView, name: SumName) -> PartyView:
-    """Return all that a party has answered in an attempt."""
-    reply = context.seen.replies.get(Exchange(purpose=name.purpose, round=name.round), {}).get((pod.role, pod.index))
-    view = reply.party if reply and reply.incarnation == pod.incarnation else None
-    return view if view and view.sum == name else PartyView(sum=name)
+    """Return all that a party has answered in an attempt. The answers of its earlier processes do not count."""
+    replies = context.seen.replies.get(Exchange(purpose=name.purpose, round=name.round), {})
+    reply = replies.get((pod.role, pod.index))
+    if reply is None or reply.incarnation != pod.incarnation:
+        return PartyView(sum=name)
+    if reply.party is None or reply.party.sum != name:
+        return PartyView(sum=name)
+    return reply.party
 
 
 def refusal(view: PartyView | ClientAnswer, clients: Iterable[int]) -> Refused:
-    """Return a party's refusal, with a reason that it may give."""
+    """Return a party's refusal. A reason that clients may not give becomes ``ProtocolMismatch``."""
     is_known = view.reason in {*PERMANENT, *RAISED, Reason.TRANSFER_FAILED}
     reason = Reason(view.reason or "") if is_known else Reason.PROTOCOL_MISMATCH
     return Refused(tuple(clients), reason, view.message or "")
@@ -106,44 +125,72 @@ def exchange(
     """Take the next step: send the roster, write the seal, or ask for the seeds.
 
     Args:
-        context: The job.
-        name: The attempt.
-        roster: Its parties.
-        destination: For updates: returns where a party uploads.
-        is_added: False while the aggregator waits for masked inputs.
+        context: The job and its observed state.
+        name: The purpose, round and attempt of the sum.
+        roster: The statements of the parties in this attempt.
+        destination: Returns where a party uploads its masked update. The inputs of a statistic come in the reply.
+        is_added: False while the aggregator waits for masked updates.
     """
-    status, uid, seal = context.status, context.job.training_uid, seal_of(roster)
-    known = sum_of(status, name.purpose, name.round) or SecureSum(purpose=name.purpose, round=name.round)
-    if known.seal not in (None, seal):
-        return _broken(known, roster)
-    calls, views = list[AskParty](), dict[int, PartyView]()
+    status = context.status
+    job_uid = context.job.training_uid
+    seal = seal_of(roster)
+    stored = sum_of(status, name.purpose, name.round) or SecureSum(purpose=name.purpose, round=name.round)
+    if stored.seal is not None and stored.seal != seal:
+        return _broken_seal(stored, roster)
+
+    calls: list[AskParty] = []
+    views: dict[int, PartyView] = {}
     for ready in roster:
-        pod = _pod(context, ready)
-        if not isinstance(pod, PodView):
+        pod = _verified_pod(context, ready)
+        if isinstance(pod, Dropped | Refused):
             return pod
-        view = views[ready.party] = view_of(context, pod, name)
+        view = view_of(context, pod, name)
         if view.reason is not None:
             return refusal(view, ready.examples)
-        task: RosterTask | RevealTask = RevealTask(job_uid=uid, sum=name, seal=seal)
-        if not view.is_masked:
+        task: RosterTask | RevealTask
+        if view.is_masked:
+            task = RevealTask(job_uid=job_uid, sum=name, seal=seal)
+        else:
             target = destination(ready.party) if destination else None
-            task = RosterTask(job_uid=uid, sum=name, roster=roster, destination=target)
+            task = RosterTask(job_uid=job_uid, sum=name, roster=roster, destination=target)
         call = AskParty(pod=pod, sum=name, task=task)
-        if (failure := context.seen.failures.get(call.key)) and failure.code in _FINAL:
-            is_restarted = failure.code in _RESTARTED
-            return (
-                Dropped() if is_restarted else Refused(tuple(ready.examples), Reason.PROTOCOL_MISMATCH, failure.message)
-            )
-        calls += [call] if view.seed is None else []
-    masking = tuple(call for call in calls if isinstance(call.task, RosterTask))
-    if masking or not is_added:
-        return Step(status=status, actions=masking)
-    if known.seal is None:
-        fingerprints = " ".join(map(_fingerprint, roster))
-        update = {"clients": clients_of(roster), "seal": seal, "fingerprints": fingerprints, "sealed_at": context.now}
-        sealed = known.model_copy(update=update)
-        return Step(status=status.model_copy(update={"secure_sum": sealed}))
-    return Step(status=status, actions=tuple(calls)) if calls else Revealed(views)
+        if failure := _final_failure(context, call, ready):
+            return failure
+        views[ready.party] = view
+        if view.seed is None:
+            calls.append(call)
+
+    roster_calls = tuple(call for call in calls if isinstance(call.task, RosterTask))
+    if roster_calls or not is_added:
+        return Step(status=status, actions=roster_calls)
+    if stored.seal is None:
+        return _write_seal(context, stored, roster)
+    if calls:
+        return Step(status=status, actions=tuple(calls))
+    return Revealed(views)
+
+
+def _final_failure(context: Context, call: AskParty, ready: Ready) -> Dropped | Refused | None:
+    """Return the outcome of the attempt if a party has refused this call, and would refuse it again."""
+    failure = context.seen.failures.get(call.key)
+    if failure is None or failure.code not in _FINAL_CODES:
+        return None
+    if failure.code in _RESTART_CODES:
+        return Dropped()
+    return Refused(tuple(ready.examples), Reason.PROTOCOL_MISMATCH, failure.message)
+
+
+def _write_seal(context: Context, stored: SecureSum, roster: Roster) -> Step:
+    """Return the step that stores the seal. It has no actions: seeds are asked for only in a later pass."""
+    sealed = stored.model_copy(
+        update={
+            "clients": clients_of(roster),
+            "seal": seal_of(roster),
+            "fingerprints": " ".join(map(_fingerprint, roster)),
+            "sealed_at": context.now,
+        }
+    )
+    return Step(status=context.status.model_copy(update={"secure_sum": sealed}))
 
 
 def _fingerprint(ready: Ready) -> str:
@@ -151,32 +198,33 @@ def _fingerprint(ready: Ready) -> str:
     return seal_of([ready])[-8:]
 
 
-def _broken(known: SecureSum, roster: Roster) -> Refused:
+def _broken_seal(sealed: SecureSum, roster: Roster) -> Refused:
     """Return the refusal of a roster that differs from the sealed one, with the clients that cause it if known."""
-    sealed = (known.fingerprints or "").split()
-    changed = clients_of(ready for ready in roster if _fingerprint(ready) not in sealed) if sealed else ()
-    missing = tuple(sorted(set(known.clients) - set(clients_of(roster))))
+    fingerprints = (sealed.fingerprints or "").split()
+    changed: tuple[int, ...] = ()
+    if fingerprints:
+        changed = clients_of(ready for ready in roster if _fingerprint(ready) not in fingerprints)
+    missing = set(sealed.clients) - set(clients_of(roster))
     if missing and not changed:
-        return Refused(
-            missing, Reason.SEAL_BROKEN, "it was in the sum when that was sealed, but is not in this attempt"
-        )
-    cause = "it has lost its state folder and trained again with other bits, for example on another type of CPU"
-    if known.purpose is not Purpose.UPDATE:
+        message = "it was in the sum when that was sealed, but is not in this attempt"
+        return Refused(tuple(sorted(missing)), Reason.SEAL_BROKEN, message)
+    if sealed.purpose is Purpose.UPDATE:
+        cause = "it has lost its state folder and trained again with other bits, for example on another type of CPU"
+    else:
         cause = "its data have changed, it has computed on another type of CPU, or it has lost its state folder"
-    found = (
-        f"{'this party' if changed else 'one of these parties'} has another input or key than when the sum was sealed"
-    )
-    return Refused(changed or known.clients, Reason.SEAL_BROKEN, f"{found}; probably {cause}")
+    party = "this party" if changed else "one of these parties"
+    message = f"{party} has another input or key than when the sum was sealed; probably {cause}"
+    return Refused(changed or sealed.clients, Reason.SEAL_BROKEN, message)
 
 
-def _pod(context: Context, ready: Ready) -> PodView | Dropped | Refused:
-    """Return the pod of a party. Its key must be the one that it has told, so an aggregator cannot add parties."""
+def _verified_pod(context: Context, ready: Ready) -> PodView | Dropped | Refused:
+    """Return the pod of a party. Its key must be the one that the pod reported, so no aggregator can add parties."""
     pods = context.pods
     if not pods.ready.issuperset(ready.examples):
         return Dropped()
     pod = pods.clients[min(ready.examples)]
-    is_own = all(pods.clients[client].index == ready.party for client in ready.examples)
-    if not is_own or context.seen.infos[pod.incarnation].identity != ready.identity:
+    holds_clients = all(pods.clients[client].index == ready.party for client in ready.examples)
+    if not holds_clients or context.seen.infos[pod.incarnation].identity != ready.identity:
         message = f"the roster has party {ready.party} with a key or with clients that are not its own"
         return Refused(tuple(ready.examples), Reason.CLIENT_LOST, message)
     return pod

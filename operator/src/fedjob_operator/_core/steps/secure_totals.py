@@ -1,6 +1,12 @@
-"""Lead the secure sum of a statistic from the parties' statements to its total, which the operator reads itself.
+"""Lead the secure sum of a statistic, such as the survey or an evaluation, to its total.
 
-The parties' answers are in memory only. After a crash, a new attempt gives the same total under the same seal.
+Unlike the updates of a round, these masked inputs go to the operator, which adds and unmasks them itself. The collector
+of answers first calls `begin`, which writes the sum's intent into the status. Once the parties (pods or members) are
+ready, it calls `total` in each pass. That fixes the roster, which lists the parties, and then has them mask their
+inputs and reveal their seeds.
+
+The answers are in memory only. The status keeps the seal, a digest of the parties and their inputs, so a new attempt
+after a crash can only give the same total.
 """
 
 import base64
@@ -27,7 +33,7 @@ class Inputs:
 
     name: SumName
     views: Sequence[PartyView]
-    """Of the parties that are ready, by index."""
+    """The answers of the parties that are ready, in the order of their indices."""
     refusals: Sequence[Refused]
     pending: Sequence[int]
     """Clients whose party has not answered; none once the roster is fixed."""
@@ -47,38 +53,53 @@ def begin(context: Context, purpose: Purpose, number: int) -> Step:
     """
     last = context.status.secure_sum
     if last is None or last.round != number or last.purpose is Purpose.UPDATE:
-        return _with(context, SecureSum(purpose=purpose, round=number))
-    sealed = {each.purpose: each for each in last.others or ()}
+        return _write_intent(context, SecureSum(purpose=purpose, round=number))
+    sealed = {other.purpose: other for other in last.others or ()}
     if last.seal:
         sealed[last.purpose] = SealedSum(
             purpose=last.purpose, clients=last.clients, seal=last.seal, fingerprints=last.fingerprints
         )
-    own = sealed.pop(purpose, None)
-    intent = SecureSum(purpose=purpose, round=number, attempt=last.attempt + 1, others=(*sealed.values(),) or None)
-    return _with(context, intent.model_copy(update=dict(own)) if own else intent)
+    earlier_seal = sealed.pop(purpose, None)
+    others = tuple(sealed.values())
+    intent = SecureSum(purpose=purpose, round=number, attempt=last.attempt + 1, others=others or None)
+    if earlier_seal is not None:
+        intent = intent.model_copy(update=dict(earlier_seal))
+    return _write_intent(context, intent)
 
 
 def total(context: Context, found: Inputs, layout: Sequence[str]) -> Step | Refused | Mapping[str, int]:
-    """Take the next step with the parties that are ready; at the end, return the totals by name."""
-    intent, roster = context.status.secure_sum, found.roster
+    """Take the next step with the parties that are ready; at the end, return the totals by the names in the layout."""
+    intent = context.status.secure_sum
     assert intent is not None
+    roster = found.roster
     digest = roster_digest(roster)
     if intent.roster is None:
-        fixed = {"roster": digest, "clients": intent.clients if intent.seal else clients_of(roster)}
-        return _too_few(context, found) or _with(context, intent.model_copy(update=fixed))
-    outcome = exchange(context, found.name, roster) if digest == intent.roster else Dropped()
+        if refused := _wrong_party_count(context, found):
+            return refused
+        clients = intent.clients if intent.seal else clients_of(roster)
+        return _write_intent(context, intent.model_copy(update={"roster": digest, "clients": clients}))
+    if digest != intent.roster:
+        return _next_attempt(context, intent)
+    outcome = exchange(context, found.name, roster)
     if isinstance(outcome, Dropped):
-        return _with(context, intent.model_copy(update={"attempt": intent.attempt + 1, "roster": None}))
-    return unmasked([*outcome.views.values()], layout) if isinstance(outcome, Revealed) else outcome
+        return _next_attempt(context, intent)
+    if isinstance(outcome, Revealed):
+        return unmasked(list(outcome.views.values()), layout)
+    return outcome
+
+
+def _next_attempt(context: Context, intent: SecureSum) -> Step:
+    return _write_intent(context, intent.model_copy(update={"attempt": intent.attempt + 1, "roster": None}))
 
 
 def unmasked(views: Sequence[PartyView], layout: Sequence[str]) -> Refused | Mapping[str, int]:
-    """Return the totals by name, once all parties have revealed."""
-    values = _unmasked(
-        tuple(view.masked or "" for view in views), tuple(view.seed or "" for view in views), len(layout)
-    )
+    """Return the totals by name, once all parties have revealed their seeds."""
+    masked_inputs = tuple(view.masked or "" for view in views)
+    seeds = tuple(view.seed or "" for view in views)
+    values = _unmasked_values(masked_inputs, seeds, len(layout))
     if values is None:
-        return Refused(clients_of(view.ready for view in views if view.ready), Reason.SEAL_BROKEN, str(MasksError()))
+        clients = clients_of(view.ready for view in views if view.ready)
+        return Refused(clients, Reason.SEAL_BROKEN, str(MasksError()))
     return dict(zip(layout, values, strict=True))
 
 
@@ -89,22 +110,25 @@ def described(context: Context, refused: Refused) -> str:
     return f"{names}: {reason}{refused.message}"
 
 
-def _too_few(context: Context, found: Inputs) -> Refused | None:
-    settings, count = secure_aggregation(context.spec.privacy), sum(ready.has_examples for ready in found.roster)
+def _wrong_party_count(context: Context, inputs: Inputs) -> Refused | None:
+    """Return a refusal if too few parties have data to hide one another, or if there are too many parties."""
+    settings = secure_aggregation(context.spec.privacy)
+    count = sum(ready.has_examples for ready in inputs.roster)
     assert settings is not None
-    if count >= settings.min_parties and len(found.roster) <= MAX_PARTIES:
+    if count >= settings.min_parties and len(inputs.roster) <= MAX_PARTIES:
         return None
     message = f"{count} parties have examples for it, but a sum needs {settings.min_parties} to {MAX_PARTIES}"
-    others = (described(context, each) for each in found.refusals[:2])
-    return Refused(clients_of(found.roster), Reason.QUORUM_LOST, "; ".join([message, *others]))
+    others = (described(context, refused) for refused in inputs.refusals[:2])
+    return Refused(clients_of(inputs.roster), Reason.QUORUM_LOST, "; ".join([message, *others]))
 
 
-def _with(context: Context, intent: SecureSum) -> Step:
+def _write_intent(context: Context, intent: SecureSum) -> Step:
     return Step(status=context.status.model_copy(update={"secure_sum": intent}))
 
 
 @lru_cache(maxsize=4)  # every pass needs the survey until round 0 is committed
-def _unmasked(masked: tuple[str, ...], seeds: tuple[str, ...], length: int) -> list[int] | None:
+def _unmasked_values(masked: tuple[str, ...], seeds: tuple[str, ...], length: int) -> list[int] | None:
+    """Add the masked vectors and remove their masks; return ``None`` if one is damaged or the masks do not cancel."""
     try:
         vectors = [base64.b64decode(text) for text in masked]
         if any(len(vector) != WIDE_BYTES * (length + 1) for vector in vectors):

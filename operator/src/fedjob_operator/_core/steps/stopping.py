@@ -1,4 +1,8 @@
-"""Compare the metrics of rounds, and decide when a job is complete."""
+"""Compare the metrics of rounds, and decide when a job is complete.
+
+``spec.objective`` names the metric that selects the best model. The decision asks `completion` after each committed
+round. A job is complete after its last round, when ``spec.stop`` ends it early, or when its privacy budget is spent.
+"""
 
 from collections.abc import Mapping
 
@@ -22,7 +26,7 @@ from fedjob_protocol.wire import MAX_METRIC_NAME
 def improves(
     spec: FederatedJobSpec, metrics: Mapping[str, float], best: BestModel | None, *, min_delta: float = 0.0
 ) -> bool:
-    """Return whether metrics are better than those of the best model by more than a value; false if none decides."""
+    """Return whether the objective's metric beats that of the best model by more than ``min_delta``."""
     if spec.objective is None or spec.objective.metric not in metrics:
         return False
     value = metrics[spec.objective.metric]
@@ -39,8 +43,11 @@ def resulting_model(job: FederatedJob) -> BestModel | CommittedModel | None:
 
 def better_model(job: FederatedJob) -> BestModel | None:
     """Return the best model if it is not the one that commands take by default."""
-    best, default = job.status.best, resulting_model(job)
-    return best if best and default and best.round != default.round and not traits(job.spec).stops_itself else None
+    best = job.status.best
+    default = resulting_model(job)
+    if best is None or default is None or best.round == default.round:
+        return None
+    return None if traits(job.spec).stops_itself else best
 
 
 def usable_metrics(spec: FederatedJobSpec, metrics: Mapping[str, float]) -> dict[str, float]:
@@ -65,7 +72,8 @@ def completion(
 
 
 def _stops_early(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Reason, str] | None:
-    stop, objective = spec.stop, spec.objective
+    stop = spec.stop
+    objective = spec.objective
     if stop is None or objective is None:
         return None
     reached = {metric.name: metric.value for metric in status.metrics}.get(objective.metric)
@@ -74,9 +82,11 @@ def _stops_early(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Re
         if ahead >= 0:
             return Reason.TARGET_REACHED, f"{objective.metric} {reached:.6g} reached the target {stop.target:g}"
     last = status.last_improvement
-    waited = status.rounds.committed - last.round if last else 0
-    if last and stop.patience_rounds is not None and waited >= stop.patience_rounds:
-        found = f"{objective.metric} has not improved on {last.value:.6g} of round {last.round} for {waited} rounds"
+    if last is None or stop.patience_rounds is None:
+        return None
+    waited = status.rounds.committed - last.round
+    if waited >= stop.patience_rounds:
+        message = f"{objective.metric} has not improved on {last.value:.6g} of round {last.round} for {waited} rounds"
         margin = f" by more than {stop.min_delta:g} (minDelta)" if stop.min_delta else ""
-        return Reason.NO_IMPROVEMENT, found + margin
+        return Reason.NO_IMPROVEMENT, message + margin
     return None

@@ -1,7 +1,12 @@
 """Survey the clients' tables before round 0 opens.
 
-The status names the clients to ask. Their answers are in memory only: after a crash they are asked again.
-The pooled result becomes durable with round 0, and the status has its digest before any call carries it.
+Each client sends a summary of its columns. The pooled summaries give the preparation, which says how all sites encode
+and scale their columns, and the warnings or errors about tables that do not fit together. Checks may follow, each with
+a further question, such as the comparison of sites.
+
+The decision calls `conduct` in each pass until round 0 is committed. ``status.survey``, the intent, names the clients
+to ask. Their answers are in memory only: after a crash they are asked again. The pooled result becomes durable with
+round 0, and the status has its digest before any call carries it.
 """
 
 from collections.abc import Sequence
@@ -16,11 +21,11 @@ from fedjob_operator._api.resolve import (
     has_on_demand_pods,
     is_surveyed,
     min_clients,
-    study_parameters,
     traits,
 )
 from fedjob_operator._api.status import CurrentRound, SurveyStatus
 from fedjob_operator._api.types import OnQuorumLoss
+from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._core.diagnostics.member_advice import with_member_advice
 from fedjob_operator._core.diagnostics.regression import excess_parameters
 from fedjob_operator._core.diagnostics.transfers import with_remedy
@@ -39,28 +44,29 @@ from fedjob_protocol._codes.routes import MAX_JSON_BODY_BYTES
 from fedjob_protocol._messages.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._statistics.interface import Inquiry, QuestionT, ResultT, Statistic, SurveyCheck, with_findings
-from fedjob_protocol._statistics.known import STATISTICS
+from fedjob_protocol._statistics.known import survey_checks
 from fedjob_protocol._statistics.survey import PooledSurvey, Survey
 from fedjob_protocol._survey.mismatches import Findings
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Question, TableSurvey
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.wire import Message
-from fedjob_workloads._studies.inputs.statistics import InputSurvey
 
 MAX_SURVEY_BYTES: Final = MAX_JSON_BODY_BYTES // 2
 MAX_MEMBER_BYTES: Final = MAX_REQUEST_CHARACTERS - 4096
 MAX_EXCHANGES: Final = 32
 MAX_SHOWN: Final = 40
 """Notes, and warnings, in the status."""
-_OWN_REASONS: Final = PERMANENT | {Reason.TRANSFER_FAILED}
+_ADOPTED_REASONS: Final = PERMANENT | {Reason.TRANSFER_FAILED}
 """Reasons of a client that become the job's."""
 
 
 def intended_survey(context: Context) -> SurveyStatus | None:
     """Return the survey of a job that starts now; ``None`` if its clients have no tables."""
-    spec, pods = context.spec, context.pods
-    clients, has_tables = pods.ready, any(_has_table(context, index) for index in pods.ready)
+    spec = context.spec
+    pods = context.pods
+    clients = pods.ready
+    has_tables = any(_has_table(context, index) for index in pods.ready)
     if has_on_demand_pods(spec):  # only one has a pod yet
         clients = frozenset(pods.wanted) - pods.lost
         has_tables |= any(is_surveyed(spec, group) for group in spec.client_groups if group.replicas)
@@ -69,7 +75,8 @@ def intended_survey(context: Context) -> SurveyStatus | None:
 
 def conduct(context: Context, current: CurrentRound) -> Step | None:
     """Return the next step of the survey; ``None`` if there is none, or once the status has its result."""
-    status, intent = context.status, context.status.survey
+    status = context.status
+    intent = context.status.survey
     if intent is None:
         return None
     if failure := _failure(context, intent):
@@ -79,7 +86,11 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
         return outcome
     survey, preparation = outcome
     text = survey.model_dump_json(by_alias=True, exclude={"provenance"}).encode()
-    shown = {"notes": _first(survey.notes), "warnings": _first(survey.warnings), **survey_facts(survey.sites)}
+    shown = {
+        "notes": _shown_lines(survey.notes),
+        "warnings": _shown_lines(survey.warnings),
+        **survey_facts(survey.sites),
+    }
     result = intent.model_copy(update={"digest": f"sha256:{sha256(text).hexdigest()}", **shown})
     status = status.model_copy(update={"survey": result})
     if preparation is None:
@@ -89,12 +100,15 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
     if len(text) > MAX_SURVEY_BYTES:
         message = f"the summaries have {len(text)} bytes, more than {MAX_SURVEY_BYTES}; use fewer columns or clients"
         return failed(context, status, Reason.TABLE_MISMATCH, message)
-    return _too_large(context, preparation) or (None if result == intent else Step(status=status))
+    if too_large := _too_large_for_members(context, preparation):
+        return too_large
+    return None if result == intent else Step(status=status)
 
 
 def pooled(context: Context) -> tuple[TableSurvey | None, Preparation | None]:
     """Return the result of the survey, once all its clients have answered."""
-    intent, current = context.status.survey, context.status.current_round
+    intent = context.status.survey
+    current = context.status.current_round
     if intent is None:
         return None, None
     outcome = _checked_survey(context, current or CurrentRound(number=0), intent)
@@ -104,34 +118,49 @@ def pooled(context: Context) -> tuple[TableSurvey | None, Preparation | None]:
 
 def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatus) -> Step | PooledSurvey:
     """Return the survey with the warnings of the checks that follow it, or the next step towards that."""
-    spec, privacy = context.spec, client_privacy(context.spec)
-    algorithm = Survey(
-        model=spec.model.name if any(group.trainer is None for group in spec.client_groups) else None,
+    spec = context.spec
+    privacy = client_privacy(spec)
+    statistic = Survey(
+        model=built_in_model_name(spec),
         site_names={index: site_name(context.job, index) for index in intent.clients},
         has_noise=privacy is not None and privacy.differential is not None,
     )
-    outcome = _inquire(context, current, intent, algorithm, Question())
+    outcome = _inquire(context, current, intent, statistic, Question())
     if isinstance(outcome, Step):
         return outcome
     survey, preparation = outcome
-    input_survey = InputSurvey(study=study_parameters(spec), site_names=algorithm.site_names)
-    waiting = [*(STATISTICS | {input_survey.purpose: input_survey}).values()]
-    while waiting:
-        check = waiting.pop(0)
-        if isinstance(check, SurveyCheck) and preparation and (question := check.question_after(survey, preparation)):
-            if (findings := _omitted(context, intent, check, question)) is None:
-                if isinstance(checked := _inquire(context, current, intent, check, question), Step):
-                    return checked
-                findings = checked
-            survey = with_findings(survey, check.purpose, findings)
-            waiting += check.further_checks(findings)
+
+    checks = survey_checks(statistic.model, spec.strategy.name, spec.strategy.parameters, statistic.site_names)
+    while checks and preparation:
+        check = checks.pop(0)
+        question = check.question_after(survey, preparation)
+        if not question:
+            continue
+        findings = _run_check(context, current, intent, check, question)
+        if isinstance(findings, Step):
+            return findings
+        survey = with_findings(survey, check.purpose, findings)
+        checks += check.further_checks(findings)
+
     if absent := sorted(set(context.pods.wanted) - set(intent.clients)):
         warning = f"{_named(context, absent)}: absent during the survey, so in no pooled figure and not compared"
         survey = survey.model_copy(update={"warnings": (warning, *survey.warnings)})
-    return with_member_advice(spec, survey), None if survey.errors else preparation
+    if survey.errors:
+        preparation = None
+    return with_member_advice(spec, survey), preparation
 
 
-def _omitted(
+def _run_check(
+    context: Context, current: CurrentRound, intent: SurveyStatus, check: SurveyCheck[QuestionT], question: QuestionT
+) -> Step | Findings:
+    """Return the findings of a check or the warning that it is left out, or else the next step towards them."""
+    omission = _omission(context, intent, check, question)
+    if omission is not None:
+        return omission
+    return _inquire(context, current, intent, check, question)
+
+
+def _omission(
     context: Context, intent: SurveyStatus, check: SurveyCheck[QuestionT], question: QuestionT
 ) -> Findings | None:
     """Return the warning about a check that the job has to go on without."""
@@ -140,11 +169,11 @@ def _omitted(
     if not collector.intend() and collector.collect(intent.clients).is_revealed:
         return None
     gone = sorted(set(intent.clients) - _present(context))
-    if older := _without_step(context, intent.clients, check.purpose):
+    if older := _too_old_for(context, intent.clients, check.purpose):
         warning = f"{_named(context, older)}: too old for {check.title}, so {check.omission}; upgrade them"
     elif gone and len(intent.clients) - len(gone) >= min_clients(context.spec):
         warning = f"{_named(context, gone)}: left before {check.title}, so {check.omission}"
-    elif _too_large(context, question):
+    elif _too_large_for_members(context, question):
         warning = f"the columns have too many values for {check.title}, so {check.omission}"
     else:
         return None
@@ -170,15 +199,16 @@ def _inquire(
         collector = Collector(context, statistic, state)
         if step := collector.intend():
             # After a crash, the survey's seal is only at the parties, which would refuse a sum without one of them.
-            if context.status.secure_sum and (away := sorted(set(intent.clients) - context.pods.ready)):
+            away = sorted(set(intent.clients) - context.pods.ready)
+            if context.status.secure_sum and away:
                 return _ask(context, current, intent, Collected(pending=away, is_sealed=True))
             return step
         collected = collector.collect(intent.clients)
         for index, failure in collected.failures.items():
-            reason = Reason(failure.reason) if failure.reason in _OWN_REASONS else Reason.DATA_ERROR
+            reason = Reason(failure.reason) if failure.reason in _ADOPTED_REASONS else Reason.DATA_ERROR
             return _failed_at_site(context, reason, f"{site_name(context.job, index)}: {failure.message}")
         if collected.pending:
-            step = _too_large(context, state.question) or _ask(context, current, intent, collected)
+            step = _too_large_for_members(context, state.question) or _ask(context, current, intent, collected)
             return replace(step, unanswered=frozenset(collected.pending))
         try:
             outcome = collector.update(collected)
@@ -196,14 +226,19 @@ def _inquire(
 
 
 def _failed_at_site(context: Context, reason: Reason, message: str) -> Step:
-    return failed(
-        context, context.status, reason, with_remedy(message) if reason is Reason.TRANSFER_FAILED else message
-    )
+    if reason is Reason.TRANSFER_FAILED:
+        message = with_remedy(message)
+    return failed(context, context.status, reason, message)
 
 
-def _without_step(context: Context, clients: Sequence[int], purpose: Purpose) -> list[int]:
-    pods, infos = by_pod(context, clients), context.seen.infos
-    return [index for pod, share in pods if purpose not in (infos[pod.incarnation].steps or ()) for index in share]
+def _too_old_for(context: Context, clients: Sequence[int], purpose: Purpose) -> list[int]:
+    """Return the clients whose program does not know a statistic."""
+    too_old = []
+    for pod, pod_clients in by_pod(context, clients):
+        known_steps = context.seen.infos[pod.incarnation].steps or ()
+        if purpose not in known_steps:
+            too_old += pod_clients
+    return too_old
 
 
 def _has_table(context: Context, index: int) -> bool:
@@ -218,16 +253,21 @@ def recorded_survey(survey: TableSurvey) -> SurveyStatus:
     """Return the status of a survey in the round log."""
     digest = f"sha256:{sha256(survey.model_dump_json(by_alias=True).encode()).hexdigest()}"
     clients = tuple(site.client for site in survey.sites)
-    notes, warnings = _first(survey.notes), _first(survey.warnings)
+    notes = _shown_lines(survey.notes)
+    warnings = _shown_lines(survey.warnings)
     return SurveyStatus(clients=clients, digest=digest, notes=notes, warnings=warnings, **survey_facts(survey.sites))
 
 
-def _first(lines: tuple[str, ...]) -> tuple[str, ...]:
-    return lines if len(lines) <= MAX_SHOWN else (*lines[: MAX_SHOWN - 1], "there are more; see `fedjob report`")
+def _shown_lines(lines: tuple[str, ...]) -> tuple[str, ...]:
+    if len(lines) <= MAX_SHOWN:
+        return lines
+    return (*lines[: MAX_SHOWN - 1], "there are more; see `fedjob report`")
 
 
 def _failure(context: Context, intent: SurveyStatus) -> tuple[Reason, str] | None:
-    if not intent.clients or not all(index < sum(at.count for at in context.status.layout) for index in intent.clients):
+    """Return reason and message if the clients in the intent cannot be surveyed."""
+    num_indices = sum(entry.count for entry in context.status.layout)
+    if not intent.clients or max(intent.clients) >= num_indices:
         return Reason.INVALID_SPEC, "status.survey.clients does not name clients of this job"
     if others := [index for index in intent.clients if index in context.pods.ready and not _has_table(context, index)]:
         message = "its data set is not table, unlike that of the others; a member names it in its policy"
@@ -235,40 +275,69 @@ def _failure(context: Context, intent: SurveyStatus) -> tuple[Reason, str] | Non
     return None
 
 
-def _too_large(context: Context, message: Message) -> Step | None:
+def _too_large_for_members(context: Context, message: Message) -> Step | None:
+    """Return the step that fails the job if it has members, and a request to them cannot carry this message."""
     size = len(message.model_dump_json(by_alias=True).encode())
     if size <= MAX_MEMBER_BYTES or all(pod.relay is None for pod in context.pods.clients.values()):
         return None
-    found = f"the columns and their values take {size} bytes, a member accepts {MAX_MEMBER_BYTES}"
-    return failed(context, context.status, Reason.TABLE_MISMATCH, f"{found}; list some in data.parameters.ignore")
+    cause = f"the columns and their values take {size} bytes, a member accepts {MAX_MEMBER_BYTES}"
+    return failed(context, context.status, Reason.TABLE_MISMATCH, f"{cause}; list some in data.parameters.ignore")
 
 
 def _ask(context: Context, current: CurrentRound, intent: SurveyStatus, collected: Collected) -> Step:
     """Ask the clients that have not answered; go on without those that are lost or late, if enough are left."""
-    pods, policy, status = context.pods, context.spec.round_policy, context.status
-    pending, actions = collected.pending, collected.calls
-    deadline = after(current.started_at or context.now, policy.deadline_seconds)
-    is_late, present = context.now >= deadline, _present(context)
-    # After a pause of the operator the deadline may have passed, so a ready client is late only once a call has failed.
-    answering = {action.pod.index for action in actions if action.key not in context.seen.failures}
-    asked = {index for index in pending if index in pods.ready and pods.clients[index].index in answering}
-    late, message = frozenset(pending if is_late else ()) - asked, "surveying the tables"
+    status = context.status
+    deadline = after(current.started_at or context.now, context.spec.round_policy.deadline_seconds)
+    message = "surveying the tables"
     if has_on_demand_pods(context.spec):  # each turn has a limit of its own
-        late, is_late = skipped_clients(context), True
-        message += f"; {len(intent.clients) - len(pending)} of {len(intent.clients)} clients have answered"
-    gone = [index for index in pending if index not in present or index in late]
+        awaits_deadline = False
+        late = skipped_clients(context)
+        message += f"; {len(intent.clients) - len(collected.pending)} of {len(intent.clients)} clients have answered"
+    else:
+        awaits_deadline = context.now < deadline
+        late = frozenset() if awaits_deadline else _unresponsive(context, collected)
+    present = _present(context)
+    gone = [index for index in collected.pending if index not in present or index in late]
     if not gone:
         status = progressing(context, status, Reason.ROUND_IN_PROGRESS, message)
-        return Step(status=status, actions=actions, wake_at=None if is_late else deadline)
-    left = tuple(sorted({*intent.clients, *(() if is_late else pods.ready)} - set(gone)))
-    is_sealed = collected.is_sealed or (status.secure_sum and status.secure_sum.purpose is not Survey.purpose)
-    if len(left) >= min_clients(context.spec) and not is_sealed:
-        return Step(status=status.model_copy(update={"survey": intent.model_copy(update={"clients": left})}))
-    remedy = "a lower spec.minClients would let it go on"
-    remedy = f"{algorithm_title(context.spec)} needs all sites" if traits(context.spec).needs_all_sites else remedy
-    remedy = "" if has_external(context.job) else remedy  # every message of a job that waits for members has one
+        return Step(status=status, actions=collected.calls, wake_at=deadline if awaits_deadline else None)
+
+    remaining = set(intent.clients)
+    if awaits_deadline:  # clients that have become ready since may still take part
+        remaining |= context.pods.ready
+    remaining.difference_update(gone)
+    has_later_sum = status.secure_sum is not None and status.secure_sum.purpose is not Survey.purpose
+    is_sealed = collected.is_sealed or has_later_sum
+    if is_sealed or len(remaining) < min_clients(context.spec):
+        return _await_clients(context, gone, collected)
+    intent = intent.model_copy(update={"clients": tuple(sorted(remaining))})
+    return Step(status=status.model_copy(update={"survey": intent}))
+
+
+def _unresponsive(context: Context, collected: Collected) -> frozenset[int]:
+    """Return the pending clients that are not ready, or whose call has failed.
+
+    The deadline may have passed during a pause of the operator, so it does not make the others late.
+    """
+    pods = context.pods
+    answering_pods = {call.pod.index for call in collected.calls if call.key not in context.seen.failures}
+    ready = pods.ready.intersection(collected.pending)
+    answering = {index for index in ready if pods.clients[index].index in answering_pods}
+    return frozenset(collected.pending) - answering
+
+
+def _await_clients(context: Context, gone: Sequence[int], collected: Collected) -> Step:
+    """Wait for clients that the survey cannot do without, or fail the job if ``onQuorumLoss`` says so."""
+    spec = context.spec
+    if has_external(context.job):
+        remedy = ""  # every message of a job that waits for members has one
+    elif traits(spec).needs_all_sites:
+        remedy = f"{algorithm_title(spec)} needs all sites"
+    else:
+        remedy = "a lower spec.minClients would let it go on"
     parts = (f"the survey waits for {_named(context, gone)}", missing_clients(context), remedy)
     message = "; ".join(filter(None, parts))
-    if policy.on_quorum_loss is OnQuorumLoss.FAIL and pods.displaced.isdisjoint(gone):
-        return failed(context, status, Reason.QUORUM_LOST, message)
-    return Step(status=progressing(context, status, Reason.WAITING_FOR_CLIENTS, message, holds=False), actions=actions)
+    if spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL and context.pods.displaced.isdisjoint(gone):
+        return failed(context, context.status, Reason.QUORUM_LOST, message)
+    status = progressing(context, context.status, Reason.WAITING_FOR_CLIENTS, message, holds=False)
+    return Step(status=status, actions=collected.calls)

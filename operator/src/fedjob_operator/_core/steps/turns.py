@@ -1,7 +1,11 @@
 """Let clients with on-demand pods take turns at the survey and at an evaluation.
 
-The clients that the collector waits for get pods, as the participants of a round do. Time limits count from the last
-progress, so waiting for a turn costs a client nothing. One that exceeds its limit is skipped, which frees its GPUs.
+With ``clientPods: PerRound``, a client has a pod only while it has work, so that many clients can share few GPUs. The
+decision calls `take_turns` in each pass, which plans pods for the clients whose answers are missing.
+
+Time limits count from the last progress, so waiting for a turn costs a client nothing. One that exceeds its limit is
+skipped, which frees its GPUs. Skipped clients are in the status, since a list in memory would be lost with the
+operator.
 """
 
 from dataclasses import dataclass, replace
@@ -17,6 +21,7 @@ from fedjob_operator._core.state.observed import PodPhase, after, earliest
 from fedjob_operator._core.steps.evaluation import client_answers
 from fedjob_operator._core.steps.survey import conduct
 from fedjob_protocol._records.round_states import RoundState
+from fedjob_protocol.aggregator_api import RoundRecord
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,7 +39,10 @@ class _Backlog:
 def take_turns(context: Context) -> Context | Step:
     """Return the context with pods for the clients whose answers are missing, or the step that skips some."""
     current = context.status.current_round
-    if current is None or not has_on_demand_pods(context.spec) or (backlog := _backlog(context, current)) is None:
+    if current is None or not has_on_demand_pods(context.spec):
+        return context
+    backlog = _backlog(context, current)
+    if backlog is None:
         return context
     if not backlog.clients and current.turns is None:
         return context
@@ -44,13 +52,17 @@ def take_turns(context: Context) -> Context | Step:
     pending = missing - skipped
     since = turns.since if len(pending) == turns.pending else context.now
     turns = Turns(pending=len(pending), since=since, skipped=tuple(sorted(skipped)))
-    context = replace(context, job=context.job.model_copy(update={"status": _with_turns(context, current, turns)}))
-    context = replace(context, pods=plan_pods(context, missing if backlog.awaits_skipped and not pending else pending))
+    job = context.job.model_copy(update={"status": _with_turns(context, current, turns)})
+    context = replace(context, job=job)
+    is_turn_of_skipped = backlog.awaits_skipped and not pending
+    needing_pods = skipped if is_turn_of_skipped else pending
+    context = replace(context, pods=plan_pods(context, needing_pods))
     if not pending:
         return context
     late, limit = _next_to_skip(context, backlog.deadline_seconds, backlog.spare - len(skipped))
     if limit is None or context.now < limit:
-        return replace(context, pods=replace(context.pods, wake_at=earliest(context.pods.wake_at, limit)))
+        pods = replace(context.pods, wake_at=earliest(context.pods.wake_at, limit))
+        return replace(context, pods=pods)
     turns = Turns(pending=len(pending - late), since=context.now, skipped=tuple(sorted(skipped | late)))
     return Step(status=_with_turns(context, current, turns))
 
@@ -60,30 +72,45 @@ def _with_turns(context: Context, current: CurrentRound, turns: Turns) -> Federa
 
 
 def _backlog(context: Context, current: CurrentRound) -> _Backlog | None:
-    """Return the answers that are missing; ``None`` until the aggregator has told how far the round is."""
-    spec, pods, survey, view = context.spec, context.pods, context.status.survey, context.view(current.number)
+    """Return the answers that are missing; ``None`` until the aggregator has reported how far the round is."""
     if context.state is None:
         return None
-    if context.committed()[0] < current.number:
-        if current.number > 0 or survey is None or (step := conduct(context, current)) is None:
-            return _Backlog()
-        return _Backlog(
-            clients=step.unanswered,
-            deadline_seconds=spec.round_policy.deadline_seconds,
-            spare=len(survey.clients) - min_clients(spec),
-            awaits_skipped=True,  # the survey drops those that it can do without
-        )
+    committed_round, _ = context.committed()
+    if committed_round < current.number:
+        return _survey_backlog(context, current)
+    view = context.view(current.number)
     if view is None or view.record is None:
         return None
     if not view.record.expects_evaluation or view.state is RoundState.EVALUATED:
         return _Backlog()
-    collected = client_answers(context, view.record)
+    return _evaluation_backlog(context, view.record)
+
+
+def _survey_backlog(context: Context, current: CurrentRound) -> _Backlog:
+    survey = context.status.survey
+    if current.number > 0 or survey is None:
+        return _Backlog()
+    step = conduct(context, current)
+    if step is None:
+        return _Backlog()
+    return _Backlog(
+        clients=step.unanswered,
+        deadline_seconds=context.spec.round_policy.deadline_seconds,
+        spare=len(survey.clients) - min_clients(context.spec),
+        awaits_skipped=True,  # the survey drops those that it can do without
+    )
+
+
+def _evaluation_backlog(context: Context, record: RoundRecord) -> _Backlog:
+    spec = context.spec
+    collected = client_answers(context, record)
     has_metrics = any(answer.metrics for answer in collected.values.values())
+    stop_lacks_metrics = spec.stop is not None and not has_metrics
     return _Backlog(
         clients=frozenset(collected.pending),
         deadline_seconds=spec.evaluation.deadline_seconds,
-        spare=len(pods.wanted) - len(pods.lost) - min_reports(spec),
-        awaits_skipped=context.seen.direction is not None or (spec.stop is not None and not has_metrics),
+        spare=len(context.pods.wanted) - len(context.pods.lost) - min_reports(spec),
+        awaits_skipped=context.seen.direction is not None or stop_lacks_metrics,
     )
 
 
@@ -98,6 +125,10 @@ def _next_to_skip(context: Context, deadline_seconds: int, spare: int) -> tuple[
     running = {index for index, pod in pods.items() if pod.phase in (PodPhase.STARTING, PodPhase.READY)}
     if working := frozenset(index for index in running if pods[index].incarnation in context.seen.infos):
         return working, after(since, deadline_seconds)
-    late = (plan.needed - plan.queued) or (plan.queued if len(plan.queued) <= spare else frozenset())
+    late = plan.needed - plan.queued
+    if not late and len(plan.queued) <= spare:  # those that wait for resources are skipped only if the quorum allows it
+        late = plan.queued
     is_creating = any(problem.message == NOT_CREATED for problem in plan.not_ready.values())
-    return late, after(since, context.spec.startup_deadline_seconds) if late and not is_creating else None
+    if not late or is_creating:
+        return late, None
+    return late, after(since, context.spec.startup_deadline_seconds)

@@ -11,7 +11,7 @@ from fedjob_operator._build.config import client_config
 from fedjob_operator._core.diagnostics.local_baseline import baseline_after, judged
 from fedjob_operator._core.state.client_state import wants_state_claims
 from fedjob_operator._core.state.observed import PodRole
-from fedjob_operator._core.steps.rounds import training_config
+from fedjob_operator._core.steps.tasks import training_config
 from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.figures import figures
 from fedjob_operator._report.job_results import JobResults

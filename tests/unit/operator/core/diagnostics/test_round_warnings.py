@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._core.diagnostics.round_warnings import doubts
+from fedjob_operator._core.diagnostics.round_warnings import round_warnings
 from fedjob_protocol.aggregator_api import ClientEvaluation
 from tests.support.builders import a_job, contribution, record
 
@@ -48,11 +48,11 @@ SOUND = {
 @pytest.mark.parametrize("words", DOUBTFUL)
 def test_a_doubtful_round_has_one_warning(words):
     job, done = DOUBTFUL[words]
-    ((_, message),) = doubts(job.accepted().build(), done)
+    ((_, message),) = round_warnings(job.accepted().build(), done)
     assert words in message
 
 
 @pytest.mark.parametrize("case", SOUND)
 def test_a_sound_round_has_none(case):
     job, done = SOUND[case]
-    assert list(doubts(job.accepted().build(), done)) == []
+    assert list(round_warnings(job.accepted().build(), done)) == []

@@ -16,8 +16,10 @@ from fedjob_operator._core.state.conditions import describe, finish
 from fedjob_operator._core.state.context import LOCAL
 from fedjob_operator._core.state.observed import MAX_MESSAGE, HubSeen, PodCheck
 from fedjob_operator._core.state.sites import lacks, with_federation, with_sites
-from fedjob_operator._core.steps.rounds import training_config
-from fedjob_operator._validation.rules import immutable_changes, local_problems, spec_problems, unsupported_on_cluster
+from fedjob_operator._core.steps.tasks import training_config
+from fedjob_operator._validation.changes import immutable_changes
+from fedjob_operator._validation.contradictions import spec_problems
+from fedjob_operator._validation.rules import local_problems, unsupported_on_cluster
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.admin_api import Participation, SiteView

@@ -7,7 +7,7 @@ from fedjob_operator._core.scheduling.selection import select
 from fedjob_operator._core.state.actions import OpenRound
 from fedjob_operator._core.state.context import Platform
 from fedjob_operator._core.state.inventory import permanent_reason
-from fedjob_operator._core.steps.rounds import retry_delay
+from fedjob_operator._core.steps.retries import retry_delay
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._records.round_states import RoundState
 from tests.support.builders import a_job, at, decided, failure, of_type, only, seen, settled

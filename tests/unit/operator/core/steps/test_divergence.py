@@ -6,7 +6,7 @@ from fedjob_operator._api.status import BestModel, CommittedModel, Divergence, M
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.actions import OpenRound, StartTask
 from fedjob_operator._core.steps.divergence import watched
-from fedjob_operator._core.steps.rounds import base_of_round, training_config
+from fedjob_operator._core.steps.tasks import base_of_round, training_config
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS
 from fedjob_protocol._records.round_states import RoundState

@@ -4,7 +4,7 @@ from fedjob_operator._api.status import Clients
 from fedjob_operator._core.scheduling.selection import select
 from fedjob_operator._core.state.actions import CountExamples, CreatePod, DeletePod, OpenRound, ReportFailure, StartTask
 from fedjob_operator._core.state.observed import Cause, PodRole
-from fedjob_operator._core.steps.rounds import training_config
+from fedjob_operator._core.steps.tasks import training_config
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.host_api import BUSY_WITH, ClientCount
 from fedjob_protocol._records.round_states import RoundState

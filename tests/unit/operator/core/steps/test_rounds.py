@@ -166,7 +166,7 @@ def test_the_aggregator_gets_label_counts_unless_there_are_too_many(monkeypatch)
     infos = {key: each.model_copy(update={"labels": (each.index, 0, 6)}) for key, each in known}
     what = ALL_READY.with_observed(infos=infos)
     for most, expected in ((9, [(0, 0, 6), (1, 0, 6), (2, 0, 6)]), (8, [None] * 3)):
-        monkeypatch.setattr("fedjob_operator._core.steps.rounds.MAX_LABEL_COUNTS", most)
+        monkeypatch.setattr("fedjob_operator._core.steps.opening.MAX_LABEL_COUNTS", most)
         _, decision = settled(a_job().in_round(1, 0, 1, 2), what)
         assert [each.labels for each in only(decision, OpenRound).spec.participants] == expected
 

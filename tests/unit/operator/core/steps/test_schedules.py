@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedjob_operator._api.resolve import SMALLEST, learning_rate
-from fedjob_operator._core.steps.rounds import training_config
+from fedjob_operator._core.steps.tasks import training_config
 from tests.support.builders import a_job
 
 

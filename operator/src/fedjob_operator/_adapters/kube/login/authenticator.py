@@ -93,7 +93,8 @@ class Authenticator:
 
     @contextmanager
     def _named_errors(self) -> Iterator[None]:
-        context, files = self.profile.context, self.profile.files
+        context = self.profile.context
+        files = self.profile.files
         try:
             yield
         except (LoginError, OSError) as error:

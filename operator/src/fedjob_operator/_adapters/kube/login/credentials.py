@@ -31,7 +31,8 @@ class Credentials:
 
 def check_conflicts(profile: Profile) -> None:
     """Raise a `LoginError` for the combinations that kubectl refuses."""
-    cluster, user = profile.cluster, profile.user
+    cluster = profile.cluster
+    user = profile.user
     authority = cluster.certificate_authority, cluster.certificate_authority_data
     pairs = {
         "certificate-authority and certificate-authority-data": authority,
@@ -57,7 +58,8 @@ def impersonation(user: UserEntry) -> list[tuple[str, str]]:
 
 def obtain_credentials(profile: Profile) -> Credentials:
     """Read the user's credentials. A plugin runs only if there is no token, password or certificate."""
-    cluster, user = profile.cluster, profile.user
+    cluster = profile.cluster
+    user = profile.user
     certificate = _content(user.client_certificate) or user.client_certificate_data
     authority = cluster.certificate_authority
     tls = TlsSettings(
@@ -68,15 +70,18 @@ def obtain_credentials(profile: Profile) -> Credentials:
     )
     if user.username:
         return Credentials(authorization=basic(user.username, user.password), tls=tls)
-    token, expires_at = user.token, math.inf
+    token = user.token
+    expires_at = math.inf
     if user.token_file:
-        token, expires_at = _file_token(user), utc_now().timestamp() + REREAD_SECONDS
+        token = _file_token(user)
+        expires_at = utc_now().timestamp() + REREAD_SECONDS
     elif user.auth_provider and not token:
         token, expires_at = provided_token(user.auth_provider, profile)
     elif user.plugin and not (token or certificate):
         issued = run_plugin(user.plugin, profile, tls.authority)
         tls = replace(tls, certificate=issued.client_certificate_data, key=issued.client_key_data)
-        token, expiry = issued.token, issued.expiration_timestamp
+        token = issued.token
+        expiry = issued.expiration_timestamp
         expires_at = expiry.timestamp() if expiry else math.inf
     return Credentials(authorization=token and f"Bearer {token}", tls=tls, expires_at=expires_at)
 

@@ -74,7 +74,8 @@ def find_profile(kubeconfig: str | None, context: str | None, account: Path = SE
         raise LoginError(
             f"the kubeconfig {named} has no {f'context {context}' if context else 'current context'}; {remedy}"
         )
-    chosen, absent = contexts[context][1].context, (Path(), NamedEntry())
+    chosen = contexts[context][1].context
+    absent = (Path(), NamedEntry())
     cluster = clusters.get(chosen.cluster, absent)[1].cluster
     if not cluster.server:
         raise LoginError(
@@ -96,7 +97,8 @@ def find_profile(kubeconfig: str | None, context: str | None, account: Path = SE
 
 def service_account(folder: Path = SERVICE_ACCOUNT) -> Profile:
     """Return the profile of this pod."""
-    host, port = os.environ[HOST_VARIABLE], os.environ.get(PORT_VARIABLE)
+    host = os.environ[HOST_VARIABLE]
+    port = os.environ.get(PORT_VARIABLE)
     if not port:
         raise LoginError(f"cannot log in as the pod's ServiceAccount: {PORT_VARIABLE} is not set")
     server = f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"

@@ -56,11 +56,13 @@ def _renewal_time(token: str) -> float:
 
 def _renew_stored(settings: Mapping[str, str], profile: Profile) -> dict[str, str]:
     """Renew the tokens in the user's file. A refresh token may work only once, so kubectl needs the new one."""
-    file, lock = profile.user_file.resolve(), Path(f"{profile.user_file}.lock")
+    file = profile.user_file.resolve()
+    lock = Path(f"{profile.user_file}.lock")
     lock.touch(exist_ok=False)  # kubectl's own lock
     try:
         with tempfile.TemporaryDirectory(dir=file.parent) as folder:
-            document, draft = read_document(file), Path(folder, file.name)
+            document = read_document(file)
+            draft = Path(folder, file.name)
             (entry,) = (each for each in document["users"] if each.get("name") == profile.user_name)
             tokens = _refresh(settings)
             entry["user"]["auth-provider"]["config"].update(tokens)
@@ -77,7 +79,8 @@ def _refresh(settings: Mapping[str, str]) -> dict[str, str]:
     client = {"client_id": settings["client-id"], "client_secret": settings.get("client-secret", "")}
     answer = _ask(settings, "GET", settings["idp-issuer-url"].rstrip("/") + "/.well-known/openid-configuration")
     if answer.status == HTTPStatus.OK:
-        url, headers = answer.json()["token_endpoint"], {"Authorization": basic(*map(quote_plus, client.values()))}
+        url = answer.json()["token_endpoint"]
+        headers = {"Authorization": basic(*map(quote_plus, client.values()))}
         answer = _ask(settings, "POST", url, fields=form, headers=headers, encode_multipart=False)
         if answer.status != HTTPStatus.OK:  # some issuers expect the client in the form
             form |= {name: value for name, value in client.items() if value}
@@ -89,7 +92,8 @@ def _refresh(settings: Mapping[str, str]) -> dict[str, str]:
 
 
 def _ask(settings: Mapping[str, str], method: str, url: str, **options: Any) -> urllib3.BaseHTTPResponse:
-    data, file = settings.get("idp-certificate-authority-data"), settings.get("idp-certificate-authority")
+    data = settings.get("idp-certificate-authority-data")
+    file = settings.get("idp-certificate-authority")
     authority = b64decode(data) if data else Path(file).read_bytes() if file else None
     with open_pool(TlsSettings(authority=authority).context(), proxy_for(url, "", os.environ)) as pool:
         return pool.request(method, url, timeout=ISSUER_SECONDS, redirect=method == "GET", **options)

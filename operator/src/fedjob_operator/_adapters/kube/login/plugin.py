@@ -145,7 +145,8 @@ def _check_allowed(program: str) -> None:
     if file == "off" or os.environ.get("KUBECTL_KUBERC") == "false" or not os.path.isfile(file):  # noqa: PTH113 - never raises
         return
     settings = _Kuberc.parse(read_document(Path(file)), file)
-    policy, entries = settings.credential_plugin_policy, settings.credential_plugin_allowlist
+    policy = settings.credential_plugin_policy
+    entries = settings.credential_plugin_allowlist
     allowed = {shutil.which(entry.get("command") or entry.get("name", "")) for entry in entries}
     if policy == "DenyAll" or (policy == "Allowlist" and program not in allowed):
         raise LoginError(f"credentialPluginPolicy in {file} does not allow it")

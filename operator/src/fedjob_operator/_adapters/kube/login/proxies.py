@@ -62,7 +62,9 @@ def proxy_for(server: str, configured: str, environment: Mapping[str, str]) -> P
     if configured:
         return _parse(configured, "proxy-url")
     parts = urlsplit(server)
-    host, port, variable = parts.hostname or "", parts.port or PORTS[parts.scheme], f"{parts.scheme.upper()}_PROXY"
+    host = parts.hostname or ""
+    port = parts.port or PORTS[parts.scheme]
+    variable = f"{parts.scheme.upper()}_PROXY"
     address, exempt = (environment.get(name) or environment.get(name.lower(), "") for name in (variable, "NO_PROXY"))
     if not address or is_loopback(host) or any(_covers(each.strip(), host, port) for each in exempt.lower().split(",")):
         return None

@@ -36,7 +36,8 @@ def authenticated_session(
 async def _send(
     authenticator: Authenticator, request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
 ) -> aiohttp.ClientResponse:
-    server, url = URL(authenticator.server), request.url
+    server = URL(authenticator.server)
+    url = request.url
     if (url.scheme, url.host, url.port) != (server.scheme, server.host, server.port):  # it would get the credentials
         raise aiohttp.ClientConnectionError(f"{url.origin()} is not the API server; a redirect there is not followed")
     try:

@@ -43,7 +43,8 @@ class TlsSettings:
         context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
         context.hostname_checks_common_name = False
         if self.is_insecure:
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+            context.check_hostname = False
+            context.verify_mode = ssl.CERT_NONE
         elif self.authority is None:
             context.load_default_certs()
         else:
@@ -54,7 +55,8 @@ class TlsSettings:
 
     def _identify(self, context: ssl.SSLContext) -> None:
         with tempfile.TemporaryDirectory(prefix="fedjob-") as folder:  # ssl reads keys only from files
-            certificate, key = Path(folder, "certificate"), Path(folder, "key")
+            certificate = Path(folder, "certificate")
+            key = Path(folder, "key")
             certificate.write_bytes(self.certificate)
             key.write_bytes(self.key)
             try:

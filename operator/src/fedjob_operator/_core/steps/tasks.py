@@ -1,0 +1,192 @@
+"""Build the task that a client's pod gets in a round, and the report of a participant that has failed.
+
+A task names the model to download, the hyperparameters, and the destination: the URLs at the aggregator for the update
+or a failure. In round 0, one client gets the task of creating the initial model. A host, which is a pod with several
+clients, gets one task for all its participants.
+
+The decision builds these messages in each pass of an open round. Seeds and hyperparameters follow from the job alone,
+so a client recognises a repeated task, and uploads again without training again.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+from fedjob_operator._api.resolve import built_in_parameter, is_secure, learning_rate, traits
+from fedjob_operator._api.status import CurrentRound
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.scheduling.selection import init_seed, training_seed
+from fedjob_operator._core.scheduling.startup import model_origin
+from fedjob_operator._core.state.actions import ReportFailure, StartTask
+from fedjob_operator._core.state.clients import pod_clients
+from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.state.observed import MAX_MESSAGE, PodView
+from fedjob_operator._core.steps.csv_columns import with_columns
+from fedjob_operator._core.steps.hosts import api_of, is_host
+from fedjob_operator._core.steps.survey import pooled
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.routes import (
+    FAILURE_PATH,
+    INITIAL,
+    PARTY_READY_PATH,
+    QUERIES_PATH,
+    SUM_PATH,
+    UPDATE_PATH,
+    model_path,
+)
+from fedjob_protocol._messages.client_api import Destination, ModelOrigin
+from fedjob_protocol._messages.query_api import QueryPlan
+from fedjob_protocol._privacy.credentials import range_name
+from fedjob_protocol._steps.api import EACH_CLIENT, StepTask
+from fedjob_protocol.aggregator_api import FailureReport, ModelReference, RoundView
+from fedjob_protocol.training import TrainingConfig, TrainingSettings
+
+
+def start_task(
+    context: Context, current: CurrentRound, *, client: PodView, view: RoundView, participants: Sequence[int] = ()
+) -> StartTask:
+    """Return the action that asks a pod to train its participants, or to create the initial model in round 0.
+
+    Send the aggregator's deadline, which closes the round. The deadline in the status is too early if the operator was
+    away between intent and opening.
+    """
+    base = base_of_round(context.job, current.number)
+    clients: tuple[int, ...]
+    if base is None:
+        clients = (client.index,)
+        work = _initial_work(context, current, client)
+    else:
+        clients = tuple(participants) or (client.index,)
+        work = _training_work(context, current, client, clients, base)
+    sender = EACH_CLIENT if len(clients) > 1 else clients[0]
+    task = StepTask(
+        job_uid=context.job.training_uid,
+        round=current.number if base else 0,
+        clients=clients,
+        destination=upload_destination(context, current, view, UPDATE_PATH, sender, sender),
+        sum_rule=view.sum_rule,
+        **work,
+    )
+    return StartTask(
+        pod=client, round=current.number, task=with_columns(context, client, task), api=api_of(context, client)
+    )
+
+
+def base_of_round(job: FederatedJob, number: int) -> ModelReference | None:
+    """Return the model that a round starts from: the newest, or the best after a divergence; ``None`` for round 0."""
+    recovery = job.status.divergence.recovery if job.status.divergence else None
+    model = recovery.base if recovery and recovery.round == number else job.status.model
+    return ModelReference(round=model.round, digest=model.digest) if model else None
+
+
+def training_config(job: FederatedJob, *, round_number: int, index: int) -> TrainingConfig:
+    """Return the hyperparameters of a client's training in a round.
+
+    Raises:
+        pydantic.ValidationError: A parameter of the optimizer, of the schedule or of FedProx is invalid.
+    """
+    training = job.spec.training
+    mu = built_in_parameter(job.spec.strategy, "mu", 0.0)  # Li et al., MLSys 2020, equation 2
+    rate = learning_rate(job.spec, round_number)
+    recovery = job.status.divergence.recovery if job.status.divergence else None
+    if recovery and round_number >= recovery.round:
+        rate *= recovery.learning_rate_factor
+    settings: dict[str, Any] = {}
+    for name in TrainingSettings.model_fields:
+        value = getattr(training, name)
+        settings[name] = None if value is False else value  # older clients would refuse a `false` in a task
+    settings["learning_rate"] = rate
+    return TrainingConfig(
+        **settings,
+        proximal_mu=mu,
+        seed=training_seed(seed=job.spec.seed, round_number=round_number, index=index),
+    )
+
+
+def _initial_work(context: Context, current: CurrentRound, pod: PodView) -> dict[str, Any]:
+    """Return the fields of the task that creates the initial model."""
+    spec = context.spec
+    origin = model_origin(context, current.attempt)
+    is_member = pod.relay is not None
+    if is_member and spec.model.init_from is not None:  # a member reaches only its own aggregator
+        url = _aggregator_url(context, model_path(INITIAL))
+        origin = ModelOrigin(model_url=url, max_model_bytes=spec.model.max_bytes)
+    _, preparation = pooled(context)
+    return {"origin": origin, "seed": init_seed(seed=spec.seed), "preparation": preparation}
+
+
+def _training_work(
+    context: Context, current: CurrentRound, pod: PodView, clients: Sequence[int], base: ModelReference
+) -> dict[str, Any]:
+    """Return the fields of the task in which some clients of a pod train a model."""
+    job = context.job
+    number = current.number
+    is_masked = is_secure(job.spec)
+    if is_masked:
+        sum_path = PARTY_READY_PATH.format(round_number=number, client=pod.index)
+    else:
+        sum_path = SUM_PATH.format(round_number=number, clients=range_name(pod_clients(job, pod.index)))
+    model_url = _aggregator_url(context, model_path(base.round))
+    return {
+        "origin": ModelOrigin(**dict(base), model_url=model_url, max_model_bytes=job.spec.model.max_bytes),
+        "config": training_config(job, round_number=number, index=pod.index),
+        "seeds": {index: training_seed(seed=job.spec.seed, round_number=number, index=index) for index in clients},
+        "sum_url": _aggregator_url(context, sum_path),
+        "masked_attempt": current.attempt if is_masked else None,
+        "queries": _query_plan(context, current, pod) if traits(job.spec).has_queries else None,
+    }
+
+
+def _query_plan(context: Context, current: CurrentRound, pod: PodView) -> QueryPlan:
+    """Return where a pod answers the aggregator's queries within a round.
+
+    Queries bypass the operator, since one takes less time than a status write.
+    """
+    clients = range_name(pod_clients(context.job, pod.index)) if is_host(context, pod) else pod.index
+    path = QUERIES_PATH.format(round_number=current.number, clients=clients)
+    return QueryPlan(url=_aggregator_url(context, path), identities=party_identities(context, current))
+
+
+def party_identities(context: Context, current: CurrentRound) -> dict[int, str] | None:
+    """Return the public key of each participating pod; empty while one is unknown, ``None`` without secure sums."""
+    if not is_secure(context.spec):
+        return None
+    identities = {}
+    for pod in map(context.pods.clients.get, current.selected):
+        info = context.seen.infos.get(pod.incarnation) if pod else None
+        if pod is None or info is None or info.identity is None:
+            return {}
+        identities[pod.index] = info.identity
+    return identities
+
+
+def upload_destination(
+    context: Context, current: CurrentRound, view: RoundView, path: str, sender: int | str, failing: int | str
+) -> Destination:
+    """Return where a sender uploads and reports failures. With an empty ``failing``, it appends the client."""
+    number = current.number
+    remaining = context.spec.round_policy.deadline_seconds if view.seconds_left is None else view.seconds_left
+    return Destination(
+        term=context.status.term,
+        attempt=current.attempt,
+        boot_id=view.boot_id,
+        upload_url=_aggregator_url(context, path.format(round_number=number, client=sender)),
+        failure_url=_aggregator_url(context, FAILURE_PATH.format(round_number=number, client=failing)),
+        deadline_seconds=max(remaining, 1.0),
+    )
+
+
+def failure_report(context: Context, current: CurrentRound, index: int, reason: Reason, message: str) -> ReportFailure:
+    """Return the action that tells the aggregator not to wait for a participant."""
+    report = FailureReport(
+        job_uid=context.job.training_uid,
+        term=context.status.term,
+        attempt=current.attempt,
+        boot_id=current.boot_id or "-",
+        reason=reason,
+        message=message[:MAX_MESSAGE],
+    )
+    return ReportFailure(pod=context.leader, client=index, round=current.number, report=report)
+
+
+def _aggregator_url(context: Context, path: str) -> str:
+    return (context.leader.url or "") + path
