@@ -1,4 +1,9 @@
-"""Remember the latest answers of a job's programs."""
+"""Remember the latest answers of a job's programs.
+
+Each finished action is recorded with `learn` or `fail`, and the reconcile loop gets a frozen snapshot from `look` for
+each decision. Most answers are kept by incarnation, the identity of one run of a program, and are dropped when it is
+gone. Nothing is stored: a new operator asks again.
+"""
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -83,7 +88,8 @@ class Observations:
         has_programs = bool(self._members) or any(pod.phase is not PodPhase.EXITED for pod in pods)
         if self._had_programs and not has_programs:
             # Answers outlive on-demand pods, but not a suspension, in which files and images may be corrected.
-            self.update(replies={key: each for key, each in self._seen.replies.items() if key.question is None})
+            secure_sums = {key: replies for key, replies in self._seen.replies.items() if key.question is None}
+            self.update(replies=secure_sums)
         self._had_programs = has_programs
         if (pods, others_lack_room) != (self._seen.pods, self._seen.others_lack_room):
             self.update(pods=pods, others_lack_room=others_lack_room)
@@ -161,24 +167,29 @@ class Observations:
     def _forget_failures(self, action: Action) -> None:
         """Drop failures of an action that succeeded, and missing answers of the program that answered it."""
         answered = action.pod.incarnation if isinstance(action, Call) else None
-        self._keep_failures(
-            lambda key, failure: (
-                key != action.key and (failure.code is not None or answered is None or failure.incarnation != answered)
-            )
-        )
+
+        def still_stands(key: str, failure: CallFailure) -> bool:
+            if key == action.key:
+                return False
+            is_same_program = answered is not None and failure.incarnation == answered
+            was_refusal = failure.code is not None
+            return was_refusal or not is_same_program
+
+        self._keep_failures(still_stands)
 
     def _with_clients(
         self, known: Mapping[str, Mapping[int, Item]], host: PodView, answers: Mapping[int, Item]
     ) -> dict[str, Mapping[int, Item]]:
         """Return the answers of running hosts, with further ones."""
-        running = {key: each for key, each in known.items() if key in self._seen.infos}
+        running = {key: by_client for key, by_client in known.items() if key in self._seen.infos}
         return running | {host.incarnation: {**running.get(host.incarnation, {}), **answers}}
 
     def _learn_answers(self, action: actions.AskClients, view: StepView) -> None:
         """Keep the answers of the clients that were asked: a member must not speak for others."""
         pod = action.pod
         task = action.task
-        if view.purpose is not task.purpose or (task.sum_name and any(at.value for at in view.answers.values())):
+        lacks_masks = task.sum_name is not None and any(answer.value for answer in view.answers.values())
+        if view.purpose is not task.purpose or lacks_masks:
             return
         empty = Reply(task=task, incarnation=pod.incarnation, attempt=task.masked_attempt)
         replies = {index: replace(empty, answer=view.answers[index]) for index in task.clients if index in view.answers}
@@ -193,12 +204,14 @@ class Observations:
         reply = self._seen.replies.get(exchange, {}).get((pod.role, pod.index))
         if reply is None or (reply.incarnation, reply.attempt) != (pod.incarnation, name.attempt):
             reply = Reply(incarnation=pod.incarnation, attempt=name.attempt)
-        party = (reply.party or view).model_copy(update={key: value for key, value in view if value} | {"sum": name})
+        new_fields = {key: value for key, value in view if value}
+        earlier = reply.party or view
+        party = earlier.model_copy(update={**new_fields, "sum": name})
         size = len(action.task.roster) if isinstance(action.task, RosterTask) else reply.roster_size
         self._add_replies(exchange, pod, {pod.index: replace(reply, party=party, roster_size=size)})
 
     def _add_replies(self, exchange: Exchange, pod: PodView, replies: Mapping[int, Reply]) -> None:
-        known = {key: each for key, each in self._seen.replies.items() if key.round >= exchange.round}
+        known = {key: earlier for key, earlier in self._seen.replies.items() if key.round >= exchange.round}
         if all(key.round == exchange.round for key in known):  # otherwise it is a late answer
             added = {(pod.role, index): reply for index, reply in replies.items()}
             self.update(replies=known | {exchange: {**known.get(exchange, {}), **added}})

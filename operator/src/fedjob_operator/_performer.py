@@ -1,4 +1,9 @@
-"""Perform the actions of a decision in the background, with pauses between retries."""
+"""Perform the actions of a decision in the background, with pauses between retries.
+
+The reconcile loop hands all wanted actions to `Performer.start` in each pass. An action's key identifies it, so one
+that is still running or pausing is not started twice. Its answer or failure goes into the observations, and wakes the
+loop for the next pass.
+"""
 
 import asyncio
 import logging
@@ -117,7 +122,10 @@ class Performer:
         key = action.key
         answer = None
         try:
-            answer = await (self._create if isinstance(action, actions.CreatePod) else self.perform)(job, action)
+            if isinstance(action, actions.CreatePod):
+                answer = await self._create(job, action)
+            else:
+                answer = await self.perform(job, action)
             self.observations.learn(action, answer)
         except CallError as error:
             quick = NAME_RETRIES if isinstance(error, NameInUseError) else 0
@@ -171,7 +179,8 @@ class Performer:
     def _fail(self, action: Action, code: str | None, message: str, quick: int = 0) -> float:
         """Record a failure; return how long not to repeat the action. The back-off begins after ``quick`` failures."""
         key = action.key
-        count = self._failures[key] = self._failures.get(key, 0) + 1
+        count = self._failures.get(key, 0) + 1
+        self._failures[key] = count
         log.debug("%s failed, %d times in a row: %s", key, count, message)
         self.observations.fail(action, code=code, message=message, now=self.clock())
         if count <= quick:

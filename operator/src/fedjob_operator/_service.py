@@ -1,4 +1,9 @@
-"""The operator's process: create all parts, run them, and stop them in order."""
+"""The operator's process: create all parts, run them, and stop them in order.
+
+``fedjob-operator`` calls `serve`, which logs in to the cluster, competes for the Lease, watches jobs, and serves probes
+and metrics. The operator's key is a Secret from which the key of each job is derived, and from that the credentials of
+its pods.
+"""
 
 import asyncio
 import base64
@@ -222,12 +227,12 @@ async def _fetch_key(api: KubeClient, settings: OperatorSettings) -> bytes:
 
 async def _guard_key(api: KubeClient, settings: OperatorSettings, supervisor: Supervisor, key: bytes) -> None:
     """Restore the key if its Secret is deleted while this operator leads; return if the Secret has another key."""
-    found = key
-    while found == key:
+    stored_key = key
+    while stored_key == key:
         await asyncio.sleep(KEY_SECONDS)
         if supervisor.is_leading:
             try:
-                found = await operator_key(api, settings.namespace, settings.key_secret, key)
+                stored_key = await operator_key(api, settings.namespace, settings.key_secret, key)
             except (ApiError, KeyUnusableError) as error:
                 log.warning("cannot check the Secret %s: %s", settings.key_secret, error)
     log.error("the key in Secret %s has changed, restarting the operator", settings.key_secret)

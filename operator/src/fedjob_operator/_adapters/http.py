@@ -1,4 +1,8 @@
-"""HTTP calls to aggregators and clients."""
+"""Perform the decision's calls to aggregators and clients over HTTP.
+
+The reconcile loop passes each action, such as opening a round, to `HttpPrograms`. That maps it to a route, adds the
+pod's credential, and parses the answer or raises `CallError`. The loop repeats failed calls.
+"""
 
 import asyncio
 from collections.abc import Callable, Mapping

@@ -1,4 +1,8 @@
-"""HTTP calls to the hub of a job's federation."""
+"""HTTP calls to the hub of a job's federation.
+
+The hub is the program that the federation's sites connect to. The reconcile loop lists the sites there, announces the
+job's state, and uploads its code and its report.
+"""
 
 import asyncio
 import logging

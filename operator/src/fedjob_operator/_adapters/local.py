@@ -59,6 +59,7 @@ from fedjob_protocol._runtime.system import (
     allow_open_files,
     retry_while_busy,
 )
+from fedjob_protocol._storage.durable import DEFAULT_MODE, replacing
 from fedjob_protocol.aggregator_api import checkpoint_name
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, TERMINATION_LOG_VARIABLE, Device
 
@@ -81,22 +82,18 @@ class JobFile:
 
     def __init__(self, path: Path, among: Sequence[Path] = ()) -> None:
         self._path = path
-        self._fresh = path.with_name(path.name + ".new")
         self._among = among
         self._version: str | None = None
 
     def create(self, job: FederatedJob) -> FederatedJob:
-        """Write the resource, and return it with its new version; after an `OSError` the file is unchanged."""
+        """Write the resource, and return it with its new version. An `OSError` leaves the old or the new content."""
         version = str(int(job.metadata.resource_version or "0") + 1)
         metadata = job.metadata.model_copy(update={"resource_version": version})
         written = job.model_copy(update={"metadata": metadata})
         # pydantic's own writer is ten times as fast as dump() and json, and this runs once per round.
         document = written.model_dump_json(by_alias=True, exclude_none=True, indent=1)
-        with self._fresh.open("wb") as file:
+        with replacing(self._path, mode=DEFAULT_MODE) as file:
             file.write(document.encode())
-            file.flush()
-            os.fsync(file.fileno())
-        retry_while_busy(lambda: self._fresh.replace(self._path))
         self._version = version
         return written
 
@@ -140,13 +137,13 @@ class JobFile:
             message = f"there is no run of {ask.name} in {searched}; run that job first, or use another one"
             return OriginSeen(attempt=action.attempt, message=message, is_final=True)
         folder, other = newest
-        found = choose_checkpoint(ask, other, attempt=action.attempt)
-        if found.origin is None:
-            return found
-        path = folder / leader_folder(other) / checkpoint_name(found.origin.round)
+        search = choose_checkpoint(ask, other, attempt=action.attempt)
+        if search.origin is None:
+            return search
+        path = folder / leader_folder(other) / checkpoint_name(search.origin.round)
         if not path.is_file():
             return OriginSeen(attempt=action.attempt, message=f"{path} no longer exists", is_final=True)
-        return replace(found, origin=found.origin.model_copy(update={"path": str(path)}))
+        return replace(search, origin=search.origin.model_copy(update={"path": str(path)}))
 
     def _newest(self, name: str) -> tuple[Path, FederatedJob] | None:
         runs: list[tuple[Path, FederatedJob]] = []
@@ -333,8 +330,8 @@ class LocalPods:
             flags = [*(settings.sessions or ()), *(["--members-dir", str(members)] if members else [])]
             if has_tls(job.spec) and not ipaddress.ip_address(host).is_loopback:  # all others listen on loopback
                 flags.append(REQUIRE_TLS_OPTION)
-            own = algorithm_variables(job, settings.code_path or settings.trainer_path)
-            return "fedjob_aggregator", [*address, *replica, *flags], self._registration(job) | own
+            algorithm_environment = algorithm_variables(job, settings.code_path or settings.trainer_path)
+            return "fedjob_aggregator", [*address, *replica, *flags], self._registration(job) | algorithm_environment
         init_from = job.spec.model.init_from
         origin = job.status.origin
         config = client_config(
@@ -342,7 +339,7 @@ class LocalPods:
             role=action.role,
             index=action.index,
             trainer_path=settings.code_path or settings.trainer_path,
-            model_file=origin.path if origin else init_from.file if init_from else None,
+            model_file=_initial_model_file(job),
             model_digest=origin.digest if origin else None,
             as_host=True,
         )
@@ -448,18 +445,26 @@ class LocalPods:
         return Cause.reported(termination) or end.during(termination.decode(errors="replace"))
 
 
+def _initial_model_file(job: FederatedJob) -> str | None:
+    """Return the checkpoint that a job starts from: that of another run, or the file in its spec."""
+    if job.status.origin:
+        return job.status.origin.path
+    init_from = job.spec.model.init_from
+    return init_from.file if init_from else None
+
+
 def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:
     """Return the large libraries that the trainers beside the manifest import."""
     references = {
         str(job.spec.model.parameters.get("clientapp", "")),
         *(group.trainer or "" for group in job.spec.client_groups),
     }
-    found = set[str]()
+    libraries = set[str]()
     for package in {re.split("[.:]", reference)[0] for reference in references} - {""}:
         for file in islice(chain([folder / f"{package}.py"], (folder / package).rglob("*.py")), MAX_TRAINER_FILES):
             with suppress(OSError, UnicodeDecodeError):
-                found |= {*TRAINER_LIBRARY.findall(file.read_text(encoding="utf-8"))}
-    return sorted(found)
+                libraries |= {*TRAINER_LIBRARY.findall(file.read_text(encoding="utf-8"))}
+    return sorted(libraries)
 
 
 def leader_folder(job: FederatedJob) -> str:

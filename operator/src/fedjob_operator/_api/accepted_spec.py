@@ -1,6 +1,9 @@
 """Record the spec of an accepted job, and apply only the allowed edits to that record.
 
 The API server cannot refuse every edit: it takes two free-form objects for equal if one key was replaced by another.
+
+So the decision writes the spec into ``status.acceptedSpec``, and parsing a job calls `spec_in_effect`. No reader then
+sees a spec that did not run.
 """
 
 import re

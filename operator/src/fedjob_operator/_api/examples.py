@@ -1,4 +1,8 @@
-"""Tell whether a job has pictures or texts. With a custom trainer, model and data may have any name."""
+"""Read from a job and its survey whether it trains on images or texts, and what their classes are called.
+
+The survey asks each site for a summary of its data before round 0. It identifies a class by its key, a normalised form
+of the label. The status, the report and predictions show the name instead, as a site spells it.
+"""
 
 import json
 from collections.abc import Sequence
@@ -16,7 +20,7 @@ MAX_NAMES_BYTES: Final = 64 << 10
 
 
 def job_traits(job: FederatedJob) -> ModelTraits:
-    """Return the traits of a job's model."""
+    """Return the traits of a job's model; the defaults if any group has a custom trainer."""
     return model_traits(None if any(group.trainer for group in job.spec.client_groups) else job.spec.model.name)
 
 
@@ -47,7 +51,7 @@ def spelt_classes(job: FederatedJob, sites: Sequence[SurveyedSite]) -> dict[str,
 
 
 def survey_facts(sites: Sequence[SurveyedSite]) -> dict[str, Any]:
-    """Return the fields of ``status.survey`` for pictures and texts."""
+    """Return the fields of ``status.survey`` for images and texts."""
     if not sites or (data_set := sites[0].summary.design.data_set) is None:
         return {}
     names = {key: name for key, name in sorted(class_names(sites).items()) if name != key}

@@ -1,4 +1,8 @@
-"""The resource `fedjob.dev/v1alpha1 Federation` as typed, frozen data: the source of its CRD and reference."""
+"""The resource `fedjob.dev/v1alpha1 Federation` as typed, frozen data: the source of its CRD and reference.
+
+A federation is a set of sites that join once, and then take part in many jobs. For each Federation, the operator runs a
+hub, the pod that these sites connect to.
+"""
 
 from collections.abc import Mapping
 from enum import StrEnum

@@ -78,7 +78,12 @@ def path_of(location: Iterable[int | str]) -> str:
     """Return a location as in a manifest: ``spec.clientGroups[0].name``."""
     text = ""
     for part in location:
-        text += f"[{part}]" if isinstance(part, int) else f".{part}" if text else part
+        if isinstance(part, int):
+            text += f"[{part}]"
+        elif text:
+            text += f".{part}"
+        else:
+            text = part
     return text
 
 
@@ -108,15 +113,15 @@ def nearest(name: str, known: Iterable[str], *, cutoff: float = 0.6) -> str | No
 def nearest_field(name: str, model: type[BaseModel], path: str) -> str | None:
     """Return the path of the field with the most similar name in the model at `path`; the outermost of several."""
     paths: dict[str, str] = {}
-    level = [(path, model)]
-    while level:
-        at, upper = level.pop(0)
-        for attribute, field in upper.model_fields.items():
-            found = f"{at}.{field.alias or attribute}"
-            paths.setdefault(field.alias or attribute, found)
+    queue = [(path, model)]
+    while queue:
+        parent_path, parent = queue.pop(0)
+        for attribute, field in parent.model_fields.items():
+            field_path = f"{parent_path}.{field.alias or attribute}"
+            paths.setdefault(field.alias or attribute, field_path)
             if inner := _model_in(field.annotation):
                 is_list = any(get_origin(kind) is tuple for kind in (field.annotation, *get_args(field.annotation)))
-                level.append((f"{found}[0]" if is_list else found, inner))
+                queue.append((f"{field_path}[0]" if is_list else field_path, inner))
     near = nearest(name, paths, cutoff=0.75)
     return paths[near] if near else None
 

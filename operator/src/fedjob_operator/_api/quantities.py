@@ -1,4 +1,4 @@
-"""Read Kubernetes' quantities of bytes."""
+"""Convert a Kubernetes quantity such as ``500Mi`` to bytes, to compare the sizes of volumes and memory."""
 
 import re
 from typing import Final
@@ -10,11 +10,11 @@ _PREFIXES: Final = "KMGTPE"
 
 def bytes_of(quantity: object) -> float | None:
     """Return the bytes of a quantity such as ``1Gi``; ``None`` if it is none."""
-    found = re.fullmatch(QUANTITY_PATTERN, str(quantity))
-    if found is None:
+    parts = re.fullmatch(QUANTITY_PATTERN, str(quantity))
+    if parts is None:
         return None
-    number = found[1]
-    unit = found[3] or ""
+    number = parts[1]
+    unit = parts[3] or ""
     if not unit.isalpha():  # none, or an exponent
         return float(number + unit)
     return float(number) * float(1024 if unit.endswith("i") else 1000) ** (_PREFIXES.index(unit[0].upper()) + 1)

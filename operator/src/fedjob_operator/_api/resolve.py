@@ -38,8 +38,9 @@ from fedjob_protocol.wire import Message, Number
 
 def group_size(group: ClientGroup) -> int:
     """Return the number of clients that a group has now."""
-    external = group.external
-    return max(external.min_clients, len(external.members)) if external is not None else group.replicas or 0
+    if group.external is None:
+        return group.replicas or 0
+    return max(group.external.min_clients, len(group.external.members))
 
 
 def group_capacity(group: ClientGroup) -> int:
@@ -66,7 +67,8 @@ def sites_of(spec: FederatedJobSpec) -> tuple[str, ...]:
 
 def lacks_sites(spec: FederatedJobSpec) -> bool:
     """Return whether the number of clients is unknown until a hub has listed its sites."""
-    return any(at.external and at.external.federation and not at.external.members for at in spec.client_groups)
+    externals = [group.external for group in spec.client_groups if group.external]
+    return any(external.federation and not external.members for external in externals)
 
 
 def layout(spec: FederatedJobSpec) -> tuple[LayoutEntry, ...]:
@@ -154,8 +156,8 @@ def traits(spec: FederatedJobSpec) -> Traits:
 
 def strategy_settings(spec: FederatedJobSpec) -> StrategySettings:
     """Return the job's algorithm, as the programs get it."""
-    if own := built_in_model(spec).algorithm:
-        return StrategySettings(name=own, parameters=dict(spec.model.parameters))
+    if algorithm := built_in_model(spec).algorithm:
+        return StrategySettings(name=algorithm, parameters=dict(spec.model.parameters))
     return StrategySettings(
         name=spec.strategy.name, parameters=dict(spec.strategy.parameters), traits=spec.strategy.traits
     )
@@ -188,7 +190,7 @@ def reads_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
 
 
 def is_surveyed(spec: FederatedJobSpec, group: ClientGroup) -> bool:
-    """Return whether a group without a custom trainer reads a table, pictures or texts."""
+    """Return whether a group without a custom trainer reads a table, images or texts."""
     name = built_in_data(spec, group)
     # A member may offer any file under the names images and texts; only a model that reads them makes them ours.
     is_ours = group.external is None or built_in_model(spec).data_set == name
@@ -213,11 +215,13 @@ def has_flower_app(spec: FederatedJobSpec) -> bool:
 
 
 def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
-    """Return who evaluates: the clients instead of an evaluator if only they have tables, pictures or texts."""
+    """Return who evaluates: the clients instead of an evaluator if only they have tables, images or texts."""
     if built_in_model(spec).outcome is Outcome.NONE:
         return ()
-    has_data = spec.evaluation.data is not None or (spec.data is not None and spec.data.path is not None)
-    if spec.evaluation.modes and not has_data and (not traits(spec).trains or is_surveyed(spec, spec.client_groups[0])):
+    has_shared_file = spec.data is not None and spec.data.path is not None
+    if not spec.evaluation.modes or spec.evaluation.data is not None or has_shared_file:
+        return spec.evaluation.modes
+    if not traits(spec).trains or is_surveyed(spec, spec.client_groups[0]):
         return (EvaluationMode.CLIENTS,)
     return spec.evaluation.modes
 

@@ -1,7 +1,7 @@
 """The spec of a FederatedJob, section by section in the order of a manifest.
 
 The docstring of a field is its description in the reference and in the CRD. Rules between fields are in
-`fedjob_operator._validation.rules`, defaults that depend on other fields in `fedjob_operator._api.resolve`.
+`fedjob_operator._validation`, defaults that depend on other fields in `fedjob_operator._api.resolve`.
 """
 
 from typing import Annotated, Final

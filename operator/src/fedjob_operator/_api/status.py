@@ -689,5 +689,5 @@ class FederatedJobStatus(Answer):
 
     def holds(self, kind: str) -> bool:
         """Return whether the condition of a type is True."""
-        found = self.condition(kind)
-        return found is not None and found.status is ConditionStatus.TRUE
+        condition = self.condition(kind)
+        return condition is not None and condition.status is ConditionStatus.TRUE

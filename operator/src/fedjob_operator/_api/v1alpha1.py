@@ -70,14 +70,19 @@ class FederatedJob(Message):
     @override
     def model_post_init(self, _context: Any, /) -> None:
         """Show the sites in the status as the members of a federation's group, unless the spec lists them itself."""
-        for index, group in enumerate(groups := self.spec.client_groups):
-            if (external := group.external) is None or external.federation is None:
+        groups = self.spec.client_groups
+        for index, group in enumerate(groups):
+            external = group.external
+            if external is None or external.federation is None:
                 continue
             sites = self.status.federation.names if self.status.federation else ()
-            if external.members != sites and (not external.members or isinstance(external.members, _ListedSites)):
-                external = external.model_copy(update={"members": _ListedSites(sites)})
-                listed = (*groups[:index], group.model_copy(update={"external": external}), *groups[index + 1 :])
-                vars(self)["spec"] = self.spec.model_copy(update={"client_groups": listed})
+            is_listed_by_user = bool(external.members) and not isinstance(external.members, _ListedSites)
+            if is_listed_by_user or external.members == sites:
+                continue
+            external = external.model_copy(update={"members": _ListedSites(sites)})
+            new_groups = list(groups)
+            new_groups[index] = group.model_copy(update={"external": external})
+            vars(self)["spec"] = self.spec.model_copy(update={"client_groups": tuple(new_groups)})
 
     @override
     def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:

@@ -1,4 +1,9 @@
-"""The annotations that connect a job and its claims. Unlike unique ids and the status, they survive a backup."""
+"""The annotations that connect a job and its claims. Unlike unique ids and the status, they survive a backup.
+
+The PersistentVolumeClaim of an aggregator holds the job's rounds, and may outlive it. Its record has what another job
+needs to continue them, and its holder is the one job that may use it. The operator writes both, and the command line
+reads them.
+"""
 
 import json
 import re

@@ -1,4 +1,8 @@
-"""Access to the pods of a job: Secrets with their credentials, and NetworkPolicies."""
+"""Access to the pods of a job: Secrets with their credentials, and NetworkPolicies.
+
+The operator creates these objects before the pods. Each pod has its own credential, derived from the job's key: with
+one token per job, a client could act as another, and derived credentials need no storage.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -9,7 +13,6 @@ from fedjob_operator._api.status import Origin
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.key_ids import has_ed25519
-from fedjob_operator._build.peers import DNS_PORTS, NODE_DNS, egress_rules, hub_labels  # noqa: F401 - released
 from fedjob_operator._build.names import (
     SERVER_ROLE,
     TOKEN_KEY,
@@ -19,8 +22,10 @@ from fedjob_operator._build.names import (
     service_host,
     unique_name,
 )
+from fedjob_operator._build.peers import DNS_PORTS, NODE_DNS, egress_rules, hub_labels  # noqa: F401 - released
 from fedjob_operator._core.state.clients import client_indices, hosted_clients, pod_index
 from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.credentials import (
     AGGREGATOR_KEY_VARIABLE,
     IDENTITY_VARIABLE,
@@ -34,7 +39,6 @@ from fedjob_protocol._privacy.credentials import (
     identity_secret,
     pod_environment,
 )
-from fedjob_protocol._privacy.certificates import Authority
 
 CLIENTS_PER_SECRET: Final = 1000
 """A Secret holds at most 1 MiB."""
@@ -99,8 +103,8 @@ def credential_variables(job: FederatedJob, role: str, index: int) -> list[Docum
     variables = [TOKEN_VARIABLE, AGGREGATOR_KEY_VARIABLE if role == PodRole.AGGREGATOR else SHOWN_VARIABLE]
     variables += [IDENTITY_VARIABLE] if role == PodRole.CLIENT and is_secure(job.spec) else []
     variables += [TLS_POD_VARIABLE] if role != SERVER_ROLE and has_tls(job.spec) else []
-    own = [secret_variable(variable, name, _key(variable, role, index)) for variable in variables]
-    return own + ([secret_variable(TLS_AUTHORITY_VARIABLE, name, AUTHORITY_KEY)] if has_tls(job.spec) else [])
+    credentials = [secret_variable(variable, name, _key(variable, role, index)) for variable in variables]
+    return credentials + ([secret_variable(TLS_AUTHORITY_VARIABLE, name, AUTHORITY_KEY)] if has_tls(job.spec) else [])
 
 
 def secret_variable(variable: str, secret: str, key: str) -> Document:
@@ -133,12 +137,12 @@ def _secret(job: FederatedJob, name: str, data: dict[str, str]) -> Document:
 
 def network_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
     """Return the policy that admits the job's own pods and the operator, and monitoring for metrics."""
-    own = pod_selector(job.metadata.uid)
+    job_pods = pod_selector(job.metadata.uid)
     ingress: list[Document] = [
-        http_rule(own, dict(settings.operator)),
+        http_rule(job_pods, dict(settings.operator)),
         {"ports": [{"port": "metrics", "protocol": "TCP"}], "from": [dict(settings.monitoring)]},
     ]
-    policy = ingress_policy(job, "pods", own, ingress)
+    policy = ingress_policy(job, "pods", job_pods, ingress)
     if settings.egress is not None:
         policy["spec"] |= {"policyTypes": ["Ingress", "Egress"], "egress": _egress(job, settings.egress)}
     return policy

@@ -1,4 +1,8 @@
-"""The volume claims of a job."""
+"""Build the PersistentVolumeClaims of a job, which the operator creates before the pods that mount them.
+
+An aggregator's claim holds checkpoints and the round log. A client's claims come from its group's
+``volumeClaimTemplates``, with one more if its state has to outlast its pod.
+"""
 
 from typing import Final
 
@@ -50,8 +54,10 @@ def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
     """
     has_state = has_state_claims(job) or differential(job.spec.privacy, PrivacyUnit.RECORD)
     claims = {}
-    own = [_state_template(job)] if has_state else []
-    for position, template in enumerate([*own, *client_group(job, index).volume_claim_templates], -len(own)):
+    state_templates = [_state_template(job)] if has_state else []
+    for position, template in enumerate(
+        [*state_templates, *client_group(job, index).volume_claim_templates], -len(state_templates)
+    ):
         metadata = as_object(template.get("metadata"))
         volume = str(metadata.get("name") or f"volume-{position}")
         extra = {key: as_object(metadata.get(key)) for key in ("labels", "annotations") if metadata.get(key)}

@@ -1,4 +1,8 @@
-"""The parts of a pod that bring it the job's code."""
+"""The parts of a pod that bring it the job's code.
+
+The command line packs the files of a custom trainer or algorithm into a ConfigMap, which ``spec.code`` names. The
+builder of pods mounts that into the clients and aggregators that import from it.
+"""
 
 from typing import Final
 
@@ -19,13 +23,21 @@ def code_of(job: FederatedJob, index: int) -> CodeSpec | None:
     """Return the code of a client, if it gets any. Evaluator and servers have that of client 0."""
     code = job.spec.code
     group = client_group(job, index)
-    return code if code and runs_own_code(job.spec, group) and (not code.groups or group.name in code.groups) else None
+    if code is None or not runs_own_code(job.spec, group):
+        return None
+    is_for_group = not code.groups or group.name in code.groups
+    return code if is_for_group else None
 
 
 def algorithm_variables(job: FederatedJob, path: str = "") -> dict[str, str]:
     """Return the environment that lets an aggregator import the job's ``module:Class``, from ``path`` if given."""
     name = job.spec.strategy.name
-    return {ALGORITHM_VARIABLE: name, **({PATH_VARIABLE: path} if path else {})} if module_of(name) else {}
+    if not module_of(name):
+        return {}
+    variables = {ALGORITHM_VARIABLE: name}
+    if path:
+        variables[PATH_VARIABLE] = path
+    return variables
 
 
 def aggregator_code(job: FederatedJob) -> CodeSpec | None:

@@ -1,4 +1,8 @@
-"""The configuration that client programs and the aggregator are started with."""
+"""Build the configuration of a client, the evaluator or a model server from a job.
+
+It has all that stays the same over the rounds: model, data, trainer and privacy. A pod or local process gets it when it
+starts. A member, which its site starts, gets it in a request after it has registered.
+"""
 
 from fedjob_operator._api.resolve import (
     built_in_parameter,
@@ -70,6 +74,7 @@ def client_config(
     if is_surveyed(spec, group):
         data = _table_data(spec, data, spec.evaluation.data if is_evaluator else group.data)
     partition = None if is_evaluator or data.partition is None else _partition(job, data.partition, group, index)
+    hosted = hosted_clients(job, role, index) if as_host else None
     return ClientConfig(
         job_uid=job.training_uid,
         job_name=job.metadata.name,
@@ -91,8 +96,8 @@ def client_config(
         **ClientConfig.naming(strategy_settings(spec)),
         privacy=None if is_evaluator else client_privacy(spec),
         baseline=None if is_evaluator else _baseline(spec),
-        training=None if is_evaluator else _doubtful_training(job, has_own_trainer=group.trainer is not None),
-        hosts=len(hosted) if as_host and (hosted := hosted_clients(job, role, index)) else None,
+        training=None if is_evaluator else _training_to_check(job, has_own_trainer=group.trainer is not None),
+        hosts=len(hosted) if hosted else None,
     )
 
 
@@ -118,7 +123,7 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
     return config.model_copy(update={**update, "columns": columns, "class_names": names})
 
 
-def _doubtful_training(job: FederatedJob, *, has_own_trainer: bool) -> TrainingConfig | None:
+def _training_to_check(job: FederatedJob, *, has_own_trainer: bool) -> TrainingConfig | None:
     """Return the settings of the training, if only the client can tell whether its trainer follows them."""
     training = job.spec.training
     if not (training.vectorize or (training.local_steps and has_own_trainer)):

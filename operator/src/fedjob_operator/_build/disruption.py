@@ -1,4 +1,8 @@
-"""Keep replicas apart, and limit how many of them a drain may evict."""
+"""Keep replicas apart, and limit how many of them a drain may evict.
+
+A job with several aggregators or model servers should survive the loss of a node. `spreading` goes into their pods, and
+the operator keeps the PodDisruptionBudgets of `disruption_budgets` up to date.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final

@@ -1,4 +1,8 @@
-"""The objects of a Federation: the pod of its hub, and the claim, Secret, Service and NetworkPolicy of that pod."""
+"""The objects of a Federation: the pod of its hub, and the claim, Secret, Service and NetworkPolicy of that pod.
+
+The hub is the program that a federation's sites connect to. It has one port for them, and one for the coordinator. The
+operator compares these documents with the cluster's in each pass over a Federation.
+"""
 
 import hashlib
 import json
@@ -64,8 +68,8 @@ def updated(found: Document, wanted: Document) -> Document:
     annotations = as_object(found["metadata"].get("annotations"))
     earlier = annotations.get(OWN_ANNOTATIONS, "").split()
     kept = {name: value for name, value in annotations.items() if name not in earlier}
-    own = wanted["metadata"]
-    metadata = {**found["metadata"], "annotations": kept | own["annotations"]}
+    wanted_metadata = wanted["metadata"]
+    metadata = {**found["metadata"], "annotations": kept | wanted_metadata["annotations"]}
     spec = {**found["spec"], **wanted["spec"]} if wanted["kind"] == "Service" else wanted["spec"]
     return {**found, "metadata": metadata, "spec": spec}
 
@@ -144,8 +148,8 @@ class HubObjects:
             container["volumeMounts"].append({"name": "tls", "mountPath": TLS_FOLDER, "readOnly": True})
         template = spec.template or {}
         if spec.resources is not None:  # as a template, since only defaults give way to other fields
-            own = {"name": AGGREGATOR_CONTAINER, "resources": spec.resources}
-            template = merged({"spec": {"containers": [own]}}, template)
+            with_resources = {"name": AGGREGATOR_CONTAINER, "resources": spec.resources}
+            template = merged({"spec": {"containers": [with_resources]}}, template)
         pod, _ = templated(pod_spec(container, volumes, self.settings), template, self.settings)
         check_allowed(pod, self.federation.metadata.namespace, self.settings)
         return self._revised("v1", "Pod", pod["spec"], as_object(pod.get("metadata")))

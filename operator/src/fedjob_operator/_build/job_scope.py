@@ -1,4 +1,8 @@
-"""The analysis of a job, which the sites of its federation approve."""
+"""Build the scope of a job: all that it may ask of the sites of its federation, which approve its digest.
+
+Stored and wire fields call the scope ``analysis``. It follows from the spec and from the pins: the number of rounds,
+and the digests of the code and the initial model. The reconcile loop builds it whenever one of them changes.
+"""
 
 from typing import NamedTuple
 
@@ -26,17 +30,17 @@ def pins_of(job: FederatedJob, code: str | None = None, init_from: str | None = 
     """Return the pins of a job, given the digests of local files; ``None`` while some are unknown."""
     spec = job.spec
     status = job.status
-    known = job.status.federation
+    federation = job.status.federation
     group = resolve.federation_group(job.spec)
-    if known is None or group is None or not status.layout or changed_sites(job):
+    if federation is None or group is None or not status.layout or changed_sites(job):
         return None
-    rounds = max(0 if status.holds(ConditionType.COMPLETE) else spec.rounds, known.approved_rounds or 0)
+    rounds = max(0 if status.holds(ConditionType.COMPLETE) else spec.rounds, federation.approved_rounds or 0)
     if is_finished(status):  # the results belong to what was approved, whatever the files are now
-        return Pins(rounds, known.code, known.init_from)
+        return Pins(rounds, federation.code, federation.init_from)
     if code is None and spec.code and status.images and group.name in spec.code.groups:
         code = spec.code.digest
     if spec.model.init_from is None or status.volume or status.model:
-        return Pins(rounds, code, known.init_from)
+        return Pins(rounds, code, federation.init_from)
     init_from = status.origin.digest if status.origin else init_from
     return Pins(rounds, code, init_from) if init_from else None
 

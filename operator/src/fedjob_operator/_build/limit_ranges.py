@@ -1,4 +1,8 @@
-"""Let the chart's default resources give way to the LimitRanges of a namespace."""
+"""Let the chart's default resources give way to the LimitRanges of a namespace.
+
+A LimitRange bounds the CPU and memory of containers, and the API server would refuse a pod whose defaults lie outside.
+The operator applies `within` to its settings before it builds the pods of a namespace.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -13,9 +17,9 @@ _QUANTITY: Final = re.compile(r"\+?(\d{1,30}\.?\d{0,30}|\.\d{1,30})(?:([KMGTPE]i
 
 def amount(quantity: object) -> Fraction | None:
     """Return the value of a quantity of any resource, such as ``50m`` or ``1Gi``; ``None`` if it is none."""
-    if (found := _QUANTITY.fullmatch(str(quantity))) is None:
+    if (parts := _QUANTITY.fullmatch(str(quantity))) is None:
         return None
-    number, binary, decimal, exponent = found.groups()
+    number, binary, decimal, exponent = parts.groups()
     if binary:
         return Fraction(number) * Fraction(1024) ** ("KMGTPE".index(binary[0]) + 1)
     return Fraction(number + (exponent or "")) * Fraction(1000) ** ("num kMGTPE".index(decimal or " ") - 3)
@@ -23,7 +27,7 @@ def amount(quantity: object) -> Fraction | None:
 
 def within(settings: JobSettings, limit_ranges: Sequence[Document]) -> JobSettings:
     """Return the settings for a namespace with these LimitRanges, as the API server has stored them."""
-    items = [item for each in limit_ranges for item in entries(as_object(each.get("spec")).get("limits"))]
+    items = [item for limit_range in limit_ranges for item in entries(as_object(limit_range.get("spec")).get("limits"))]
     items = [item for item in items if item.get("type") in ("Container", "Pod")]
     if not items:
         return settings

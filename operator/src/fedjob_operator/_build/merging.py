@@ -105,11 +105,11 @@ def _identities(key: str, entry: Any) -> list[tuple[str, ...]]:
     """Return the identities of a list entry, the strongest first; none for an invalid one, which a cluster refuses."""
     if not isinstance(entry, Mapping):
         return []
-    found: list[tuple[str, ...]] = [(str(entry["name"]),)] if key == "ports" and entry.get("name") else []
+    identities: list[tuple[str, ...]] = [(str(entry["name"]),)] if key == "ports" and entry.get("name") else []
     if entry.get(MERGE_KEYS[key][0]) is not None:
         fields = {"protocol": "TCP", **_given(entry)}
-        found.append(tuple(str(fields.get(name, "")).rstrip("/") for name in MERGE_KEYS[key]))
-    return found
+        identities.append(tuple(str(fields.get(name, "")).rstrip("/") for name in MERGE_KEYS[key]))
+    return identities
 
 
 def _refers_to(variable: Mapping[str, Any], others: list[Any]) -> bool:

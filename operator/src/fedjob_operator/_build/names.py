@@ -1,6 +1,9 @@
 """Names, labels and metadata of the objects of a job.
 
 A job's name has at most 40 characters, so that every name here fits into the 63 characters of a DNS label.
+
+Each object has an owner reference to its job, by which the cluster deletes it. Jobs have no finalizers, which would
+block their deletion while the operator is gone.
 """
 
 from typing import Final

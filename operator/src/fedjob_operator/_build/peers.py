@@ -1,4 +1,7 @@
-"""The parts of NetworkPolicies that jobs and hubs share."""
+"""The parts of NetworkPolicies that jobs and hubs share.
+
+A hub forwards the requests of a federation's sites to the aggregators of its jobs, so their policies name each other.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final

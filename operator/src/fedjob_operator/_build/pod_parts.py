@@ -1,4 +1,8 @@
-"""The parts that the pods of jobs and hubs share."""
+"""Build the parts that all our pods share: a restricted container, its probes, scratch space, and merged templates.
+
+The builders of a job's pods and of a federation's hub both use them. Restricted refers to the Pod Security Standard of
+that name.
+"""
 
 from collections.abc import Mapping
 from functools import reduce
@@ -113,21 +117,27 @@ def templated(spec: Document, template: Mapping[str, Any] | None, settings: JobS
     Raises:
         ValueError: The spec or that container is missing or invalid, or the program could not work in the pod.
     """
-    own = spec["containers"][0]
+    generated_container = spec["containers"][0]
     policy = spec["restartPolicy"]
-    own["env"] = [_literal(variable) for variable in own["env"]]  # those of templates may refer to others
-    own["env"].append({"name": POD_IPS_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}})
-    templates = _defaults(own["name"], settings), template or {}
+    generated_container["env"] = [
+        _literal(variable) for variable in generated_container["env"]
+    ]  # those of templates may refer to others
+    generated_container["env"].append(
+        {"name": POD_IPS_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}}
+    )
+    templates = _defaults(generated_container["name"], settings), template or {}
     give_way(spec, templates)
     pod: Document = reduce(merged, templates, {"spec": spec})
     spec = _required(pod.get("spec"), "template.spec")
     spec["restartPolicy"] = policy
-    container = next((item for item in entries(spec.get("containers")) if item.get("name") == own["name"]), None)
+    container = next(
+        (item for item in entries(spec.get("containers")) if item.get("name") == generated_container["name"]), None
+    )
     if container is None:
-        message = f"the container {own['name']} is missing; add to it instead of removing it"
+        message = f"the container {generated_container['name']} is missing; add to it instead of removing it"
         raise ValueError(f"template.spec.containers: {message}")
-    check_essentials(own, spec, container)
-    keep_https(own, container)
+    check_essentials(generated_container, spec, container)
+    keep_https(generated_container, container)
     _hide_gpus(container)
     return pod, container
 

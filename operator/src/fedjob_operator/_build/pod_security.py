@@ -70,9 +70,9 @@ def check_allowed(pod: dict[str, Any], namespace: str, settings: JobSettings) ->
         ValueError: It is not allowed; names the field.
     """
     named = {str(pod["spec"].get(key)) for key in ("serviceAccountName", "serviceAccount") if pod["spec"].get(key)}
-    own = settings.operator_account
-    if own and namespace == own.namespace and own.name in (named or {"default"}):
-        raise ValueError(f"spec.serviceAccountName: {own.name} belongs to the operator; use another one")
+    operator_account = settings.operator_account
+    if operator_account and namespace == operator_account.namespace and operator_account.name in (named or {"default"}):
+        raise ValueError(f"spec.serviceAccountName: {operator_account.name} belongs to the operator; use another one")
     if settings.service_accounts is not None and (others := named - settings.service_accounts):
         allowed = ", ".join(sorted(settings.service_accounts)) or "none"
         raise ValueError(
@@ -80,10 +80,12 @@ def check_allowed(pod: dict[str, Any], namespace: str, settings: JobSettings) ->
             "can change this with the chart's value jobs.serviceAccounts"
         )
     level = settings.pod_security
-    if found := next(violations(pod, level, settings.extra_volume_types), None):
-        value = "jobs.extraVolumeTypes or jobs.podSecurity" if found.startswith("spec.volumes") else "jobs.podSecurity"
+    if violation := next(violations(pod, level, settings.extra_volume_types), None):
+        value = (
+            "jobs.extraVolumeTypes or jobs.podSecurity" if violation.startswith("spec.volumes") else "jobs.podSecurity"
+        )
         raise ValueError(
-            f'{found} (Pod Security Standard "{level}"); an administrator can allow it with the chart\'s value {value}'
+            f'{violation} (Pod Security Standard "{level}"); an administrator can allow it with the chart\'s value {value}'
         )
 
 
@@ -127,18 +129,20 @@ def _of_volumes(spec: Mapping[str, Any], allowed: Collection[str], *, is_strict:
 def _of_container(
     container: Mapping[str, Any], spec: Mapping[str, Any], where: str, *, is_strict: bool
 ) -> Iterator[str]:
-    own = as_object(container.get("securityContext"))
+    container_context = as_object(container.get("securityContext"))
     path = f"{where}.securityContext"
-    yield from _of_context(own, path, is_strict=is_strict)
-    if own.get("privileged"):
+    yield from _of_context(container_context, path, is_strict=is_strict)
+    if container_context.get("privileged"):
         yield f"{path}.privileged: true is not allowed"
-    if (own.get("procMount") or "Default") != "Default" and (is_strict or spec.get("hostUsers") is not False):
-        yield f"{path}.procMount: {own['procMount']} is not allowed"
+    if (container_context.get("procMount") or "Default") != "Default" and (
+        is_strict or spec.get("hostUsers") is not False
+    ):
+        yield f"{path}.procMount: {container_context['procMount']} is not allowed"
     allowed = ("NET_BIND_SERVICE",) if is_strict else _BASELINE_CAPABILITIES
-    if added := set(_strings(as_object(own.get("capabilities")).get("add"))).difference(allowed):
+    if added := set(_strings(as_object(container_context.get("capabilities")).get("add"))).difference(allowed):
         yield f"{path}.capabilities.add: {', '.join(sorted(added))} is not allowed"
     if is_strict:
-        yield from _missing_restrictions(own, as_object(spec.get("securityContext")), path)
+        yield from _missing_restrictions(container_context, as_object(spec.get("securityContext")), path)
     for port in entries(container.get("ports")):
         if port.get("hostPort"):
             yield f"{where}.ports.hostPort: {port['hostPort']} is not allowed"

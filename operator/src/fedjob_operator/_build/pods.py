@@ -1,4 +1,8 @@
-"""The pods of a job, and the Deployment of its model servers."""
+"""Build the pods of a job's aggregators, clients and evaluator, and the Deployment of its model servers.
+
+The Kubernetes adapter calls `build_pod` for each pod that the decision asks for, and for a dry run before it accepts a
+job. A pod is our restricted default, with the chart's template and then the job's merged over it.
+"""
 
 import json
 from collections.abc import Mapping
@@ -99,16 +103,16 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
         claim = client_claims(job, action.index).get(STATE_VOLUME) if action.role is PodRole.CLIENT else None
         pod["spec"] = with_state_volume(pod["spec"], claim["metadata"]["name"] if claim else None)
     # Templates cannot change the identity and the owner of a pod.
-    given = as_object(pod.get("metadata"))
+    template_metadata = as_object(pod.get("metadata"))
     slot = (action.role, action.index, action.ordinal)
     pod = owned(job, "v1", "Pod", pod_name(job.metadata.name, *slot), spec=pod["spec"])
     metadata = pod["metadata"]
     labels, queue_annotations = queue_metadata(job, action)
-    metadata["labels"] = {**labels, **as_object(given.get("labels")), **pod_labels(job, *slot)}
+    metadata["labels"] = {**labels, **as_object(template_metadata.get("labels")), **pod_labels(job, *slot)}
     metadata["labels"] |= {TLS_LABEL: "true"} if has_tls(job.spec) else {}
-    if given.get("finalizers"):
-        metadata["finalizers"] = given["finalizers"]
-    if annotations := {**queue_annotations, **annotations_of(given), **annotations}:
+    if template_metadata.get("finalizers"):
+        metadata["finalizers"] = template_metadata["finalizers"]
+    if annotations := {**queue_annotations, **annotations_of(template_metadata), **annotations}:
         metadata["annotations"] = annotations
     return pod
 
@@ -129,10 +133,13 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     body = _client_spec(job, 0, container, code_volumes(code_of(job, 0), container), settings)
     body |= spreading(job, SERVER_ROLE, settings.template, job.spec.evaluation.template)
     pod = _with_templates(job, body, job.spec.evaluation.template, settings, role=SERVER_ROLE, index=0)
-    given = as_object(pod.get("metadata"))
+    template_metadata = as_object(pod.get("metadata"))
     selector = selecting_labels(job.metadata.uid, SERVER_ROLE)
-    own = {**job_labels(job), **selector, COMPONENT_LABEL: SERVER_ROLE, **key_labels(job)}
-    metadata = {"labels": {**as_object(given.get("labels")), **own}, "annotations": annotations_of(given)}
+    server_labels = {**job_labels(job), **selector, COMPONENT_LABEL: SERVER_ROLE, **key_labels(job)}
+    metadata = {
+        "labels": {**as_object(template_metadata.get("labels")), **server_labels},
+        "annotations": annotations_of(template_metadata),
+    }
     spec = {
         "replicas": serving.replicas,
         "revisionHistoryLimit": 1,
@@ -165,12 +172,14 @@ def _with_templates(
     Raises:
         ValueError: The spec or the container of the program is missing, invalid or not allowed.
     """
-    own = spec["containers"][0]
-    own["env"] += credential_variables(job, role, index) + _log_variables(job, role, index, settings)
+    generated_container = spec["containers"][0]
+    generated_container["env"] += credential_variables(job, role, index) + _log_variables(job, role, index, settings)
     if has_tls(job.spec):
-        _require_tls(own, serves=role != SERVER_ROLE)
+        _require_tls(generated_container, serves=role != SERVER_ROLE)
     pod, container = templated(spec, template, settings)
-    if job.spec.object_store and own["name"] == CLIENT_CONTAINER:  # after the templates, which would replace the list
+    if (
+        job.spec.object_store and generated_container["name"] == CLIENT_CONTAINER
+    ):  # after the templates, which would replace the list
         secret = {"secretRef": {"name": job.spec.object_store.secret_ref.name}}
         container["envFrom"] = [*entries(container.get("envFrom")), secret]
     check_allowed(pod, job.metadata.namespace, settings)
@@ -199,7 +208,9 @@ def _check_gpus(gpus: int, template: Mapping[str, Any]) -> None:
 
 def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus: int) -> Document:
     origin = None if job.status.volume else job.spec.model.init_from
-    model_file = None if origin is None else origin.claim.mounted_path if origin.claim else origin.file
+    model_file = None
+    if origin is not None:
+        model_file = origin.claim.mounted_path if origin.claim else origin.file
     config = client_config(job, role=action.role, index=action.index, model_file=model_file, as_host=True)
     resources = settings.client.resources
     if gpus:  # a request of an extended resource has to equal its limit
@@ -211,7 +222,9 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
     claims = client_claims(job, action.index) if action.role is PodRole.CLIENT else {}
     has_ledger = differential(job.spec.privacy, PrivacyUnit.RECORD)
     templates = client_group(job, action.index).volume_claim_templates
-    if not has_ledger and all(as_object(each.get("metadata")).get("name") != STATE_VOLUME for each in templates):
+    if not has_ledger and all(
+        as_object(template.get("metadata")).get("name") != STATE_VOLUME for template in templates
+    ):
         claims.pop(STATE_VOLUME, None)  # `with_state_volume` adds it, if the templates leave a need for it
     volumes = [
         {"name": volume, "persistentVolumeClaim": {"claimName": claim["metadata"]["name"]}}
@@ -312,8 +325,8 @@ def _registration_tokens(job: FederatedJob, container: Document) -> list[Documen
     volumes: list[Document] = []
     external = [group.external for group in job.spec.client_groups if group.external is not None]
     for position, group in enumerate(external):
-        own = secret_name(job, REGISTRATION_SECRET)
-        secret = group.token_secret_ref.name if group.token_secret_ref else own
+        default_secret = secret_name(job, REGISTRATION_SECRET)
+        secret = group.token_secret_ref.name if group.token_secret_ref else default_secret
         if not group.members:
             container["env"].append(secret_variable(registration_variable(position), secret, TOKEN_KEY))
             continue

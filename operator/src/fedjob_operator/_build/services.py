@@ -1,4 +1,4 @@
-"""The Services of a job."""
+"""Build the two Services of a job: one for its aggregators, and one for the model servers of ``spec.serve``."""
 
 from fedjob_operator._api.status import Serving
 from fedjob_operator._api.types import Document

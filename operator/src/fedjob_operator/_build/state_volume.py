@@ -1,4 +1,8 @@
-"""Put a client's state folder on its claim, unless a template has chosen a lasting place for it."""
+"""Put a client's state folder on its claim, unless a template has chosen a lasting place for it.
+
+The folder has what a client keeps between rounds, such as personal layers. This is the last step in building its pod,
+since only the merged templates show where the folder is.
+"""
 
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._build.claims import STATE_VOLUME

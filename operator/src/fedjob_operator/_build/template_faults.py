@@ -1,4 +1,8 @@
-"""Find, without a cluster, the common reasons for which an API server refuses a pod."""
+"""Find, without a cluster, the common reasons for which an API server refuses a pod.
+
+The input is a pod with the user's template merged in. This lets the command line report a mistake in a template before
+the job is submitted.
+"""
 
 from collections import Counter
 from collections.abc import Iterator

@@ -1,4 +1,8 @@
-"""Speak to members and pods of releases 0.1.0 and 0.2.0, which have a route for each kind of step."""
+"""Speak to members and pods of releases 0.1.0 and 0.2.0, which have a route for each kind of step.
+
+A step is any request for work: the initial model, a training, the survey or an evaluation. The HTTP adapter translates
+it here if the client has not listed the steps that it knows.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -44,7 +48,8 @@ _REQUESTS: Final[Mapping[Purpose, tuple[type[Message], ...]]] = {
 def released_task(step: StepTask, *, is_host: bool) -> Message:
     """Return the released request for a step."""
     single, hosted, masked = _REQUESTS[step.purpose]
-    kind = masked if step.masked_attempt else hosted if is_host else single
+    unmasked = hosted if is_host else single
+    kind = masked if step.masked_attempt else unmasked
     fields: dict[str, Any] = dict(step) | dict(step.question or ()) | (step.about_model() if step.base else {})
     fields |= {"attempt": step.masked_attempt, "ready_url": step.sum_url}
     if step.destination and step.round == 0:
@@ -61,7 +66,7 @@ def step_view(step: StepTask, answer: Message) -> StepView:
     """Return the view of a statistic from its released answer."""
     party = answer if isinstance(answer, PartyView) and answer.ready else None
     views = answer.clients if isinstance(answer, HostEvaluations | Summaries) else dict.fromkeys(step.clients, answer)
-    answers = {client: own for client, view in views.items() if (own := _client_answer(view))}
+    answers = {client: converted for client, view in views.items() if (converted := _client_answer(view))}
     state = TaskState.REPORTED if party or len(answers) == len(step.clients) else TaskState.TRAINING
     return StepView(purpose=step.purpose, round=step.round, state=state, answers=answers, party=party)
 

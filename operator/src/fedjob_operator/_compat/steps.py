@@ -67,8 +67,8 @@ def evaluations(context: Context, clients: Iterable[int], task: EvaluateTask) ->
     """Return the calls that ask the ready ones among some clients to evaluate a model."""
     calls = []
     for pod, share in by_pod(context, clients):
-        own = HostEvaluateTask(**dict(task), clients=tuple(share[:MAX_ASKED])) if is_host(context, pod) else task
-        calls.append(Evaluate(pod=pod, task=with_columns(context, pod, own)))
+        pod_task = HostEvaluateTask(**dict(task), clients=tuple(share[:MAX_ASKED])) if is_host(context, pod) else task
+        calls.append(Evaluate(pod=pod, task=with_columns(context, pod, pod_task)))
     return tuple(calls)
 
 
@@ -76,8 +76,8 @@ def surveys(context: Context, clients: Iterable[int], task: SurveyTask) -> tuple
     """Return the calls that ask the ready ones among some clients for the summaries of their tables."""
     calls = []
     for pod, share in by_pod(context, clients):
-        own = HostSurveyTask(**dict(task), clients=tuple(share[:MAX_SURVEYED])) if is_host(context, pod) else task
-        calls.append(AskSummary(pod=pod, task=own))
+        pod_task = HostSurveyTask(**dict(task), clients=tuple(share[:MAX_SURVEYED])) if is_host(context, pod) else task
+        calls.append(AskSummary(pod=pod, task=pod_task))
     return tuple(calls)
 
 
@@ -113,12 +113,17 @@ def observed_field(seen: Observed, name: str) -> dict[str, Any]:
     values: dict[str, Any] = {}
     for (_, index), reply in (item for replies in seen.replies.values() for item in replies.items()):
         task = reply.task
-        own = reply.answer
+        client_answer = reply.answer
         pod = reply.incarnation
         if name == "parties":
             values |= {pod: reply.party} if reply.party else {}
-        elif task and own and task.purpose is Purpose.SURVEY:
-            view = SurveyView(question=task.question, summary=own.value, reason=own.reason, message=own.message)
+        elif task and client_answer and task.purpose is Purpose.SURVEY:
+            view = SurveyView(
+                question=task.question,
+                summary=client_answer.value,
+                reason=client_answer.reason,
+                message=client_answer.message,
+            )
             values[pod] = view if name == "summaries" else {**values.get(pod, {}), index: view}
     return values
 

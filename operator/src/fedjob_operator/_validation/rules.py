@@ -98,8 +98,8 @@ def _host_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         if reference := _CLIENT_REFERENCE.search(json.dumps(group.template)):
             yield Problem(
                 f"spec.clientGroups[{index}].clientsPerPod",
-                f"{group.clients_per_pod}, but the template refers to {reference[1]}, so all clients of a pod would get "
-                "the data of its first one; mount the data of all clients and let your trainer choose by "
+                f"{group.clients_per_pod}, but the template refers to {reference[1]}, so all clients of a pod would "
+                "get the data of its first one; mount the data of all clients and let your trainer choose by "
                 "context.index, or remove clientsPerPod",
             )
 

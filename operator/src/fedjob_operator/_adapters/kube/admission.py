@@ -1,4 +1,7 @@
-"""Find what a cluster with the chart's defaults refuses in the pod templates of a job. Pure."""
+"""Find what a cluster with the chart's defaults refuses in the pod templates of a job. Pure.
+
+The command line uses this to check a manifest without a cluster. It builds the pods as the operator would.
+"""
 
 from collections.abc import Iterator
 
@@ -19,8 +22,8 @@ from fedjob_operator._core.state.observed import PodRole
 def template_faults(job: FederatedJob) -> Iterator[Problem]:
     """Yield the mistakes in templates for which every cluster refuses them."""
     for field, pod in _pods(job):
-        found = [str(pod)] if isinstance(pod, ValueError) else contradictions(pod["spec"])
-        yield from (Problem(field, message) for message in found)
+        faults = [str(pod)] if isinstance(pod, ValueError) else contradictions(pod["spec"])
+        yield from (Problem(field, message) for message in faults)
 
 
 def cluster_demands(job: FederatedJob) -> Iterator[Problem]:
@@ -29,12 +32,12 @@ def cluster_demands(job: FederatedJob) -> Iterator[Problem]:
         if isinstance(pod, ValueError):
             yield Problem(field, str(pod))
             continue
-        if found := "; ".join(violations(pod)):
+        if demands := "; ".join(violations(pod)):
             level = "privileged" if any(violations(pod, "baseline")) else "baseline or privileged"
-            types = ", or jobs.extraVolumeTypes has the type" if "spec.volumes" in found else ""
-            yield Problem(field, f"{found} (unless the chart's jobs.podSecurity is {level}{types})")
-        if found := "; ".join(gaps(pod["spec"])):
-            yield Problem(field, f"{found} (unless the chart's jobs.template adds what is missing)")
+            types = ", or jobs.extraVolumeTypes has the type" if "spec.volumes" in demands else ""
+            yield Problem(field, f"{demands} (unless the chart's jobs.podSecurity is {level}{types})")
+        if demands := "; ".join(gaps(pod["spec"])):
+            yield Problem(field, f"{demands} (unless the chart's jobs.template adds what is missing)")
 
 
 def _pods(job: FederatedJob) -> Iterator[tuple[str, Document | ValueError]]:

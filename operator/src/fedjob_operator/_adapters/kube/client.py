@@ -182,15 +182,15 @@ class KubeClient:
         self, kind: Kind, namespace: str | None, *, labels: str = "", fields: str = "", limit: int | None = None
     ) -> list[Document]:
         """Return the current objects of a namespace, or of all namespaces, that match the selectors, up to a limit."""
-        found: list[Document] = []
+        objects: list[Document] = []
         proceed = ""
         while True:
             query = {"limit": str(limit or PAGE), "labelSelector": labels, "fieldSelector": fields, "continue": proceed}
             answer = await self._request("list", kind, namespace, query=query)
-            found += entries(answer.get("items"))
+            objects += entries(answer.get("items"))
             proceed = text(meta(answer).get("continue"))
             if not proceed or limit is not None:
-                return found
+                return objects
 
     async def create(self, kind: Kind, namespace: str, document: Document, *, dry_run: bool = False) -> Document:
         """Create an object and return it; a dry run only validates it, and refuses unknown fields."""

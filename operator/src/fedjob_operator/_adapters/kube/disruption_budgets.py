@@ -80,15 +80,15 @@ class DisruptionBudgets:
         return True
 
     async def _write(self, job: FederatedJob, wanted: dict[str, Document]) -> None:
-        found = await self.api.list(DISRUPTION_BUDGETS, self.key.namespace)
-        others = [budget for budget in found if job_of(budget) is None and not is_leftover(budget, self.key.name)]
+        existing = await self.api.list(DISRUPTION_BUDGETS, self.key.namespace)
+        others = [budget for budget in existing if job_of(budget) is None and not is_leftover(budget, self.key.name)]
         # The API server refuses to evict a pod with two budgets, so that of the user takes the place of ours.
         needed = {
             name_of(budget): budget
             for role, budget in wanted.items()
             if not any(covers(other, self._pod_labels(job, role)) for other in others)
         }
-        for budget in found:
+        for budget in existing:
             is_ours = job_of(budget) == self.key or is_leftover(budget, self.key.name)
             if needed.pop(name_of(budget), None) is None and is_ours:
                 await self.api.delete(DISRUPTION_BUDGETS, self.key.namespace, name_of(budget), uid=uid_of(budget))

@@ -1,4 +1,7 @@
-"""Kubernetes objects as plain JSON documents, and their kinds. Pure."""
+"""Kubernetes objects as plain JSON documents, and their kinds. Pure.
+
+The adapters read metadata through these functions, which take a missing or malformed field as empty.
+"""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime

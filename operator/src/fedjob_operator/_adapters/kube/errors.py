@@ -1,4 +1,4 @@
-"""Errors of the API server."""
+"""The errors of requests to the Kubernetes API server, divided by whether a later try may succeed."""
 
 from fedjob_protocol._codes.errors import FedJobError
 

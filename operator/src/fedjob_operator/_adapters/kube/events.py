@@ -46,32 +46,32 @@ class Change:
 
 def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Change, ...]:
     """Return the reportable changes between two statuses of a job, at most one of each kind. Pure."""
-    found: list[Change] = []
+    reportable: list[Change] = []
     reason = after.reason or after.phase.value
     message = after.message or ""
     if after.phase != before.phase:
         text = f"{before.phase} -> {after.phase}" + (f": {message}" if message else "")
-        found.append(Change(reason=reason, message=text, is_warning=after.phase in _TROUBLED))
+        reportable.append(Change(reason=reason, message=text, is_warning=after.phase in _TROUBLED))
     elif after.reason != before.reason and reason not in EXPECTED:
-        found.append(Change(reason=reason, message=message, is_warning=True))
+        reportable.append(Change(reason=reason, message=message, is_warning=True))
     stops = {stop.reason: stop for stop in after.stopped_pods or () if stop not in (before.stopped_pods or ())}
-    found += [Change(reason=stop.reason, message=stop_message(stop), is_warning=True) for stop in stops.values()]
+    reportable += [Change(reason=stop.reason, message=stop_message(stop), is_warning=True) for stop in stops.values()]
     lost = sorted(set(after.clients.lost_indices) - set(before.clients.lost_indices))
     if lost:
         text = f"lost clients: {shortened(lost, 20)}"
-        found.append(Change(reason=Reason.CLIENT_LOST, message=text, is_warning=True))
+        reportable.append(Change(reason=Reason.CLIENT_LOST, message=text, is_warning=True))
     now = after.current_round
     then = before.current_round
     if now and then and now.number == then.number and (now.attempt, now.resample) > (then.attempt, then.resample):
         text = f"retrying round {now.number}: attempt {now.attempt}, resample {now.resample}"
-        found.append(Change(reason="RoundRetried", message=text, is_warning=True))
+        reportable.append(Change(reason="RoundRetried", message=text, is_warning=True))
     use, earlier = (status.condition(ConditionType.GPUS_USED) for status in (after, before))
     if use and use.reason == Reason.GPU_UNUSED and (earlier is None or earlier.reason != use.reason):
-        found.append(Change(reason=use.reason, message=use.message, is_warning=True))
+        reportable.append(Change(reason=use.reason, message=use.message, is_warning=True))
     ignored_edit = edit_warning(after)
     if ignored_edit and ignored_edit != edit_warning(before):
-        found.append(Change(reason=EDIT_IGNORED, message=ignored_edit, is_warning=True))
-    return tuple(found)
+        reportable.append(Change(reason=EDIT_IGNORED, message=ignored_edit, is_warning=True))
+    return tuple(reportable)
 
 
 @dataclass(eq=False)

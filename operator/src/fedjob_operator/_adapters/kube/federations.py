@@ -66,7 +66,13 @@ class Federations:
         self._is_leading = leads
         for watched in self._watched.values():
             self._start(watched)
-        return [] if leads else await cancel_all([each.task for each in self._watched.values() if each.task], seconds)
+        return (
+            []
+            if leads
+            else await cancel_all(
+                [federation.task for federation in self._watched.values() if federation.task], seconds
+            )
+        )
 
     def _start(self, watched: _Watched) -> None:
         if self._is_leading and (watched.task is None or watched.task.done()):

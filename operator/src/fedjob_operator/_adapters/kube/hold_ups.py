@@ -87,7 +87,7 @@ def _relevance(event: Document) -> tuple[bool, datetime]:
         event.get("eventTime"),
         meta(event).get("creationTimestamp"),
     )
-    last = max((found for value in times if (found := time(value))), default=EPOCH)
+    last = max((moment for value in times if (moment := time(value))), default=EPOCH)
     return not text(event.get("message")).startswith(_SUMMARY), last
 
 

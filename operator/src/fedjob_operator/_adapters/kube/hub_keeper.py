@@ -1,4 +1,9 @@
-"""One pass over a Federation: observe its hub, write the status, and take the next step."""
+"""One pass over a Federation: observe its hub, write the status, and take the next step.
+
+The hub is the pod that the federation's sites connect to. A step creates or deletes that pod, or updates its list of
+sites. The operator runs one `HubKeeper` for each Federation. The choice of the step is a pure function of the decision;
+this module does the I/O.
+"""
 
 import logging
 from collections.abc import Callable
@@ -182,14 +187,14 @@ class HubKeeper:
         name = objects.names.claim
         known = objects.federation.status.hub
         is_given = objects.federation.spec.storage.claim_name is not None
-        found = await self._api.get(CLAIMS, self._namespace, name)
-        if found and meta(found).get("deletionTimestamp"):
+        existing = await self._api.get(CLAIMS, self._namespace, name)
+        if existing and meta(existing).get("deletionTimestamp"):
             raise _RefusedError(
                 Reason.VOLUME_UNAVAILABLE, f"claim {name} is being deleted, with the hub's key and sites"
             )
-        if found and not is_given:
-            self._check_ours(CLAIMS, found)
-        if found:
+        if existing and not is_given:
+            self._check_ours(CLAIMS, existing)
+        if existing:
             return
         if known and known.id:  # an empty volume would silently begin another federation
             remedy = "restore it, or create the Federation anew and invite all sites again"
@@ -199,14 +204,14 @@ class HubKeeper:
         await self._api.create(CLAIMS, self._namespace, objects.claim())
 
     async def _keep(self, kind: Kind, wanted: Document, federation: Federation) -> None:
-        found = await self._api.get(kind, self._namespace, name_of(wanted))
-        self._check_ours(kind, found)
-        if found and is_owned(found, federation):
-            if revision_of(found) != revision_of(wanted):
-                await self._api.replace(kind, self._namespace, updated(found, wanted))
+        existing = await self._api.get(kind, self._namespace, name_of(wanted))
+        self._check_ours(kind, existing)
+        if existing and is_owned(existing, federation):
+            if revision_of(existing) != revision_of(wanted):
+                await self._api.replace(kind, self._namespace, updated(existing, wanted))
             return
-        if found:  # of an earlier Federation of this name, or from a backup
-            await self._api.delete(kind, self._namespace, name_of(found), uid=uid_of(found))
+        if existing:  # of an earlier Federation of this name, or from a backup
+            await self._api.delete(kind, self._namespace, name_of(existing), uid=uid_of(existing))
         await self._api.create(kind, self._namespace, wanted)
 
     def _check_ours(self, kind: Kind, found: Document | None) -> None:
@@ -217,7 +222,7 @@ class HubKeeper:
 
     async def _report_invalid(self, document: Document, error: ValidationError | UnreadableJobError) -> None:
         problems = problems_of(error, Federation) if isinstance(error, ValidationError) else [error]
-        obstacle = Obstacle(Reason.INVALID_SPEC, shortened([str(each) for each in problems], MAX_PROBLEMS, "; "))
+        obstacle = Obstacle(Reason.INVALID_SPEC, shortened([str(problem) for problem in problems], MAX_PROBLEMS, "; "))
         before = FederationStatus.model_validate(document.get("status", {}))
         generation = meta(document)["generation"]
         await self._write(

@@ -1,4 +1,8 @@
-"""Reach the hub of a Federation, and read the code that a job sends through it."""
+"""Reach the hub of a Federation, and read the code that a job sends through it.
+
+The hub is the pod that the federation's sites connect to. A job names only its Federation, so `Hubs` looks up the
+address and the credential for the job's calls.
+"""
 
 from base64 import b64decode
 from collections.abc import Callable
@@ -92,13 +96,13 @@ class Hubs:
         if code is None:
             raise CallError(f"the job has no spec.code; {remedy}")
         try:
-            found = await self.api.get(CONFIG_MAPS, job.metadata.namespace, code.config_map)
+            config_map = await self.api.get(CONFIG_MAPS, job.metadata.namespace, code.config_map)
         except ApiError as error:
             hint = "; set the chart's value rbac.federationCode" if isinstance(error, ApiRefusedError) else ""
             raise CallError(f"cannot read the code in ConfigMap {code.config_map}: {error}{hint}") from error
-        if found is None:
+        if config_map is None:
             raise CallError(f"there is no ConfigMap {code.config_map} with the job's code; {remedy}")
-        archive = b64decode(text(as_object(found.get("binaryData")).get(ARCHIVE_KEY)))
+        archive = b64decode(text(as_object(config_map.get("binaryData")).get(ARCHIVE_KEY)))
         if digest_of(archive) != code.digest:
             raise CallError(f"ConfigMap {code.config_map} has no {ARCHIVE_KEY} with the digest {code.digest}; {remedy}")
         return archive

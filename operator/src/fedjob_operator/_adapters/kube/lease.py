@@ -150,10 +150,14 @@ class LeaseKeeper:
 
     async def _take(self, lease: Document, spec: Document) -> bool:
         """Write the Lease with this operator as the holder, renewed now; return whether no other one was faster."""
-        own = {"holderIdentity": self.identity, "leaseDurationSeconds": DURATION_SECONDS, "renewTime": self._now()}
+        holder_fields = {
+            "holderIdentity": self.identity,
+            "leaseDurationSeconds": DURATION_SECONDS,
+            "renewTime": self._now(),
+        }
         write = self.api.replace if version_of(lease) else self.api.create
         try:
-            self._written = await write(LEASES, self.namespace, {**lease, "spec": {**spec, **own}})
+            self._written = await write(LEASES, self.namespace, {**lease, "spec": {**spec, **holder_fields}})
         except ApiRefusedError as error:
             if not error.is_conflict:
                 raise

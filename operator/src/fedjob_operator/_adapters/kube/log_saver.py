@@ -3,6 +3,8 @@
 Ended pods cannot hold the logs: they block the deletion of their claims, and go with their nodes. Secrets can, and only
 those may read them who may also read the job's credentials. The operator may not read Secrets, so it remembers what it
 has written, and its successor begins new ones.
+
+The aggregator's volume is no place for them either, since a model's token can read it.
 """
 
 import asyncio
@@ -74,9 +76,9 @@ class LogSaver:
                 return  # it only served the model, and would push the log of the rounds out
         self._under_way += 1
         try:
-            if found := await self._log(job, pod):
+            if pod_log := await self._log(job, pod):
                 async with asyncio.timeout(WRITE_SECONDS):
-                    await self._write(job, self._add(found))
+                    await self._write(job, self._add(pod_log))
         except (ApiError, TimeoutError) as error:
             level = logging.DEBUG if self._has_warned else logging.WARNING
             self._has_warned = True

@@ -1,4 +1,4 @@
-"""Read the end of a pod's log."""
+"""Read the end of a pod's log from the API server, so that the operator can keep it when it deletes the pod."""
 
 import asyncio
 from http import HTTPStatus

@@ -148,8 +148,8 @@ def view(document: Document) -> PodView | None:
 
 def hub_view(document: Document) -> PodView:
     """Return the view of a hub's pod, which runs like an aggregator's. Its URL is that of the coordinator's port."""
-    found = _view(document, PodRole.AGGREGATOR, 0, 0)
-    return replace(found, url=found.url and f"https://{PodRole.AGGREGATOR}-0@{_host(document)}:{ADMIN_PORT}")
+    pod_view = _view(document, PodRole.AGGREGATOR, 0, 0)
+    return replace(pod_view, url=pod_view.url and f"https://{PodRole.AGGREGATOR}-0@{_host(document)}:{ADMIN_PORT}")
 
 
 def _view(document: Document, role: PodRole, index: int, ordinal: int) -> PodView:
@@ -188,7 +188,7 @@ def held_up(document: Document) -> HeldUp | None:
 
 
 def hub_held_up(document: Document) -> HeldUp | None:
-    """Return the same for a hub's pod."""
+    """Return a hub's pod that waits for volumes, if its status does not say why."""
     return _held_up(document, PodRole.AGGREGATOR, 0)
 
 
@@ -346,7 +346,7 @@ def _lost_node(pod: _Pod) -> bool:
 
 def _unscheduled(message: str) -> Cause:
     reason = Reason.UNSCHEDULABLE
-    if any(names_gpu(found) for found in _INSUFFICIENT.findall(message)):
+    if any(names_gpu(resource) for resource in _INSUFFICIENT.findall(message)):
         reason = Reason.GPU_UNAVAILABLE
     elif _MISSING_CLAIM.search(message):
         reason = Reason.VOLUME_UNAVAILABLE
@@ -429,9 +429,9 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
         return Cause(reason=Reason.OOM_KILLED, message=cause).during(message)
     if _CANNOT_START.match(reason):
         return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
-    if not container and (own := Cause.reported(message)):
-        is_too_old = own.reason is Reason.INVALID_SPEC and "needsCode" in own.message
-        return _TOO_OLD if is_too_old else Cause(reason=own.reason, message=one_line(own.message))
+    if not container and (reported := Cause.reported(message)):
+        is_too_old = reported.reason is Reason.INVALID_SPEC and "needsCode" in reported.message
+        return _TOO_OLD if is_too_old else Cause(reason=reported.reason, message=one_line(reported.message))
     end = Cause.with_code(code)
     if not container and code in _ASKED_TO_STOP:
         return _ASKED_TO_STOP[code]

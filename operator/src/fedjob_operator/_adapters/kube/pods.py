@@ -1,6 +1,9 @@
 """Create and delete the pods of a job, and the objects that they need.
 
 Pods are created under deterministic names, never changed, and deleted by unique id.
+
+The reconcile loop uses one `KubePods` for each job. A name consists of role, index and ordinal, so creating a pod again
+after a crash is harmless.
 """
 
 import asyncio
@@ -155,14 +158,14 @@ class KubePods:
             if self.settings.network is not None:
                 await self._create(POLICIES, server_policy(job))
             await self._create(SERVICES, server_service(job, serving), job.status.volume)
-            found = await self._create(DEPLOYMENTS, wanted, job.status.volume)
-            spec = as_object(found.get("spec"))
+            existing = await self._create(DEPLOYMENTS, wanted, job.status.volume)
+            spec = as_object(existing.get("spec"))
             template = as_object(spec.get("template"))
             if label(template, KEY_LABEL) != (job.status.key_id or ""):
                 template = wanted["spec"]["template"]  # the credentials are derived from another key
             changed = {**spec, "replicas": serving.replicas, "template": template}
             if changed != spec:
-                await self.api.replace(DEPLOYMENTS, self.key.namespace, {**found, "spec": changed})
+                await self.api.replace(DEPLOYMENTS, self.key.namespace, {**existing, "spec": changed})
         except ApiError as error:
             raise _call_error(f"cannot create the model servers of job {job.metadata.name}", error) from error
 
@@ -250,14 +253,14 @@ class KubePods:
         name = name_of(document)
         if kind is SECRETS:
             return document  # its name contains the job's unique id, and there is no permission to read it
-        found = await self.api.get(kind, self.key.namespace, name)
-        if found is not None and (self._is_ours(found) or (kept and kind is CLAIMS and job_of(found) is None)):
-            if kind is CLAIMS and meta(found).get("deletionTimestamp"):
+        existing = await self.api.get(kind, self.key.namespace, name)
+        if existing is not None and (self._is_ours(existing) or (kept and kind is CLAIMS and job_of(existing) is None)):
+            if kind is CLAIMS and meta(existing).get("deletionTimestamp"):
                 raise CallError(f"the volume claim {name} is still being deleted; trying again")
-            return found
-        owner = job_of(found) if found else self.key
-        if kept and found and is_leftover(found, self.key.name):
-            await self.api.delete(kind, self.key.namespace, name, uid=uid_of(found))
+            return existing
+        owner = job_of(existing) if existing else self.key
+        if kept and existing and is_leftover(existing, self.key.name):
+            await self.api.delete(kind, self.key.namespace, name, uid=uid_of(existing))
         elif owner is None or owner.name != self.key.name:
             raise CallError(f"{kind.plural}/{name} belongs to another owner: delete it, or rename the job")
         raise NameInUseError(

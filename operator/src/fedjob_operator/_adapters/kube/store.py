@@ -1,4 +1,9 @@
-"""FederatedJobs on the API server: read the spec, write the status."""
+"""FederatedJobs on the API server: read the spec, write the status.
+
+The reconcile loop uses one `KubeJobStore` for each job. The store also finds the origin: the checkpoint of another job
+that ``model.initFrom`` names. The credential for it opens that model only, within one namespace, since a warm start
+needs no more.
+"""
 
 import asyncio
 import json
@@ -135,18 +140,18 @@ class KubeJobStore:
             message = f"job {ask.name} was deleted" if is_final else f"there is no job {ask.name}"
             return OriginSeen(attempt=action.attempt, message=message, is_final=is_final)
         if known is None:
-            found = choose_checkpoint(ask, other, attempt=action.attempt)
-            if found.origin is not None:
+            search = choose_checkpoint(ask, other, attempt=action.attempt)
+            if search.origin is not None:
                 self.want_model(other.metadata.uid)  # its aggregator starts together with this job's pods
-            return found
+            return search
         newest = newest_aggregator(other, self.want_model(known.uid))
-        found = OriginSeen(attempt=action.attempt, origin=known)
+        search = OriginSeen(attempt=action.attempt, origin=known)
         if newest is None or newest.phase is not PodPhase.READY:
-            return replace(found, message=f"the aggregator of job {ask.name} is not ready to serve it")
+            return replace(search, message=f"the aggregator of job {ask.name} is not ready to serve it")
         job_key = self.job_key(known.uid)
         token = credential(aggregator_key(job_key), model_holder(known.round))
         authority = Authority(job_key, is_ed25519=has_ed25519(other)).certificate() if has_tls(other.spec) else None
-        return replace(found, url=newest.url, token=token, authority=authority)
+        return replace(search, url=newest.url, token=token, authority=authority)
 
     async def _report(self, document: Document, problem: str) -> None:
         """Record in the status that the resource is invalid; best effort."""

@@ -142,11 +142,15 @@ class Volumes:
             return None
         service = await self._api.get(SERVICES, key.namespace, service_name(job))
         earlier = label(service, JOB_UID_LABEL) if service and is_leftover(service, key.name) else key.uid
-        if own := [claim for claim in kept if label(claim, JOB_UID_LABEL) in (earlier, key.uid)]:
-            return name_of(own[0])
-        if found := [name_of(claim) for claim in kept if RESTORED_LABEL in job.metadata.labels or _is_restored(claim)]:
-            how = f"annotate the job with {CLAIM_ANNOTATION}={key.name}/{found[0] if len(found) == 1 else 'CLAIM'}"
-            raise VolumeRefusedError(Reason.CANNOT_CONTINUE, f"to continue from {shortened(found, 5, ' or ')}, {how}")
+        if job_claims := [claim for claim in kept if label(claim, JOB_UID_LABEL) in (earlier, key.uid)]:
+            return name_of(job_claims[0])
+        if restored_names := [
+            name_of(claim) for claim in kept if RESTORED_LABEL in job.metadata.labels or _is_restored(claim)
+        ]:
+            how = f"annotate the job with {CLAIM_ANNOTATION}={key.name}/{restored_names[0] if len(restored_names) == 1 else 'CLAIM'}"
+            raise VolumeRefusedError(
+                Reason.CANNOT_CONTINUE, f"to continue from {shortened(restored_names, 5, ' or ')}, {how}"
+            )
         return None
 
     async def _take(self, job: FederatedJob, name: str) -> VolumeRecord:
@@ -218,11 +222,13 @@ class Volumes:
         notes = {HOLDER_ANNOTATION: f"{key.name}/{key.uid}"}
         if not storage.read_only:
             notes[RECORD_ANNOTATION] = record.model_copy(update={"claim_uid": uid_of(claim)}).text()
-            own = owned(job, "v1", "PersistentVolumeClaim", name_of(claim))["metadata"]
-            owners = [each for each in entries(metadata.get("ownerReferences")) if each.get("kind") != KIND]
+            owned_metadata = owned(job, "v1", "PersistentVolumeClaim", name_of(claim))["metadata"]
+            owners = [
+                reference for reference in entries(metadata.get("ownerReferences")) if reference.get("kind") != KIND
+            ]
             if may_own and storage.retention_policy.when_deleted is WhenDeleted.DELETE and not storage.claim_name:
-                owners += own["ownerReferences"]
-            metadata["labels"] = {**metadata["labels"], **own["labels"]}
+                owners += owned_metadata["ownerReferences"]
+            metadata["labels"] = {**metadata["labels"], **owned_metadata["labels"]}
             if owners or "ownerReferences" in metadata:
                 metadata["ownerReferences"] = owners
         metadata["annotations"] = {**as_object(metadata.get("annotations")), **notes}

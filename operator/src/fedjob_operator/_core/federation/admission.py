@@ -1,4 +1,7 @@
-"""Hold a job until the hub admits its analysis, and fail it if too few sites can ever approve.
+"""Hold a job until its federation's hub admits it, and fail it if too few sites can ever approve.
+
+The analysis is all that the job may ask of a site. Each site gives its verdict on that, and the hub admits the job once
+enough have approved and are free. The decision calls `await_admission` in each pass, before it plans pods.
 
 A job that has not started waits without pods. One that has started keeps them for a while, since they may have state.
 """
@@ -36,53 +39,55 @@ from fedjob_protocol._privacy.secure_api import Purpose
 def await_admission(context: Context) -> Step | None:
     """Return the step that waits for the hub, or records its answer; ``None`` if the job may go on."""
     status = context.status
-    known = context.status.federation
+    federation = context.status.federation
     analysis = context.seen.analysis
-    if known is None or not needs_hub(context.job):
+    if federation is None or not needs_hub(context.job):
         return None
     if context.seen.is_stopped:
         return failed(context, status, Reason.STOPPED, "stopped by a request")
     if analysis is None:
         message = "the sites cannot approve this job: its initial model has no known digest, or its data are invalid"
         return failed(context, status, Reason.INVALID_SPEC, f"{message}; check it with `fedjob validate`")
-    if known.analysis != analysis.digest:
-        return hold(context, _proposed(status, known, analysis))
+    if federation.analysis != analysis.digest:
+        return hold(context, _proposed(status, federation, analysis))
     if view := active_view(context):
-        return _follow(context, known, view, analysis)
-    if known.admitted_at is None or _cannot_start(context, None):
+        return _follow(context, federation, view, analysis)
+    if federation.admitted_at is None or _cannot_start(context, None):
         return hold(context, status)
     # The lease may have ended while no operator ran.
     return None if Announce.KEY in context.seen.failures else Step(status=status)
 
 
-def _proposed(status: FederatedJobStatus, known: JobFederation, analysis: JobScope) -> FederatedJobStatus:
+def _proposed(status: FederatedJobStatus, federation: JobFederation, analysis: JobScope) -> FederatedJobStatus:
     digests = {"analysis": analysis.digest, "code": analysis.code, "init_from": analysis.init_from}
-    sites = tuple(SiteVerdict(name=name) for name in known.names)
+    sites = tuple(SiteVerdict(name=name) for name in federation.names)
     return with_federation(status, **digests, sites=sites, admitted_at=None)
 
 
-def _follow(context: Context, known: JobFederation, view: JobView, analysis: JobScope) -> Step | None:
+def _follow(context: Context, federation: JobFederation, view: JobView, analysis: JobScope) -> Step | None:
     """Take the hub's answer into the status."""
-    status = with_federation(context.status, sites=_verdicts(known, view), keys=view.keys)
-    if end := _hopeless(context, view):
-        return failed(context, status, end.reason, end.message)
+    status = with_federation(context.status, sites=_verdicts(federation, view), keys=view.keys)
+    if refusal := _final_refusal(context, view):
+        return failed(context, status, refusal.reason, refusal.message)
     if not view.is_admitted:
         return hold(context, with_federation(status, admitted_at=None), view)
     if _cannot_start(context, view):
         return hold(context, status, view)
-    if known.admitted_at is None or (status.start_time is None and status.startup is None):
+    if federation.admitted_at is None or (status.start_time is None and status.startup is None):
         return _admitted(context, with_federation(status, admitted_at=context.now, approved_rounds=analysis.rounds))
-    return None if status.federation == known else Step(status=status)
+    return None if status.federation == federation else Step(status=status)
 
 
-def _verdicts(known: JobFederation, view: JobView) -> tuple[SiteVerdict, ...]:
+def _verdicts(federation: JobFederation, view: JobView) -> tuple[SiteVerdict, ...]:
     verdicts = {site.name: site.verdict.value for site in view.sites}
     objecting = [site for site in view.sites if site.message and site.verdict in (*GONE, Verdict.REFUSED)]
     reasons = {site.name: site.message[:MAX_REASON] for site in objecting[:MAX_NAMED]}
-    return tuple(SiteVerdict(name=name, verdict=verdicts.get(name), message=reasons.get(name)) for name in known.names)
+    return tuple(
+        SiteVerdict(name=name, verdict=verdicts.get(name), message=reasons.get(name)) for name in federation.names
+    )
 
 
-def _hopeless(context: Context, view: JobView) -> Cause | None:
+def _final_refusal(context: Context, view: JobView) -> Cause | None:
     """Return why waiting cannot help. As long as one site does not refuse, the others may change their policies."""
     gone = [site for site in view.sites if site.verdict in GONE]
     left = [site for site in view.sites if site.verdict not in GONE]
@@ -118,30 +123,34 @@ def _cannot_start(context: Context, view: JobView | None) -> bool:
 
 def hold(context: Context, status: FederatedJobStatus, view: JobView | None = None) -> Step:
     """Return the step that sends no task, creates no pod, and says whom the job waits for."""
-    known = status.federation
-    assert known is not None
-    cause = hub_outage(context) or Cause(reason=Reason.AWAITING_APPROVAL, message=_awaited(context, known, view))
+    federation = status.federation
+    assert federation is not None
+    cause = hub_outage(context) or Cause(reason=Reason.AWAITING_APPROVAL, message=_awaited(context, federation, view))
     # An operator that takes over keeps the message until the hub has answered.
     if view or cause.reason is not Reason.AWAITING_APPROVAL or status.phase is not Phase.AWAITING_APPROVAL:
         status = progressing(context, status, cause.reason, cause.message, holds=False)
     if status.start_time is not None:
-        status = with_federation(status, waiting_since=(since := known.waiting_since or context.now))
-        if context.now < (until := after(since, context.spec.startup_deadline_seconds)):
+        since = federation.waiting_since or context.now
+        status = with_federation(status, waiting_since=since)
+        until = after(since, context.spec.startup_deadline_seconds)
+        if context.now < until:
             return Step(status=status, wake_at=until)
     status = status.model_copy(update={"startup": None})
     status = without_pods(context, status, Reason.STARTING, "there are no pods until the hub admits the job")
     return Step(status=status, actions=release_pods(context))
 
 
-def _awaited(context: Context, known: JobFederation, view: JobView | None) -> str:
+def _awaited(context: Context, federation: JobFederation, view: JobView | None) -> str:
     if view is None:
-        return f"asking the sites of federation {known.name}"
+        return f"asking the sites of federation {federation.name}"
     failure = context.seen.failures.get(ShareCode.KEY)
-    if failure and not any(file.name == JobFile.CODE and file.digest == known.code for file in view.files):
+    if failure and not any(file.name == JobFile.CODE and file.digest == federation.code for file in view.files):
         return f"the code cannot be sent to the hub: {failure.message}"
     approved = sum(site.verdict in (Verdict.APPROVED, Verdict.AWAITING_KEYS) for site in view.sites)
     needed = min_sites(context.spec)
-    counted = f"{approved} of {len(view.sites)} sites have approved" + f", {needed} needed" * (needed < len(view.sites))
+    counted = f"{approved} of {len(view.sites)} sites have approved"
+    if needed < len(view.sites):
+        counted += f", {needed} needed"
     return f"{counted}; {lacks(view.sites) or 'earlier jobs come first'}"
 
 

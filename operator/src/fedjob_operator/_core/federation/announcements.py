@@ -1,6 +1,8 @@
-"""Tell the hub the state of a job, and give it the results at the end.
+"""Tell a federation's hub the state of a job, and give it the results at the end.
 
-The report comes first, so that the sites get it together with the model.
+The hub is the program that the sites connect to. An announcement is a lease, which the decision keeps renewing, so a
+deleted job frees its sites without a finalizer. After the job's end, `publish` takes over. The report comes first, so
+that the sites get it together with the model.
 """
 
 from dataclasses import replace
@@ -29,18 +31,19 @@ LOCAL_TIME: Final = timedelta(minutes=5)
 
 def announcements(context: Context) -> tuple[Action, ...]:
     """Return the calls to the hub of a job that is not finished."""
-    known = context.status.federation
+    federation = context.status.federation
     analysis = context.seen.analysis
-    if known is None or analysis is None or known.analysis is None:
+    if federation is None or analysis is None or federation.analysis is None:
         return ()
     if is_suspended(context.status):
         action = _announce(context, JobState.PAUSED)
         return () if _answer(context, action) else (action,)
-    if known.analysis != analysis.digest:
+    if federation.analysis != analysis.digest:
         return ()
     view = active_view(context)
     lacks_code = view is not None and analysis.code is not None and not _has(view, JobFile.CODE, analysis.code)
-    return _announce(context, JobState.ACTIVE), *([ShareCode()] if lacks_code else [])
+    action = _announce(context, JobState.ACTIVE)
+    return (action, ShareCode()) if lacks_code else (action,)
 
 
 def _announce(context: Context, state: JobState, message: str = "") -> Announce:
@@ -74,8 +77,8 @@ def _has(view: JobView, name: JobFile, digest: str) -> bool:
 
 def is_publishing(context: Context) -> bool:
     """Return whether the hub has yet to learn the end of a finished job."""
-    known = context.status.federation
-    return bool(known and known.analysis and known.is_published is None and context.seen.analysis)
+    federation = context.status.federation
+    return bool(federation and federation.analysis and federation.is_published is None and context.seen.analysis)
 
 
 def hub_needs_aggregator(context: Context) -> bool:
@@ -88,10 +91,10 @@ def hub_needs_aggregator(context: Context) -> bool:
 
 def publish(context: Context, step: Step) -> Step:
     """Return the step of a finished job that also takes its end to the hub."""
-    known = context.status.federation
-    if known is None or not is_publishing(context):
+    federation = context.status.federation
+    if federation is None or not is_publishing(context):
         return step
-    fields, actions = _publication(context, known)
+    fields, actions = _publication(context, federation)
     if not fields and (obstacle := _obstacle(context)):
         is_complete = context.status.holds(ConditionType.COMPLETE)
         lack = "the sites do not have the results" if is_complete else "the sites were not told of the failure"
@@ -115,7 +118,7 @@ def _obstacle(context: Context) -> str | None:
     return "the hub has not fetched them; see its log and the aggregator's" if is_late else None
 
 
-def _publication(context: Context, known: JobFederation) -> tuple[dict[str, object], tuple[Action, ...]]:
+def _publication(context: Context, federation: JobFederation) -> tuple[dict[str, object], tuple[Action, ...]]:
     """Return the progress to record in the status, or else the calls that lead to it."""
     status = context.status
     model = resulting_model(context.job)
@@ -124,20 +127,31 @@ def _publication(context: Context, known: JobFederation) -> tuple[dict[str, obje
         # The job's message may have the errors of other sites.
         reason = Reason(status.reason or "") if status.reason in frozenset(Reason) else None
         action = _announce(context, JobState.FAILED, f"{reason}: {reason.description}" if reason else "")
-        return ({"is_published": True, "message": None}, ()) if _answer(context, action) else ({}, (action,))
+        if _answer(context, action):
+            return {"is_published": True, "message": None}, ()
+        return {}, (action,)
     why = f": {report.problem}" if report and report.problem else ""
     no_report = f"the sites get the model without a report{why}"[:MAX_MESSAGE]
-    if report and known.has_report is not (not why):
-        return {"has_report": not why, "message": no_report if why else None}, ()
-    sharing = [ShareReport(aggregator=pod)] if (pod := _aggregator(context)) else []
-    if known.has_report is None:
+    if report is not None:
+        is_shared = not report.problem
+        if federation.has_report != is_shared:
+            return {"has_report": is_shared, "message": None if is_shared else no_report}, ()
+    pod = _aggregator(context)
+    sharing = [ShareReport(aggregator=pod)] if pod else []
+    if federation.has_report is None:
         is_recent = context.now < after(status.completion_time or context.now, REPORT_TIME)
         action = _announce(context, JobState.ACTIVE if is_recent else JobState.PAUSED)
-        return {}, (action, *sharing) if _answer(context, action) else (action,)
+        if _answer(context, action):
+            return {}, (action, *sharing)
+        return {}, (action,)
     action = _announce(context, JobState.COMPLETE)
     view = _answer(context, action)
-    if view and known.has_report and not {file.name for file in view.files} >= {JobFile.REPORT, JobFile.REPORT_JSON}:
+    if (
+        view
+        and federation.has_report
+        and not {file.name for file in view.files} >= {JobFile.REPORT, JobFile.REPORT_JSON}
+    ):
         return {}, (action, *sharing)  # the hub drops it when the lease ends
     if view and _has(view, JobFile.MODEL, model.digest):
-        return {"is_published": True, "message": None if known.has_report else no_report}, ()
+        return {"is_published": True, "message": None if federation.has_report else no_report}, ()
     return {}, (action,)

@@ -1,4 +1,8 @@
-"""The decision on a Federation: the next step for its hub, and its status."""
+"""The decision on a Federation: the next step for its hub, and its status.
+
+The hub is the pod that the federation's sites connect to. In each pass, the Kubernetes adapter observes that pod and
+asks it for its view of sites and jobs. It then writes `status_of`, and performs `next_step`.
+"""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

@@ -1,6 +1,9 @@
 """Let a job that has started wait for the members of its sites, without using attempts or deadlines.
 
 Afterwards an open round is repeated with the same participants, as after a restart of the aggregator.
+
+A member is the client process that a federation's site starts for one job. The decision calls `await_sites` in each
+pass, before it drives the round.
 """
 
 from dataclasses import replace
@@ -22,25 +25,25 @@ from fedjob_protocol.wire import MAX_SAFE_INTEGER
 def await_sites(context: Context) -> Step | None:
     """Return the step that begins, continues or ends a wait for sites; ``None`` if there is none."""
     status = context.status
-    known = context.status.federation
-    if known is None or status.start_time is None:
+    federation = context.status.federation
+    if federation is None or status.start_time is None:
         return None
-    if known.waiting_since is None:
-        if not _is_short(context):
+    if federation.waiting_since is None:
+        if not _lacks_sites(context):
             return None
         status = with_federation(status, waiting_since=context.now)
-    until = _waits_until(context, known)
-    if known.waiting_since and until is not None and context.now >= until:
-        status = _after_wait(context, known)
+    until = _waits_until(context, federation)
+    if federation.waiting_since and until is not None and context.now >= until:
+        status = _after_wait(context, federation)
         return Step(status=progressing(context, status, Reason.PROVISIONING, "the sites are back"))
-    usual = after(_since(context, known), context.spec.join_wait_seconds)
+    usual = after(_since(context, federation), context.spec.join_wait_seconds)
     if status.phase is Phase.STARTING and context.now < usual:
         return Step(status=status, wake_at=until).waking(usual)
     cause = hub_outage(context) or Cause(reason=Reason.WAITING_FOR_CLIENTS, message=_missing(context))
     return Step(status=progressing(context, status, cause.reason, cause.message, holds=False), wake_at=until)
 
 
-def _is_short(context: Context) -> bool:
+def _lacks_sites(context: Context) -> bool:
     """Return whether the job needs more sites for its next step than are connected, and is to wait for them."""
     spec = context.spec
     current = context.status.current_round
@@ -57,12 +60,12 @@ def _is_short(context: Context) -> bool:
     return len(present) < min_sites(spec)
 
 
-def _since(context: Context, known: JobFederation) -> datetime:
+def _since(context: Context, federation: JobFederation) -> datetime:
     """Return since when members can register."""
-    return max(known.admitted_at or context.leader.since, context.leader.since)
+    return max(federation.admitted_at or context.leader.since, context.leader.since)
 
 
-def _waits_until(context: Context, known: JobFederation) -> datetime | None:
+def _waits_until(context: Context, federation: JobFederation) -> datetime | None:
     """Return the end of the wait. Once enough sites are back, the others have as long as at the start."""
     spec = context.spec
     pods = context.pods
@@ -71,11 +74,13 @@ def _waits_until(context: Context, known: JobFederation) -> datetime | None:
     ready = pods.ready.intersection(indices.values())
     if len(ready) < min_sites(spec):
         may_fail = spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL
-        return after(_since(context, known), spec.startup_deadline_seconds) if may_fail else None
+        return after(_since(context, federation), spec.startup_deadline_seconds) if may_fail else None
     expected = [indices.get(site.name) for site in view.sites if site.is_admitted] if view else indices.values()
     if ready >= set(pods.wanted).intersection(expected):
         return context.now
-    return after(max(_since(context, known), *(pods.clients[index].since for index in ready)), spec.join_wait_seconds)
+    return after(
+        max(_since(context, federation), *(pods.clients[index].since for index in ready)), spec.join_wait_seconds
+    )
 
 
 def _missing(context: Context) -> str:
@@ -87,21 +92,23 @@ def _missing(context: Context) -> str:
     return f"{counted}; {lacks(absent) or missing_clients(context)}"
 
 
-def _after_wait(context: Context, known: JobFederation) -> FederatedJobStatus:
+def _after_wait(context: Context, federation: JobFederation) -> FederatedJobStatus:
     status = context.status
     current = context.status.current_round
-    seconds = max(ceil((context.now - (known.waiting_since or context.now)).total_seconds()), 0)
+    seconds = max(ceil((context.now - (federation.waiting_since or context.now)).total_seconds()), 0)
     update = {
         "suspended_seconds": min(status.suspended_seconds + seconds, MAX_SAFE_INTEGER),
-        "current_round": current and current.model_copy(update={"boot_id": None}),
+        "current_round": current.model_copy(update={"boot_id": None}) if current else None,
     }
     return with_federation(status.model_copy(update=update), waiting_since=None, continued_at=context.now)
 
 
 def without_sites(context: Context) -> Context:
     """Return the context of a job that is suspended: it needs another admission, and counts the time itself."""
-    known = context.status.federation
-    if known is None:
+    federation = context.status.federation
+    if federation is None:
         return context
-    status = with_federation(_after_wait(context, known) if known.waiting_since else context.status, admitted_at=None)
+    status = with_federation(
+        _after_wait(context, federation) if federation.waiting_since else context.status, admitted_at=None
+    )
     return replace(context, job=context.job.model_copy(update={"status": status}))

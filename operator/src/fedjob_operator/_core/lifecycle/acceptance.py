@@ -2,6 +2,9 @@
 
 Acceptance fixes the spec, the layout and the images for the life of the job. Until then the spec can be corrected,
 within the job's deadlines.
+
+The layout gives each group its range of client indices. The decision calls `accept` until the status has one. It calls
+`status_error`, `spec_drift` and `contradiction` in each pass, since users can edit the resource and replace volumes.
 """
 
 from dataclasses import replace
@@ -98,8 +101,8 @@ def _pending_seconds(spec: FederatedJobSpec, *, is_at_fault: bool) -> int | None
 def _try_to_accept(context: Context) -> Step:
     if problems := _spec_problems(context):
         message = shortened(problems, _MAX_PROBLEMS, "; ")
-        if known := context.status.federation:
-            sites = shortened(known.names, _MAX_PROBLEMS)
+        if federation := context.status.federation:
+            sites = shortened(federation.names, _MAX_PROBLEMS)
             message += f"; the job's sites are {sites}, and only a new or edited job gets others"
         if not context.platform.has_containers:  # a local run cannot be edited
             return failed(context, context.status, Reason.INVALID_SPEC, message)
@@ -119,12 +122,14 @@ def _list_sites(context: Context) -> Step:
     """Store the sites of the federation. The rules that count clients apply from the next pass on."""
     if context.seen.is_stopped:
         return failed(context, context.status, Reason.STOPPED, "stopped by a request")
-    found = listed_sites(context)
-    if not isinstance(found, Cause):
-        return Step(status=found) if found else Step(status=context.status, actions=(ListSites(),))
-    if found.reason is Reason.HUB_UNREACHABLE or context.platform.has_containers:
-        return Step(status=judged(context, found.reason, found.message), actions=(ListSites(),))
-    return failed(context, context.status, found.reason, found.message)
+    outcome = listed_sites(context)
+    if outcome is None:
+        return Step(status=context.status, actions=(ListSites(),))
+    if not isinstance(outcome, Cause):
+        return Step(status=outcome)
+    if outcome.reason is Reason.HUB_UNREACHABLE or context.platform.has_containers:
+        return Step(status=judged(context, outcome.reason, outcome.message), actions=(ListSites(),))
+    return failed(context, context.status, outcome.reason, outcome.message)
 
 
 def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:

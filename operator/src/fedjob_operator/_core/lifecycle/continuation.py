@@ -2,6 +2,9 @@
 
 The status is built again by adopting each round of the log, as the earlier job did. So best model, patience and
 divergence are those of an undisturbed job. Clients get pods only after that.
+
+The decision calls `replay` in each pass until the log is read. The job shows its programs the unique id of the first
+job on the volume, so neither the volume nor the personal layers of members need a rewrite.
 """
 
 from dataclasses import replace
@@ -17,7 +20,7 @@ from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.sites import with_sites
 from fedjob_operator._core.steps.adoption import adopted
 from fedjob_operator._core.steps.convergence import concluded
-from fedjob_operator._core.steps.divergence import diverges, recovered
+from fedjob_operator._core.steps.divergence import diverges, last_non_finite_loss, recovered
 from fedjob_operator._core.steps.stopping import completion
 from fedjob_operator._core.steps.survey import recorded_survey
 from fedjob_protocol._codes.reasons import Reason
@@ -28,9 +31,13 @@ def with_record(status: FederatedJobStatus, record: VolumeRecord) -> FederatedJo
     """Return the status with the facts about a volume that are not in its round log."""
     clients = status.clients.model_copy(update={"late_indices": record.late_indices})
     layout = record.layout or status.layout
-    named = federation_of(record.spec) if record.spec else status.federation.name if status.federation else None
-    if named and record.sites:
-        status = with_sites(status, named, record.sites)
+    federation = None
+    if record.spec:
+        federation = federation_of(record.spec)
+    elif status.federation:
+        federation = status.federation.name
+    if federation and record.sites:
+        status = with_sites(status, federation, record.sites)
     return status.model_copy(
         update={"volume": record.volume, "layout": layout, "columns": record.columns, "clients": clients}
     )
@@ -43,7 +50,7 @@ def replay(context: Context, volume: KeptVolume) -> Step:
     pods = [pod for pod in context.pods.aggregators.values() if pod.incarnation in seen.replicas and pod.url]
     if len(pods) < context.spec.aggregator.replicas:
         return Step(status=status)
-    pod = max(pods, key=lambda each: (_progress(seen.replicas[each.incarnation].state), -each.index))
+    pod = max(pods, key=lambda replica: (_progress(seen.replicas[replica.incarnation].state), -replica.index))
     last, _, _ = _progress(seen.replicas[pod.incarnation].state)
     if last < 0:
         message = f"claim {volume.claims[0]} has no round; restore its content, and create the job again"
@@ -83,6 +90,7 @@ def begin_continuation(context: Context, may_start: bool, at: datetime | None) -
 
 
 def _progress(state: AggregatorState) -> tuple[int, int, int]:
+    """Return the key that orders aggregators: the newest round, its term, and the last closed record."""
     if state.replica and state.replica.newest:
         return state.replica.newest.round, state.replica.newest.term, state.replica.closed
     return state.committed.round if state.committed else -1, 0, 0
@@ -107,8 +115,11 @@ def _with_recovery(
     status: FederatedJobStatus, volume: KeptVolume, number: int, *, has_begun: bool
 ) -> FederatedJobStatus:
     """Repeat a recovery in this round. The claim tells of it, unless it was saved earlier than its content."""
-    is_recovery = (volume.recovery and volume.recovery.round == number) or (has_begun and diverges(status))
-    return (recovered(status, number=number, newest=True) if is_recovery else None) or status
+    is_recorded = volume.recovery is not None and volume.recovery.round == number
+    is_implied = has_begun and diverges(status)
+    if is_recorded or is_implied:
+        return recovered(status, number=number, newest=True) or status
+    return status
 
 
 def _ended(context: Context, status: FederatedJobStatus, last: RoundRecord | None) -> FederatedJobStatus | None:
@@ -116,9 +127,11 @@ def _ended(context: Context, status: FederatedJobStatus, last: RoundRecord | Non
     if last and is_finished(judged := concluded(context, status, last)):
         return judged
     if done := completion(context.spec, status):
-        lost = next((row.not_finite for row in status.recent_rounds[-1:]), None)
-        reason, message = (Reason.DIVERGED, f"{lost} is not finite in the last round") if lost else done
-        return finish(status, failed=bool(lost), reason=reason, message=message, now=context.now)
+        if loss := last_non_finite_loss(status):
+            message = f"{loss} is not finite in the last round"
+            return finish(status, failed=True, reason=Reason.DIVERGED, message=message, now=context.now)
+        reason, message = done
+        return finish(status, failed=False, reason=reason, message=message, now=context.now)
     if context.spec.aggregator.storage.read_only:
         message = f"this job only reads a volume, whose training ended after round {status.rounds.committed}"
         return finish(status, failed=True, reason=Reason.STOPPED, message=message, now=context.now)

@@ -1,4 +1,9 @@
-"""Manage a finished job: release its pods, keep its model available, serve it."""
+"""Manage a finished job: release its pods, keep its model available, serve it.
+
+Once a job is Complete or Failed, the decision calls `look_after` on a cluster, and `wind_up` in a local run. To release
+a pod is to delete it while the job and its volumes stay. A released aggregator is started again when someone asks for
+the model.
+"""
 
 from datetime import datetime, timedelta
 from typing import Final
@@ -162,9 +167,9 @@ def _observed(context: Context, leader: SlotState, *, is_served: bool) -> Federa
         reason = Reason.AGGREGATOR_RELEASED
         message = _released(job, now)
     elif not is_ready:
-        found = leader.problem(context.seen, now)
-        reason = found.reason or Reason.AGGREGATOR_STARTING
-        message = f"the aggregator: {found.message}"
+        problem = leader.problem(context.seen, now)
+        reason = problem.reason or Reason.AGGREGATOR_STARTING
+        message = f"the aggregator: {problem.message}"
     status = job.status.model_copy(update=update)
     status = set_condition(status, ConditionType.AGGREGATOR_READY, reason, message, holds=is_ready, now=now)
     return describe(job, status)
@@ -184,7 +189,7 @@ def _released(job: FederatedJob, now: datetime) -> str:
 def _dismissals(context: Context) -> tuple[Dismiss, ...]:
     """Return the calls that stop the clients whose exceptions failed the job: deleting a pod would delete its log."""
     job = context.job
-    (_, view) = context.last_answers()
+    _, view = context.last_answers()
     ended = job.status.completion_time
     is_over = ended is None or context.now >= after(ended, EXIT_TIME)
     if view is None or is_over or not job.status.holds(ConditionType.FAILED):

@@ -2,6 +2,9 @@
 
 A disruption is the loss of a pod through its node or the cluster. It counts neither towards ``backoffLimit`` nor
 against a round. The pod is evidence that may vanish at any time, so it is replaced only once the status has its end.
+
+The decision ends each pass with `with_tallies`. A slot is a role and an index, such as client 3, and its tally counts
+the failures and disruptions of its successive pods.
 """
 
 from collections.abc import Collection
@@ -60,7 +63,9 @@ def with_tallies(context: Context, step: Step) -> Step:
             continue
         tally, cause = _counted(context, state)
         is_counted = tally != state.tally
-        tally = tallies[slot] = tally if is_counted else _updated(context, state, has_fewer=has_fewer)
+        if not is_counted:
+            tally = _updated(context, state, has_fewer=has_fewer)
+        tallies[slot] = tally
         # Two tallies must not each create a successor of their own.
         if is_counted or (tally != state.tally and replace(state, tally=tally).successor != state.successor):
             held.add(slot)

@@ -3,6 +3,9 @@
 A failed pod is kept as evidence, and counts towards ``backoffLimit``. If one of its containers still runs, it also
 keeps its GPUs. So its end and its log are written to the status, and then it is deleted. All other decisions see the
 record as the failed pod; when they delete that pod, the record goes.
+
+Such a pod is said to linger. The decision begins each pass with `with_recorded`, and ends it with `record_ended`. The
+records are in the status, since that exists also without an aggregator.
 """
 
 from dataclasses import replace

@@ -1,4 +1,8 @@
-"""Report pods that requested GPUs and compute on the CPU, or on only some of them."""
+"""Report pods that requested GPUs and compute on the CPU, or on only some of them.
+
+Each client reports its device when it is ready, and once more after its first training. In each pass, the decision sums
+these reports up in the condition GpusUsed.
+"""
 
 from collections.abc import Mapping
 
@@ -26,12 +30,13 @@ def device_rechecks(context: Context) -> list[FetchInfo]:
         return []
     trained = (pods.clients[index] for index in row.contributors if index in pods.ready)
     unchecked = (pod for pod in trained if pod.since <= row.committed_at and pod.incarnation not in seen.rechecked)
-    return [
-        FetchInfo(pod=pod, is_recheck=True)
-        for pod in unchecked
-        if (pod.gpus_held or (pod.role, pod.index) in local)
-        and (seen.infos[pod.incarnation].has_table or seen.infos[pod.incarnation].backend == "gpu")
-    ]
+    with_gpus = (pod for pod in unchecked if pod.gpus_held or (pod.role, pod.index) in local)
+    calls = []
+    for pod in with_gpus:
+        info = seen.infos[pod.incarnation]
+        if info.has_table or info.backend == "gpu":
+            calls.append(FetchInfo(pod=pod, is_recheck=True))
+    return calls
 
 
 def with_gpu_use(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:

@@ -3,6 +3,9 @@
 The operator claims a term in the status, queries the aggregators, which binds those that answer to the term, writes
 the most advanced one into the status, and appoints it. So the intent precedes the effect, two leaders cannot both
 commit, and the answers of a majority include every round that a majority holds.
+
+The term is a number that rises with each election. The other aggregators are standbys, which copy the leader's commits.
+The decision calls `lead` in each pass, before it drives the round.
 """
 
 from collections.abc import Sequence
@@ -107,9 +110,13 @@ def appointments(context: Context) -> tuple[Action, ...]:
 
 
 def _replicas(context: Context) -> list[_Replica]:
-    ready = (pod for _, pod in sorted(context.pods.aggregators.items()) if pod.phase is PodPhase.READY and pod.url)
-    known = ((pod, seen.state) for pod in ready if (seen := context.seen.replicas.get(pod.incarnation)))
-    return [_Replica(pod=pod, state=state, view=state.replica) for pod, state in known if state.replica]
+    replicas = []
+    for _, pod in sorted(context.pods.aggregators.items()):
+        seen = context.seen.replicas.get(pod.incarnation)
+        is_ready = pod.phase is PodPhase.READY and pod.url
+        if is_ready and seen and seen.state.replica:
+            replicas.append(_Replica(pod=pod, state=seen.state, view=seen.state.replica))
+    return replicas
 
 
 def _is_lost(context: Context, known: AggregatorStatus, replicas: Sequence[_Replica]) -> bool:
@@ -180,9 +187,11 @@ def _has_committed(replica: _Replica, status: FederatedJobStatus) -> bool:
     newest = replica.view.newest
     current = status.current_round
     committed = status.model.digest if status.model else None
-    if (newest.round if newest else -1) == status.rounds.committed:
-        return (newest.digest if newest else None) == committed
-    if newest is None or current is None or not newest.round == current.number == status.rounds.committed + 1:
+    if newest is None:
+        return status.rounds.committed == -1 and committed is None
+    if newest.round == status.rounds.committed:
+        return newest.digest == committed
+    if current is None or not newest.round == current.number == status.rounds.committed + 1:
         return False
     return newest.parent == committed
 
@@ -227,13 +236,13 @@ def leadership_condition(context: Context) -> tuple[bool, Reason, str]:
     ready = _num_ready(context)
     total = context.spec.aggregator.replicas
     needed = needed_replicas(context.spec)
-    problems = (found for (role, _), found in context.pods.not_ready.items() if role is PodRole.AGGREGATOR)
-    found = next((problem for problem in problems if problem.reason), None)
-    why = f"; {found.message}" if found else ""
+    problems = (cause for (role, _), cause in context.pods.not_ready.items() if role is PodRole.AGGREGATOR)
+    cause = next((problem for problem in problems if problem.reason), None)
+    why = f"; {cause.message}" if cause else ""
     if ready < needed:
         reason = Reason.AGGREGATOR_STARTING if is_new else Reason.WAITING_FOR_STANDBYS
-        if found and found.reason and is_new and found.is_actionable:
-            reason = found.reason
+        if cause and cause.reason and is_new and cause.is_actionable:
+            reason = cause.reason
         return False, reason, f"{ready} of {total} aggregators are ready, {needed} are needed to elect a leader{why}"
     refusal = _refusal(context, known) if known and known.boot_id else None
     if known and refusal and refusal.code == ErrorCode.STORAGE_FULL:
@@ -254,7 +263,7 @@ def _num_ready(context: Context) -> int:
 
 def _seen_standbys(context: Context) -> Sequence[StandbyView]:
     state = context.state
-    (_, view) = context.last_answers()
+    _, view = context.last_answers()
     if state is None:
         return []
     if view is not None and view.standbys:

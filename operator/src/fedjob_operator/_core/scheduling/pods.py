@@ -1,5 +1,9 @@
 """Decide which pods to create, replace and delete.
 
+The decision calls `plan_pods` in each pass. Each slot, such as client 3, has one pod at a time. A failed pod gets a
+successor after a pause, and the latest failed ones are kept, since their logs and exit codes show the cause.
+
+With Kueue, the pods of a job are admitted together, as one pod group.
 A queue that preempts a group ends all its pods, and considers the group finished once the last one has ended. It never
 admits pods that join the group later. So the first pod after that starts a new group, named after its creation time,
 and a pod that is replaced while others run joins their group.
@@ -363,10 +367,10 @@ def listening(context: Context, step: Step) -> Step:
 
 def _expects_sites(context: Context, aggregator: PodView) -> bool:
     """Return whether the agents of a federation are starting members that the job lacks."""
-    known = context.status.federation
+    federation = context.status.federation
     pods = context.pods
-    if known is None or known.admitted_at is None:
+    if federation is None or federation.admitted_at is None:
         return False
-    since = max(known.admitted_at, known.waiting_since or known.admitted_at, aggregator.since)
+    since = max(federation.admitted_at, federation.waiting_since or federation.admitted_at, aggregator.since)
     is_missing = context.seen.members is None or len(pods.disconnected | pods.joining) > num_gone(context.status)
     return is_missing and context.now < after(since, REGISTER_SECONDS)

@@ -1,4 +1,7 @@
-"""Find the loss of a quorum."""
+"""Read from a job's status whether it waits because too few clients are left for a round.
+
+The planning of pods asks this, since a job that waits for long gives its GPUs to others.
+"""
 
 from fedjob_operator._api.status import Condition, FederatedJobStatus
 from fedjob_operator._api.types import ConditionType

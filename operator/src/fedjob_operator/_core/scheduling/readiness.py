@@ -1,4 +1,8 @@
-"""Record the readiness of aggregators and clients in the status."""
+"""Record the readiness of aggregators and clients in the status.
+
+The decision calls `observe` near the end of each pass. It sets the counts of clients, and the conditions ClientsReady
+and AggregatorReady, whose messages name a cause that the user can fix if there is one.
+"""
 
 from fedjob_operator._api.resolve import has_on_demand_pods, min_clients
 from fedjob_operator._api.status import AggregatorStatus, FederatedJobStatus
@@ -52,8 +56,8 @@ def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bo
         counted = f"{len(ready)} of {len(pods.needed)} clients needed now are ready"
         counted = counted if pods.needed else "no client is needed now"
     if not is_enough or pods.queued:
-        missing = [found for (role, _), found in sorted(pods.not_ready.items()) if role is PodRole.CLIENT]
-        actionable = (found.reason for found in missing if found.is_actionable)
+        missing = [problem for (role, _), problem in sorted(pods.not_ready.items()) if role is PodRole.CLIENT]
+        actionable = (problem.reason for problem in missing if problem.is_actionable)
         reason = next(actionable, None) or Reason.WAITING_FOR_CLIENTS
         parts = [counted, missing_clients(context)]
         if reason is Reason.GPU_UNAVAILABLE and (count := missing_gpus(context)):
@@ -65,23 +69,24 @@ def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bo
         return True, Reason.TOKEN_SHARED, f"{counted}; two programs used the token of {names}; the newer one takes part"
     if slow := clients_on_cpu(context):
         return True, Reason.GPU_UNAVAILABLE, f"{counted}; {slow}"
-    causes = (found.reason for (role, _), found in pods.not_ready.items() if role is PodRole.CLIENT)
+    causes = (problem.reason for (role, _), problem in pods.not_ready.items() if role is PodRole.CLIENT)
     if context.platform.has_containers and any(causes):
         counted = f"{counted}; {missing_clients(context)}"
     return True, Reason.CLIENTS_READY, counted
 
 
 def _aggregator_condition(context: Context) -> tuple[bool, Reason, str]:
-    for each in context.pods.aggregators.values() if context.state is None else ():
-        failure = context.seen.failures.get(ReadState(pod=each).key)
-        if failure and failure.code == ErrorCode.UNSUPPORTED_PROTOCOL:
-            return False, Reason.PROTOCOL_MISMATCH, f"the aggregator: {failure.message}"
+    if context.state is None:
+        for aggregator in context.pods.aggregators.values():
+            failure = context.seen.failures.get(ReadState(pod=aggregator).key)
+            if failure and failure.code == ErrorCode.UNSUPPORTED_PROTOCOL:
+                return False, Reason.PROTOCOL_MISMATCH, f"the aggregator: {failure.message}"
     if context.has_standbys:
         return leadership_condition(context)
     pod = context.pods.aggregator
-    found = context.pods.not_ready.get((PodRole.AGGREGATOR, 0))
-    if found and found.reason:
-        return False, found.reason, f"the aggregator: {found.message}"
+    problem = context.pods.not_ready.get((PodRole.AGGREGATOR, 0))
+    if problem and problem.reason:
+        return False, problem.reason, f"the aggregator: {problem.message}"
     if pod and pod.phase is PodPhase.READY and (silence := unanswered_call(context, pod)):
         return False, Reason.AGGREGATOR_UNREACHABLE, f"the aggregator does not answer: {silence.message}"
     if context.state is None:

@@ -3,6 +3,8 @@
 A client whose pod still runs is replaced on request, `DELETE /v1/clients/{client}`, or if it does not end its task. The
 status first records the lowest ordinal that counts for the index. Pods below it are deleted for good, so repeated
 requests are idempotent.
+
+The ordinal numbers the successive pods of one client, and its generation counts the requested replacements.
 """
 
 from collections.abc import Iterable, Mapping

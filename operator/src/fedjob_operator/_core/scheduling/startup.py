@@ -167,13 +167,18 @@ def await_origin(context: Context) -> Step | None:
     if status.volume:
         return None
     action = FindOrigin(ask=origin.federated_job, attempt=0, origin=None)
-    found = found_for(context, 0)
-    if found and found.origin:
-        return begin_startup(context, status.model_copy(update={"origin": found.origin}))
-    if found and found.is_final:
-        return failed(context, status, Reason.INITIAL_MODEL_LOST, found.message)
+    search = found_for(context, 0)
+    if search and search.origin:
+        return begin_startup(context, status.model_copy(update={"origin": search.origin}))
+    if search and search.is_final:
+        return failed(context, status, Reason.INITIAL_MODEL_LOST, search.message)
     failure = context.seen.failures.get(action.key)
-    message = failure.message if failure else found.message if found else "searching for it"
+    if failure:
+        message = failure.message
+    elif search:
+        message = search.message
+    else:
+        message = "searching for it"
     return _pending(context, Step(status=status, actions=(action,)), message)
 
 
@@ -183,13 +188,13 @@ def await_model_url(context: Context, attempt: int, step: Step) -> Step | None:
     wanted = context.spec.model.init_from
     if origin is None or origin.path is not None or wanted is None or wanted.federated_job is None:
         return None
-    found = found_for(context, attempt)
-    if found and found.url and found.token:
+    search = found_for(context, attempt)
+    if search and search.url and search.token:
         return None
-    if found and found.is_final:
-        return failed(context, step.status, Reason.INITIAL_MODEL_LOST, found.message)
+    if search and search.is_final:
+        return failed(context, step.status, Reason.INITIAL_MODEL_LOST, search.message)
     step = step.acting(FindOrigin(ask=wanted.federated_job, attempt=attempt, origin=origin))
-    return _pending(context, step, found.message) if found and found.message else step
+    return _pending(context, step, search.message) if search and search.message else step
 
 
 def _pending(context: Context, step: Step, message: str) -> Step:
@@ -238,8 +243,8 @@ def _why_never(ask: JobCheckpoint, other: FederatedJob, kept: list[int]) -> str:
 
 def found_for(context: Context, attempt: int) -> OriginSeen | None:
     """Return the checkpoint search of an attempt at round 0, if there was one."""
-    found = context.seen.origin
-    return found if found and found.attempt == attempt else None
+    search = context.seen.origin
+    return search if search and search.attempt == attempt else None
 
 
 def initial_model(context: Context, attempt: int) -> InitialModel | None:
@@ -250,22 +255,22 @@ def initial_model(context: Context, attempt: int) -> InitialModel | None:
         return None
     if wanted.claim is not None:
         return InitialModel(location=wanted.claim.mounted_path)
-    if found := model_origin(context, attempt):
-        return InitialModel(location=found.model_url, token=found.token, authority=found.authority)
+    if download := model_origin(context, attempt):
+        return InitialModel(location=download.model_url, token=download.token, authority=download.authority)
     return InitialModel(location=str(origin.path if origin else wanted.file))
 
 
 def model_origin(context: Context, attempt: int) -> ModelOrigin | None:
     """Return where a client downloads the other job's model; ``None`` if it does not."""
     origin = context.status.origin
-    found = found_for(context, attempt)
-    if origin is None or found is None or found.url is None or found.token is None:
+    search = found_for(context, attempt)
+    if origin is None or search is None or search.url is None or search.token is None:
         return None
     return ModelOrigin(
         round=origin.round,
         digest=origin.digest,
-        model_url=found.url + model_path(origin.round),
-        token=found.token,
-        authority=found.authority,
+        model_url=search.url + model_path(origin.round),
+        token=search.token,
+        authority=search.authority,
         max_model_bytes=context.spec.model.max_bytes,
     )

@@ -1,4 +1,9 @@
-"""Decide whether the clients of a job get claims for their state, and warn if that is at risk or was lost."""
+"""Decide whether the clients of a job get claims for their state, and warn if that is at risk or was lost.
+
+A client's state is what it keeps between rounds, such as personal layers or Scaffold's arrays. With secure aggregation
+it also keeps its update, which must not change once the sum is sealed. The builder of pods asks about the
+PersistentVolumeClaims, and the warnings go into the status after each round.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -74,8 +79,12 @@ def state_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str
         yield Notice.STATE_NOT_STORABLE.value, f"the state of {named(unstored)} {risk}: {cure}"
     if lost := record.lost_state:
         loss = f"{named(lost)} trained round {record.round} without the state of earlier rounds"
-        cure = "see StateNotStorable" if set(lost) & set(unstored) else "keep the client's state folder or claim"
-        cure = remedy(lost) if set(lost) & set(unkept) else cure
+        if set(lost) & set(unkept):
+            cure = remedy(lost)
+        elif set(lost) & set(unstored):
+            cure = "see StateNotStorable"
+        else:
+            cure = "keep the client's state folder or claim"
         yield "StateLost", f"{loss}, so the model may differ from that of an undisturbed job; {cure}"
 
 
@@ -95,12 +104,16 @@ def _risks_sealed_updates(job: FederatedJob) -> bool:
 def _brings_volume(group: ClientGroup) -> bool:
     """Return whether the templates of a group put the state folder on a lasting volume."""
     pod = as_object(as_object(group.template).get("spec"))
-    lasting = {str(as_object(each.get("metadata")).get("name")) for each in group.volume_claim_templates}
-    volumes = entries(pod.get("volumes"))
-    lasting |= {str(each.get("name")) for each in volumes if each.keys() - {"name", "emptyDir", "ephemeral"}}
-    container = next((each for each in entries(pod.get("containers")) if each.get("name") == "client"), {})
-    variables = {str(each.get("name")): each.get("value") for each in entries(container.get("env"))}
+    lasting = {str(as_object(claim.get("metadata")).get("name")) for claim in group.volume_claim_templates}
+    for volume in entries(pod.get("volumes")):
+        if volume.keys() - {"name", "emptyDir", "ephemeral"}:
+            lasting.add(str(volume.get("name")))
+    if STATE_VOLUME in lasting:
+        return True
+    containers = entries(pod.get("containers"))
+    client = next((container for container in containers if container.get("name") == "client"), {})
+    variables = {str(variable.get("name")): variable.get("value") for variable in entries(client.get("env"))}
     folder = f"{variables.get('FEDJOB_STATE_DIR') or STATE_FOLDER}/"
-    mounts = [{"name": "home", "mountPath": "/home/fedjob"}, *entries(container.get("volumeMounts"))]
-    paths = [str(each.get("mountPath")).rstrip("/") for each in mounts if str(each.get("name")) in lasting]
-    return STATE_VOLUME in lasting or any(folder.startswith(f"{path}/") for path in paths)
+    mounts = [{"name": "home", "mountPath": "/home/fedjob"}, *entries(client.get("volumeMounts"))]
+    paths = [str(mount.get("mountPath")).rstrip("/") for mount in mounts if str(mount.get("name")) in lasting]
+    return any(folder.startswith(f"{path}/") for path in paths)

@@ -1,4 +1,9 @@
-"""The clients of a job: their groups, indices and names."""
+"""The clients of a job: their groups, indices and names.
+
+Each client has an index, and ``status.layout`` gives each group a fixed range of them. A member is a client that a site
+starts itself. A host is a pod with several consecutive clients, and has the index of its first. The decision, the
+builder of pods and the command line all look these up here.
+"""
 
 from collections.abc import Sequence
 
@@ -27,13 +32,16 @@ def pod_name(job_name: str, role: PodRole, index: int, ordinal: int) -> str:
 def client_name(job: FederatedJob, index: int) -> str:
     """Return the name of a client: that of a member, or its group and its index in the job."""
     group = client_group(job, index)
-    return (group.external and member_name(job, index)) or f"{group.name}-{index}"
+    name = member_name(job, index) if group.external else None
+    return name or f"{group.name}-{index}"
 
 
 def site_name(job: FederatedJob, index: int) -> str:
-    """Return the name of a client in a study: that of its group, if it is alone in it."""
+    """Return the name of a client in results: that of a member, or that of its group if it is alone in it."""
     group = client_group(job, index)
-    return member_name(job, index) or (group.name if group_capacity(group) == 1 else client_name(job, index))
+    if name := member_name(job, index):
+        return name
+    return group.name if group_capacity(group) == 1 else client_name(job, index)
 
 
 def client_title(job: FederatedJob, index: int) -> str:
@@ -135,8 +143,10 @@ def wanted_pods(job: FederatedJob) -> dict[int, tuple[ClientGroup, Sequence[int]
         size = clients_per_pod(group)
         end = entry.first + min(entry.count, group_size(group))
         for first in range(entry.first, end, size):
-            indices = range(first, min(first + size, end))
-            if clients := tuple(index for index in indices if index not in late) if late else indices:
+            clients: Sequence[int] = range(first, min(first + size, end))
+            if late:
+                clients = tuple(index for index in clients if index not in late)
+            if clients:
                 pods[first] = group, clients
     return pods
 

@@ -1,4 +1,9 @@
-"""Conditions of a job, and the values derived from them: phase, reason, message, summary and counts."""
+"""Conditions of a job, and the values derived from them: phase, reason, message, summary and counts.
+
+A condition is one aspect of the job's state, as in any Kubernetes resource: true or false, since when, and why. The
+parts of the decision set conditions, mostly through `progressing` and `failed`. At the end of a pass, `describe`
+derives from them the fields that ``kubectl get`` shows.
+"""
 
 from datetime import datetime
 from types import MappingProxyType
@@ -192,7 +197,8 @@ def _decisive_condition(status: FederatedJobStatus, phase: Phase) -> Condition |
         ):
             return progressing
     kinds = (ConditionType.AGGREGATOR_READY, ConditionType.CLIENTS_READY)
-    unready = [found for kind in kinds if (found := status.condition(kind)) and not status.holds(kind)]
+    unmet = [status.condition(kind) for kind in kinds if not status.holds(kind)]
+    unready = [condition for condition in unmet if condition is not None]
     specific = [condition for condition in unready if condition.reason not in UNREADY]
     if phase is not Phase.STARTING:
         # Clients that are missing for no known reason are explained by Progressing.
@@ -278,9 +284,9 @@ def missing_clients(context: Context) -> str:
     """Return a message about up to three clients that are not ready, starting with reasons that can be fixed."""
     pods = context.pods
     until = context.pods.released_until
-    found = [(index, problem) for (role, index), problem in pods.not_ready.items() if role is PodRole.CLIENT]
-    found.sort(key=lambda item: (not item[1].is_actionable, item[1].message in ORDINARY, item[0]))
-    parts = [shortened([f"{pod_title(context.job, index)}: {problem.message}" for index, problem in found], 3, "; ")]
+    problems = [(index, problem) for (role, index), problem in pods.not_ready.items() if role is PodRole.CLIENT]
+    problems.sort(key=lambda item: (not item[1].is_actionable, item[1].message in ORDINARY, item[0]))
+    parts = [shortened([f"{pod_title(context.job, index)}: {problem.message}" for index, problem in problems], 3, "; ")]
     if until is not None:
         when = "a lost client is replaced" if until == END_OF_TIME else f"{until:%Y-%m-%dT%H:%M:%SZ}"
         parts.append(f"the pods of the others are released until {when}")

@@ -1,4 +1,9 @@
-"""The input that the parts of a decision share, and the result that each of them returns."""
+"""The input that the parts of a decision share, and the result that each of them returns.
+
+The operator decides on a job in passes. Each pass creates one `Context`: the job, the observed state, the time, the
+operator's settings (`Platform`), and later the plan for the pods (`PodPlan`). A part returns a `Step`: the new status,
+the actions to perform, and when to decide again.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -153,7 +158,9 @@ class Context:
         seen = self.seen.replicas.get(incarnation or "")
         if seen is None:
             return None, None
-        return seen.state, seen.round if seen.round and seen.round.boot_id == seen.state.boot_id else None
+        if seen.round is None or seen.round.boot_id != seen.state.boot_id:
+            return seen.state, None
+        return seen.state, seen.round
 
     def view(self, round_number: int) -> RoundView | None:
         """Return the newest view of a round from the running aggregator."""
@@ -162,8 +169,8 @@ class Context:
 
     def committed(self) -> tuple[int, str | None]:
         """Return number and digest of the last round that the aggregator committed; (-1, None) before round 0."""
-        found = self.state.committed if self.state else None
-        return (found.round, found.digest) if found else (-1, None)
+        checkpoint = self.state.committed if self.state else None
+        return (checkpoint.round, checkpoint.digest) if checkpoint else (-1, None)
 
 
 def _is_leading(state: AggregatorState, status: FederatedJobStatus) -> bool:
@@ -186,7 +193,7 @@ class Step:
     wake_at: datetime | None = None
     """Time to decide again if nothing happens."""
     unanswered: frozenset[int] = frozenset()
-    """Of a step of the survey: the clients that it waits for."""
+    """The clients that the survey waits for, if this is one of its steps."""
 
     def acting(self, *actions: Action) -> Self:
         """Return the step with further actions."""

@@ -3,6 +3,9 @@
 Every replacement raises the ordinal, so without a tally a pod's ordinal is the number of failures before it. A tally
 corrects that for pods that the cluster has ended, and for failures that good rounds have made up for. Slots with equal
 tallies share one entry of the status.
+
+A slot is a role and an index, such as client 3, and the ordinal is the last number in its pod's name. The decision
+compares the count with ``backoffLimit``.
 """
 
 from collections.abc import Mapping

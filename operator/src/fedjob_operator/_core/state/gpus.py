@@ -1,4 +1,8 @@
-"""Count the GPUs that a job requests, holds and uses."""
+"""Count the GPUs that a job requests, holds and uses.
+
+The decision writes the counts into ``status.gpus`` in each pass. A pod requests GPUs through the field ``gpus`` or
+through the extended resources in its template, and holds them once it is scheduled.
+"""
 
 import re
 from collections import Counter
@@ -43,7 +47,7 @@ def _belongs_to_gpu(resource: str) -> bool:
 
 def names_gpu(message: str) -> bool:
     """Return whether a message of a scheduler or a kubelet names a GPU."""
-    return any(_belongs_to_gpu(found) for found in _NAME.findall(message))
+    return any(_belongs_to_gpu(resource) for resource in _NAME.findall(message))
 
 
 def gpus_of(pod: object) -> int:

@@ -1,5 +1,8 @@
 """The pods and members of a job by role and index, and the reasons why they are not ready.
 
+Each pass of the decision calls `take_inventory`. It gives the state of each slot, such as client 3, with its newest
+pod. The ordinal numbers the successive pods of a slot. A member, which its site starts, is shown as a pod too.
+
 A pod on an unreachable node may keep running. A second client with the same index is harmless: attempts and terms keep
 the two apart, and both upload the same bytes. Two writers on one volume are not. So the successor of a client starts at
 once, and that of a pod with a volume of its own waits until the cluster confirms that the old pod is gone.
@@ -140,8 +143,10 @@ def newest_aggregator(job: FederatedJob, pods: Iterable[PodView]) -> PodView | N
 def leading_index(job: FederatedJob) -> int:
     """Return the index of the aggregator that leads, or led last; 0 if there is only one, or none has led."""
     leader = job.status.aggregator.leader if job.status.aggregator else None
-    for index in range(job.spec.aggregator.replicas if leader else 0):
-        if (leader or "").startswith(f"{job.metadata.name}-{PodRole.AGGREGATOR}-{index}-"):
+    if not leader:
+        return 0
+    for index in range(job.spec.aggregator.replicas):
+        if leader.startswith(f"{job.metadata.name}-{PodRole.AGGREGATOR}-{index}-"):
             return index
     return 0
 
@@ -221,8 +226,8 @@ class SlotState:
                 return named(pod.exit.reason, pod.exit.message, BEING_STOPPED)
             case PodPhase.STOPPING:
                 return NotReady(reason=None, message=BEING_STOPPED)
-            case PodPhase.READY if found := unanswered(FetchInfo(pod=pod), seen, now):
-                return found
+            case PodPhase.READY if silence := unanswered(FetchInfo(pod=pod), seen, now):
+                return silence
             case PodPhase.READY if pod.incarnation in seen.infos:
                 return NO_GPU
             case _:
@@ -249,9 +254,10 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
         is_external = group is not None and group.external is not None
         first = firsts.get(slot, 0)
         existing = (members if is_external else pods).get(slot, [])
-        has_volume = (
-            bool(group.volume_claim_templates or (has_claims and not is_external)) if group else slot != EVALUATOR
-        )
+        if group is None:
+            has_volume = slot != EVALUATOR
+        else:
+            has_volume = bool(group.volume_claim_templates) or (has_claims and not is_external)
         counted = [pod for pod in existing if pod.ordinal >= first]
         running = [pod for pod in existing if (pod.phase is not PodPhase.EXITED or pod.lingers) and not pod.has_ended]
         is_blocked = has_volume and not counted and len(running) > 0
@@ -344,11 +350,9 @@ def _member_pod(job: FederatedJob, member: Member, aggregator: PodView | None) -
     gone = Cause(reason=Reason.CLIENT_LOST, message=message) if member.is_lost else None
     if member.mismatch is not None:
         gone = Cause(reason=Reason.PROTOCOL_MISMATCH, message=member.mismatch)
-    url = (
-        None
-        if aggregator is None or aggregator.url is None
-        else aggregator.url + MEMBER_PATH.format(client=member.client)
-    )
+    url = None
+    if aggregator is not None and aggregator.url is not None:
+        url = aggregator.url + MEMBER_PATH.format(client=member.client)
     return PodView(
         role=PodRole.CLIENT,
         index=member.client,
@@ -384,7 +388,7 @@ def refusal_of(member: PodView, seen: Observed, now: datetime, patience: timedel
 
 
 def client_states(slots: Iterable[PodSlot]) -> frozenset[int]:
-    """Return the slots of the clients."""
+    """Return the indices of the clients' slots among some slots."""
     return frozenset(index for role, index in slots if role is PodRole.CLIENT)
 
 

@@ -84,11 +84,11 @@ class Cause:
         if len(termination) > MAX_TERMINATION:
             return None
         try:
-            found = Termination.model_validate_json(termination)
-            reason = Reason(found.reason)
+            report = Termination.model_validate_json(termination)
+            reason = Reason(report.reason)
         except ValueError:
             return None
-        return cls(reason=reason, message=found.message) if reason in REPORTED else None
+        return cls(reason=reason, message=report.message) if reason in REPORTED else None
 
     def during(self, termination: str) -> Self:
         """Return the end of a host with the client that its termination log names."""
@@ -176,7 +176,7 @@ class PodCheck:
     """Reason to refuse a pod, with the field of the spec; ``None`` if the cluster would accept all."""
     reason: Reason = Reason.INVALID_POD_TEMPLATE
     record: VolumeRecord | None = None
-    """Of the volume that the job has taken over."""
+    """The record of the volume that the job has taken over."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -274,10 +274,10 @@ class Reply:
     """The request; ``None`` in the secure sum of a round."""
     incarnation: str
     attempt: int | None = None
-    """Of a secure sum."""
+    """The attempt at a secure sum that this reply belongs to."""
     answer: ClientAnswer | None = None
     party: PartyView | None = None
-    """Of a secure sum, at the first client of each pod."""
+    """A pod's answers in a secure sum, which are kept with its first client."""
     roster_size: int = 0
     """The number of parties in the roster that this party has masked for."""
 
@@ -292,7 +292,7 @@ class Direction:
     evaluators: tuple[int, ...] = ()
     """Clients that evaluate the model of that round."""
     min_reports: int | None = None
-    """Replaces that of the spec."""
+    """The quorum of the round, in place of ``roundPolicy.minReports``."""
     reported: int = 0
     """The round that `metrics` belong to. A round ends only with them."""
     metrics: Mapping[str, float] = field(default_factory=dict)
@@ -333,7 +333,7 @@ class Observed:
     """The last answer to `ReadRounds`, by its key."""
     origin: OriginSeen | None = None
     analysis: JobScope | None = None
-    """Of a job in a federation, once all its parts are known. The reconcile loop builds it."""
+    """The scope that a federation's sites approve, once all its parts are known. The reconcile loop builds it."""
     hub: HubSeen = field(default_factory=HubSeen)
     model_wanted_at: datetime | None = None
     """Last time at which another job requested this job's model."""
@@ -357,14 +357,18 @@ class Observed:
 
     def _evaluations(self, role: PodRole) -> dict[int, EvaluationView]:
         """Return the newest evaluations without masks, by index."""
-        return {
-            index: reply.answer.value
-            or EvaluationView(base=reply.task.base, state=EvaluationState.FAILED, **dict(reply.answer))
-            for exchange, replies in self.replies.items()
-            if exchange.purpose is Purpose.EVALUATION and exchange.question is not None
-            for (own_role, index), reply in replies.items()
-            if own_role is role and reply.task and reply.answer
-        }
+        views: dict[int, EvaluationView] = {}
+        for exchange, replies in self.replies.items():
+            if exchange.purpose is not Purpose.EVALUATION or exchange.question is None:
+                continue
+            for (sender_role, index), reply in replies.items():
+                if sender_role is not role or reply.task is None or reply.answer is None:
+                    continue
+                view = reply.answer.value
+                if not view:
+                    view = EvaluationView(base=reply.task.base, state=EvaluationState.FAILED, **dict(reply.answer))
+                views[index] = view
+        return views
 
     @property
     def evaluation(self) -> EvaluationView | None:

@@ -1,4 +1,8 @@
-"""Fix the list of a job's sites, and say what each one lacks."""
+"""Keep the list of a job's sites in ``status.federation``, and say what keeps a site from taking part.
+
+A job in a federation asks the hub, the program that the sites connect to, for their names once, before it is accepted.
+Their order gives their client indices. The decision uses the other functions to read the hub's later answers.
+"""
 
 from collections.abc import Collection, Iterable, Iterator
 from datetime import timedelta
@@ -44,8 +48,8 @@ def listed_sites(context: Context) -> FederatedJobStatus | Cause | None:
         message = f"federation {name} has no sites; invite them with `fedjob federation invite {name} SITE`"
         return Cause(reason=Reason.FEDERATION_EMPTY, message=message)
     if unknown := [site for site in sites_of(context.spec) if site not in known]:
-        found = f"federation {name} has no site {shortened(unknown, MAX_NAMED)}, only {shortened(known, MAX_NAMED)}"
-        return Cause(reason=Reason.UNKNOWN_SITE, message=f"external.members: {found}{suggestion(unknown[0], known)}")
+        cause = f"federation {name} has no site {shortened(unknown, MAX_NAMED)}, only {shortened(known, MAX_NAMED)}"
+        return Cause(reason=Reason.UNKNOWN_SITE, message=f"external.members: {cause}{suggestion(unknown[0], known)}")
     return with_sites(context.status, name, sites_of(context.spec) or known)
 
 
@@ -63,11 +67,11 @@ def with_federation(status: FederatedJobStatus, **fields: object) -> FederatedJo
 
 def changed_sites(job: FederatedJob) -> list[Problem]:
     """Return a problem if the spec of an accepted job names other sites than its status."""
-    known = job.status.federation
-    if known is None and needs_hub(job):
+    federation = job.status.federation
+    if federation is None and needs_hub(job):
         return [Problem("spec.clientGroups", "the job was accepted without a federation; start a new job")]
-    if known and (known.name, known.names) != (federation_of(job.spec), sites_of(job.spec)):
-        accepted = f"{shortened(known.names, MAX_NAMED)} of federation {known.name}"
+    if federation and (federation.name, federation.names) != (federation_of(job.spec), sites_of(job.spec)):
+        accepted = f"{shortened(federation.names, MAX_NAMED)} of federation {federation.name}"
         return [Problem("spec.clientGroups", f"the job was accepted with {accepted}; restore that")]
     return []
 
@@ -85,12 +89,12 @@ def num_gone(status: FederatedJobStatus) -> int:
 
 def site_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
     """Yield a warning if a round lacks sites, unless the sampling may have left them out."""
-    known = job.status.federation
+    federation = job.status.federation
     present = {item.client for item in record.contributors}
-    if known is None or not record.round or not present:
+    if federation is None or not record.round or not present:
         return
     is_sampled = clients_per_round(job.spec) < num_clients(job.spec)
-    excused = {site.name for site in known.sites if is_sampled and site.verdict == Verdict.APPROVED}
+    excused = {site.name for site in federation.sites if is_sampled and site.verdict == Verdict.APPROVED}
     if absent := [name for name, index in site_indices(job).items() if index not in present and name not in excused]:
         remedy = "to wait for more sites, raise spec.minClients and spec.roundPolicy.minReports"
         yield "SiteMissing", f"round {record.round} lacks {shortened(absent, MAX_NAMED)}; {remedy}"
@@ -99,8 +103,10 @@ def site_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str,
 def active_view(context: Context) -> JobView | None:
     """Return the hub's last answer, if it is about the analysis in the status and the job is active there."""
     view = context.seen.hub.job
-    known = context.status.federation
-    return view if view and known and (view.state, view.analysis) == (JobState.ACTIVE, known.analysis) else None
+    federation = context.status.federation
+    return (
+        view if view and federation and (view.state, view.analysis) == (JobState.ACTIVE, federation.analysis) else None
+    )
 
 
 def hub_outage(context: Context) -> Cause | None:

@@ -126,8 +126,8 @@ def _other_shape(columns: CsvColumns, fixed: ColumnsStatus) -> str | None:
         )
     if columns.classes and model.classes and columns.classes != model.classes:
         return (
-            f"has labels up to {columns.classes - 1}, {fixed.source} up to {model.classes - 1}; code them alike, or set "
-            f"data.parameters.classes to {max(columns.classes, model.classes)} if a site lacks a class"
+            f"has labels up to {columns.classes - 1}, {fixed.source} up to {model.classes - 1}; code them alike, or "
+            f"set data.parameters.classes to {max(columns.classes, model.classes)} if a site lacks a class"
         )
     return None
 

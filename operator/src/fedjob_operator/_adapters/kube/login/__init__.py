@@ -1,4 +1,8 @@
 """The login to an API server by kubectl's rules, for the operator and the command line.
 
 The package `kubernetes` has other rules for merging, trust, proxies and plugins, and would reach other clusters.
+
+A profile is a kubeconfig's context with its cluster and user, and a ticket has the headers and TLS context of one
+request. The operator connects through `sessions`, and commands through `pools`. Of the operator, this folder imports
+only from its parent folder. Start with `authenticator`.
 """

@@ -1,4 +1,8 @@
-"""Keep the credentials for one API server up to date."""
+"""Keep the credentials for one API server up to date.
+
+An `Authenticator` starts from a profile: a kubeconfig's context, or the pod's ServiceAccount. The operator and the
+command line ask it for a `Ticket` before each request. It renews one that has expired or was refused.
+"""
 
 import os
 import ssl
@@ -70,9 +74,9 @@ class Authenticator:
         """Read the same context again, since another program may have renewed its credentials."""
         if self.profile.context:
             with suppress(LoginError):  # a temporary kubeconfig may be gone, while its plugin still works
-                found = find_profile(self.profile.files, self.profile.context)
-                if found.cluster.server == self.profile.cluster.server:  # never send those of another cluster
-                    return found
+                reloaded = find_profile(self.profile.files, self.profile.context)
+                if reloaded.cluster.server == self.profile.cluster.server:  # never send those of another cluster
+                    return reloaded
         return self.profile
 
     def _issue(self, profile: Profile) -> Ticket:

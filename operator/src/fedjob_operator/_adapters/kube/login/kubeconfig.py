@@ -1,4 +1,7 @@
-"""Find and merge kubeconfigs, and select a cluster, a user and a namespace."""
+"""Find and merge kubeconfigs, and select a cluster, a user and a namespace.
+
+This is the first step of a login, with kubectl's rules for ``KUBECONFIG``. Its result is a `Profile`.
+"""
 
 import json
 import os
@@ -112,8 +115,8 @@ def service_account(folder: Path = SERVICE_ACCOUNT) -> Profile:
 def _existing(named: str) -> list[Path]:
     """Return the files of a list that exist. kubectl does not expand ``~``, so that is only the last resort."""
     parts = [named] if os.path.isfile(named) else [*filter(None, named.split(os.pathsep))]  # noqa: PTH113 - never raises
-    found = [*filter(_may_exist, parts)] or filter(_may_exist, map(os.path.expanduser, parts))
-    return [Path(part).absolute() for part in found]
+    existing = [*filter(_may_exist, parts)] or filter(_may_exist, map(os.path.expanduser, parts))
+    return [Path(part).absolute() for part in existing]
 
 
 def _may_exist(path: str) -> bool:

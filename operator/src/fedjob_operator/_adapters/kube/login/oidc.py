@@ -1,4 +1,8 @@
-"""The ``auth-provider`` named ``oidc``, the only one that kubectl still has."""
+"""The ``auth-provider`` named ``oidc``, the only one that kubectl still has.
+
+A kubeconfig with this provider has an ID token, which the API server accepts, and a refresh token. The login calls
+`provided_token`, which exchanges the latter at the issuer when the former has expired.
+"""
 
 import json
 import os
@@ -21,6 +25,7 @@ from fedjob_operator._adapters.kube.login.proxies import basic, proxy_for
 from fedjob_operator._adapters.kube.login.schema import Provider
 from fedjob_operator._adapters.kube.login.tls import TlsSettings
 from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol._storage.durable import replacing
 
 EARLY_SECONDS: Final = 10
 """Time before its expiry at which a token is renewed."""
@@ -41,8 +46,8 @@ def provided_token(provider: Provider, profile: Profile) -> tuple[str, float]:
         try:
             settings |= _renew_stored(settings, profile)
         except (KeyError, TypeError, ValueError, OSError, urllib3.exceptions.HTTPError) as error:
-            found = f"{error} is missing" if isinstance(error, KeyError) else error
-            raise LoginError(f"the id-token cannot be renewed: {found}; log in again") from error
+            cause = f"{error} is missing" if isinstance(error, KeyError) else error
+            raise LoginError(f"the id-token cannot be renewed: {cause}; log in again") from error
     return settings["id-token"], _renewal_time(settings["id-token"])
 
 
@@ -63,12 +68,12 @@ def _renew_stored(settings: Mapping[str, str], profile: Profile) -> dict[str, st
         with tempfile.TemporaryDirectory(dir=file.parent) as folder:
             document = read_document(file)
             draft = Path(folder, file.name)
-            (entry,) = (each for each in document["users"] if each.get("name") == profile.user_name)
+            (entry,) = (user for user in document["users"] if user.get("name") == profile.user_name)
             tokens = _refresh(settings)
             entry["user"]["auth-provider"]["config"].update(tokens)
-            draft.write_text(yaml.safe_dump(document, sort_keys=False), encoding="utf-8")
-            shutil.copymode(file, draft)
-            draft.replace(file)
+            with replacing(file, temporary=draft) as stream:
+                stream.write(yaml.safe_dump(document, sort_keys=False).encode())
+                shutil.copymode(file, draft)
     finally:
         lock.unlink()
     return tokens
@@ -94,6 +99,10 @@ def _refresh(settings: Mapping[str, str]) -> dict[str, str]:
 def _ask(settings: Mapping[str, str], method: str, url: str, **options: Any) -> urllib3.BaseHTTPResponse:
     data = settings.get("idp-certificate-authority-data")
     file = settings.get("idp-certificate-authority")
-    authority = b64decode(data) if data else Path(file).read_bytes() if file else None
+    authority = None
+    if data:
+        authority = b64decode(data)
+    elif file:
+        authority = Path(file).read_bytes()
     with open_pool(TlsSettings(authority=authority).context(), proxy_for(url, "", os.environ)) as pool:
         return pool.request(method, url, timeout=ISSUER_SECONDS, redirect=method == "GET", **options)

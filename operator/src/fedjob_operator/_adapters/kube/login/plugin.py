@@ -1,4 +1,8 @@
-"""Run the login plugin of a kubeconfig."""
+"""Run the login plugin of a kubeconfig.
+
+A user's ``exec`` entry names a program that prints an ``ExecCredential`` with a token or a certificate. It is run at
+the login, and again when these expire.
+"""
 
 import json
 import os
@@ -75,7 +79,7 @@ def _cluster_info(cluster: ClusterEntry, authority: bytes | None) -> dict[str, A
     if authority:
         info["certificate-authority-data"] = b64encode(authority).decode()
     return info | {
-        "config": next((each.extension for each in cluster.extensions if each.name == f"{GROUP}/exec"), None)
+        "config": next((entry.extension for entry in cluster.extensions if entry.name == f"{GROUP}/exec"), None)
     }
 
 
@@ -90,7 +94,11 @@ def _output(plugin: Plugin, home: Path, spec: dict[str, Any]) -> bytes:
         try:
             done = subprocess.run(  # noqa: S603 - the user's own plugin
                 [Path(program).absolute(), *plugin.args],
-                env={**os.environ, **{each.name: each.value for each in plugin.env}, "KUBERNETES_EXEC_INFO": request},
+                env={
+                    **os.environ,
+                    **{variable.name: variable.value for variable in plugin.env},
+                    "KUBERNETES_EXEC_INFO": request,
+                },
                 cwd=_working_folder(plugin, home),
                 stdin=None if spec["interactive"] else subprocess.DEVNULL,
                 stdout=subprocess.PIPE,

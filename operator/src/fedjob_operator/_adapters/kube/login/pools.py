@@ -1,4 +1,7 @@
-"""Blocking connections, direct or through a proxy."""
+"""Open blocking connections to an API server or a token issuer, direct or through a proxy.
+
+Commands send their requests with urllib3, since it works in any thread and beside a running event loop.
+"""
 
 import ssl
 from typing import Any

@@ -66,7 +66,7 @@ def proxy_for(server: str, configured: str, environment: Mapping[str, str]) -> P
     port = parts.port or PORTS[parts.scheme]
     variable = f"{parts.scheme.upper()}_PROXY"
     address, exempt = (environment.get(name) or environment.get(name.lower(), "") for name in (variable, "NO_PROXY"))
-    if not address or is_loopback(host) or any(_covers(each.strip(), host, port) for each in exempt.lower().split(",")):
+    if not address or is_loopback(host) or any(_covers(rule.strip(), host, port) for rule in exempt.lower().split(",")):
         return None
     return _parse(address if "://" in address else f"http://{address}", variable)
 
@@ -92,7 +92,7 @@ def _parse(address: str, origin: str) -> Proxy:
         # After an unescaped / ? or # in a password, the user would be taken for the host.
         if parts.scheme in PORTS and parts.hostname and "@" not in parts.path + parts.query + parts.fragment:
             user, password = (
-                unquote(each or "", errors="surrogateescape") for each in (parts.username, parts.password)
+                unquote(part or "", errors="surrogateescape") for part in (parts.username, parts.password)
             )
             port = parts.port or PORTS[parts.scheme]
             return Proxy(scheme=parts.scheme, host=parts.hostname, port=port, user=user, password=password)

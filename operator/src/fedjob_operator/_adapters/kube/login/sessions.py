@@ -1,4 +1,7 @@
-"""The operator's connections, direct or through a proxy."""
+"""Open the operator's aiohttp sessions to the API server, direct or through a proxy.
+
+Each request gets the current ticket of the login: its headers and its TLS context.
+"""
 
 import asyncio
 from functools import partial
