@@ -332,7 +332,6 @@ class LocalPods:
                 flags.append(REQUIRE_TLS_OPTION)
             algorithm_environment = algorithm_variables(job, settings.code_path or settings.trainer_path)
             return "fedjob_aggregator", [*address, *replica, *flags], self._registration(job) | algorithm_environment
-        init_from = job.spec.model.init_from
         origin = job.status.origin
         config = client_config(
             job,

@@ -84,9 +84,8 @@ def check_allowed(pod: dict[str, Any], namespace: str, settings: JobSettings) ->
         value = (
             "jobs.extraVolumeTypes or jobs.podSecurity" if violation.startswith("spec.volumes") else "jobs.podSecurity"
         )
-        raise ValueError(
-            f'{violation} (Pod Security Standard "{level}"); an administrator can allow it with the chart\'s value {value}'
-        )
+        remedy = f"an administrator can allow it with the chart's value {value}"
+        raise ValueError(f'{violation} (Pod Security Standard "{level}"); {remedy}')
 
 
 def violations(pod: Mapping[str, Any], level: str = "restricted", volume_types: Collection[str] = ()) -> Iterator[str]:

@@ -1,7 +1,7 @@
 """Put a client's state folder on its claim, unless a template has chosen a lasting place for it.
 
-The folder has what a client keeps between rounds, such as personal layers. This is the last step in building its pod,
-since only the merged templates show where the folder is.
+The folder has what a client keeps between rounds, such as personal layers. The builder of pods calls this after it has
+merged the templates, since they may move the folder.
 """
 
 from fedjob_operator._api.types import Document, as_object, entries

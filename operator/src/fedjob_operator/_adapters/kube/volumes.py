@@ -144,13 +144,9 @@ class Volumes:
         earlier = label(service, JOB_UID_LABEL) if service and is_leftover(service, key.name) else key.uid
         if job_claims := [claim for claim in kept if label(claim, JOB_UID_LABEL) in (earlier, key.uid)]:
             return name_of(job_claims[0])
-        if restored_names := [
-            name_of(claim) for claim in kept if RESTORED_LABEL in job.metadata.labels or _is_restored(claim)
-        ]:
-            how = f"annotate the job with {CLAIM_ANNOTATION}={key.name}/{restored_names[0] if len(restored_names) == 1 else 'CLAIM'}"
-            raise VolumeRefusedError(
-                Reason.CANNOT_CONTINUE, f"to continue from {shortened(restored_names, 5, ' or ')}, {how}"
-            )
+        if names := [name_of(claim) for claim in kept if RESTORED_LABEL in job.metadata.labels or _is_restored(claim)]:
+            how = f"annotate the job with {CLAIM_ANNOTATION}={key.name}/{names[0] if len(names) == 1 else 'CLAIM'}"
+            raise VolumeRefusedError(Reason.CANNOT_CONTINUE, f"to continue from {shortened(names, 5, ' or ')}, {how}")
         return None
 
     async def _take(self, job: FederatedJob, name: str) -> VolumeRecord:

@@ -4,5 +4,5 @@ The package `kubernetes` has other rules for merging, trust, proxies and plugins
 
 A profile is a kubeconfig's context with its cluster and user, and a ticket has the headers and TLS context of one
 request. The operator connects through `sessions`, and commands through `pools`. Of the operator, this folder imports
-only from its parent folder. Start with `authenticator`.
+only from its parent folder and `_api`. Start with `authenticator`.
 """
