@@ -68,7 +68,8 @@ def make_model(name: str, parameters: Mapping[str, Any] = MappingProxyType({})) 
         raise SettingsError(f"model.name: {name} is trained by PyTorch, and only in a job with the data set {data_set}")
     if algorithm := model_traits(name).algorithm:
         raise SettingsError(f"model.name: {name} needs the algorithm {algorithm}, and a job with the data set table")
-    make, kind = implementation(name), MODELS[name]
+    make = implementation(name)
+    kind = MODELS[name]
     settings = read_parameters(kind, parameters, where="model.parameters", error=SettingsError)
     model: Model = make(settings) if kind.model_fields else make()
     return model
@@ -227,7 +228,8 @@ class BuiltinTrainer:
         model = self.__model_for(len(test) // EVALUATION_SHARE)
         if isinstance(model, Family) and model.traits.outcome is Outcome.SURVIVAL:
             return self.__survival_metrics(params, test)
-        loss, correct = 0.0, 0
+        loss = 0.0
+        correct = 0
         for begin in range(0, len(test), EVALUATION_ROWS):
             rows = slice(begin, begin + EVALUATION_ROWS)
             sums = model.score(params, test.x[rows], test.y[rows])
@@ -309,7 +311,8 @@ class BuiltinTrainer:
 
     def __gradient(self, config: TrainConfig) -> Gradient:
         """Return the fastest way to compute the gradient."""
-        x, y = self.__train.x, self.__train.y
+        x = self.__train.x
+        y = self.__train.y
         if config.batch_size >= len(y):  # sums over blocks of sparse rows would round differently
             x = np.asarray(x)
         epochs = epochs_of(config, len(y))
@@ -372,12 +375,12 @@ class BuiltinTrainer:
         return self.__model.shapes(self.__train.x.shape[1:], self.dataset.num_classes)
 
     def __check_shapes(self, params: Params) -> None:
-        given = {name: array.shape for name, array in params.items()}
-        own = self.__shapes
-        if given != own:
-            name = next(name for name in sorted({*given, *own}) if given.get(name) != own.get(name))
+        received = {name: array.shape for name, array in params.items()}
+        expected = self.__shapes
+        if received != expected:
+            name = next(name for name in sorted({*received, *expected}) if received.get(name) != expected.get(name))
             raise TrainerError(
-                f"the checkpoint has {_shape(given, name)}, but the job's model and data give {_shape(own, name)}: "
+                f"the checkpoint has {_shape(received, name)}, but the job's model and data give {_shape(expected, name)}: "
                 "either this client's data have other columns or classes than those of the client that created the "
                 "model, or the job was changed after its start"
             )
@@ -390,7 +393,8 @@ class BuiltinTrainer:
 
 def _step_size(config: TrainConfig, examples: int) -> float:
     """Return the total size of the steps that `descend` takes on any device."""
-    settings, size = optimizer_settings(config), StepSize()
+    settings = optimizer_settings(config)
+    size = StepSize()
     if not isinstance(settings, SgdParameters):
         raise needs_sgd(f"the optimizer is {config.optimizer.name}", "set spec.training.optimizer.name to SGD")
     for _ in range(steps_of(config, examples)):

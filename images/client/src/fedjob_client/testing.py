@@ -68,17 +68,21 @@ def simulate(  # noqa: PLR0913 - the fields of a manifest
         AlgorithmError: The algorithm or a trainer fails, or it has no result within ``rounds``.
         ClientError: The tables or the settings cannot be used.
     """
-    if isinstance(given := cast("object", algorithm), type):
-        raise SettingsError(f"simulate got the class {given.__name__}; pass an instance, with its parameters")
-    own = {"seed": seed} | ({"proximal_mu": algorithm.mu} if isinstance(algorithm, FedProx) else {})
-    config, algorithm = TrainingConfig.model_validate({**(training or {}), **own}), as_algorithm(algorithm)
-    named = dict(sites) if isinstance(sites, Mapping) else {f"site-{at}": site for at, site in enumerate(sites)}
+    if isinstance(argument := cast("object", algorithm), type):
+        raise SettingsError(f"simulate got the class {argument.__name__}; pass an instance, with its parameters")
+    fixed_settings = {"seed": seed} | ({"proximal_mu": algorithm.mu} if isinstance(algorithm, FedProx) else {})
+    config = TrainingConfig.model_validate({**(training or {}), **fixed_settings})
+    algorithm = as_algorithm(algorithm)
+    named = (
+        dict(sites) if isinstance(sites, Mapping) else {f"site-{position}": site for position, site in enumerate(sites)}
+    )
     kinds = {callable(getattr(site, "train", None)) for site in named.values()}
     if len(kinds) != 1 or rounds < 1:
         raise SettingsError("simulate needs at least one round and one site, and either only tables or only trainers")
     if participants and algorithm.traits.needs_all_sites:
         raise SettingsError("participants: the algorithm has the trait needs_all_sites; remove one of them")
-    preparation, warnings = None, tuple[str, ...]()
+    preparation = None
+    warnings = tuple[str, ...]()
     try:
         with TemporaryDirectory(prefix="fedjob-tables-") as folder:
             if kinds == {False}:

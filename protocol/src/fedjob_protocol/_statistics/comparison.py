@@ -1,4 +1,9 @@
-"""The comparison of sites under secure sums: each holds its table against the totals, and adds flags to a sum."""
+"""Compare the sites' tables under secure aggregation, where nobody sees the summary of a single site.
+
+After the survey, the operator sends each site the pooled figures. The site compares its own summary with them, and
+adds a 1 for each finding, a *flag*, to a second secure sum. So the job learns that some site seems to have another
+unit or code, and only that site's log says which. The *schema* is the list of declared columns, which fixes the layout.
+"""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -16,7 +21,7 @@ from fedjob_protocol._survey.mismatches import Findings
 from fedjob_protocol._survey.rules import PooledColumn
 from fedjob_protocol._survey.totals import total_summary
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import MAX_COLUMNS, Basis, Question, SiteSummary, TableSurvey
+from fedjob_protocol._tables.summary import MAX_COLUMNS, Basis, ColumnSummary, Question, SiteSummary, TableSurvey
 from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
 from fedjob_protocol.wire import Message
 
@@ -42,7 +47,9 @@ class Comparison(SurveyCheck[PooledFigures]):
 
     @override
     def question_after(self, survey: TableSurvey, preparation: Preparation) -> PooledFigures | None:
-        return PooledFigures(columns=pooled_columns(survey.sites[0].summary)) if survey.basis is Basis.TOTALS else None
+        if survey.basis is not Basis.TOTALS:
+            return None
+        return PooledFigures(columns=pooled_columns(survey.sites[0].summary))
 
     @override
     def ask(self, state: ComparisonState) -> Mapping[str, Channel]:
@@ -59,19 +66,12 @@ class Comparison(SurveyCheck[PooledFigures]):
 
     @override
     def contribute(self, state: ComparisonState, site: StatisticSite) -> Mapping[str, Any]:
-        (blank, sums), summary = site.summary_sums(), site.summary(Question())
-        declared = total_summary(blank, defaultdict(int, sums))  # with the manifest's spelling, as in the totals
-        outcome, *columns = (
-            part.model_copy(update={"signs": told.signs, "coding": told.coding})
-            for part, told in zip(
-                (declared.outcome, *declared.columns), (summary.outcome, *summary.columns), strict=True
-            )
-        )
-        own = summary.model_copy(update={"outcome": outcome, "columns": tuple(columns)})
-        flags, warnings = site_flags(own, state.question.columns)
-        if not own.is_partition:
+        blank, sums = site.summary_sums()
+        summary = _with_declared_spelling(site.summary(Question()), blank, sums)
+        flags, warnings = site_flags(summary, state.question.columns)
+        if not summary.is_partition:
             site.tell_owner(self.title, warnings)
-        return {EXAMPLES: own.rows, SCHEMA: blank, **flags}
+        return {EXAMPLES: summary.rows, SCHEMA: blank, **flags}
 
     @override
     def agreed(self, state: ComparisonState) -> tuple[object, ...]:
@@ -82,6 +82,19 @@ class Comparison(SurveyCheck[PooledFigures]):
     def update(self, state: ComparisonState, totals: Totals) -> ComparisonState:
         findings = flagged(_schema(state), state.question.columns, totals.values, len(totals.weights))
         return replace(state, result=findings)
+
+
+def _with_declared_spelling(summary: SiteSummary, blank: SiteSummary, sums: Mapping[str, int]) -> SiteSummary:
+    """Return a site's summary with the manifest's names for columns and levels, which the totals have too."""
+
+    def with_signs(declared: ColumnSummary, original: ColumnSummary) -> ColumnSummary:
+        return declared.model_copy(update={"signs": original.signs, "coding": original.coding})
+
+    from_sums = total_summary(blank, defaultdict(int, sums))
+    outcome = with_signs(from_sums.outcome, summary.outcome)
+    pairs = zip(from_sums.columns, summary.columns, strict=True)
+    columns = tuple(with_signs(declared, original) for declared, original in pairs)
+    return summary.model_copy(update={"outcome": outcome, "columns": columns})
 
 
 def _schema(state: ComparisonState) -> SiteSummary:

@@ -1,4 +1,9 @@
-"""The evaluation of a committed model: sites measure it on their held-out examples, and the metrics are pooled."""
+"""The evaluation of a committed model: sites measure it on their held-out examples, and the operator pools the metrics.
+
+Pooled metrics are means, weighted by examples. A mean of the sites' AUCs is not the AUC of all examples, so built-in
+trainers also send the sums behind their metrics; if all sites do, metrics from these sums replace the means. Under
+secure aggregation the answers are *masked*, and the operator sees only totals.
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -67,7 +72,7 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
     measures_model = True
 
     takes_mean: bool = True
-    """As for `combined`."""
+    """False to take medians in place of means, for strategies that do not trust their clients."""
     weight_limit: Callable[[Sequence[int]], int | None] | None = None
     """Returns the largest weight of a client, given all numbers of held-out examples."""
     recordable: Callable[[Mapping[str, float]], dict[str, float]] = dict
@@ -88,9 +93,9 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
         view = site.evaluate(state.question.batch_size, state.question.parameters)
         if not state.is_masked:
             return {self.answer_channel: view}
-        return metric_figures(view) | (
-            {EXAMPLES: 1, UNCOUNTED: None} if view.examples is None else {EXAMPLES: view.examples}
-        )
+        if view.examples is None:
+            return {**metric_figures(view), EXAMPLES: 1, UNCOUNTED: None}
+        return {**metric_figures(view), EXAMPLES: view.examples}
 
     @override
     def agreed(self, state: EvaluationInquiry) -> tuple[object, ...]:
@@ -99,27 +104,23 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
     @override
     def announced(self, names: Iterable[str]) -> tuple[str, ...]:
         names = set(names)
-        return (*own_names(names), *names & {UNCOUNTED})[:MAX_METRICS]
+        announced = own_names(names)
+        if UNCOUNTED in names:
+            announced += (UNCOUNTED,)
+        return announced[:MAX_METRICS]
 
     @override
     def update(self, state: EvaluationInquiry, totals: Totals) -> EvaluationInquiry:
-        failed = [
-            ClientEvaluation(client=at, problem=text[:MAX_MESSAGE]) for at, text in sorted(state.failures.items())
-        ]
+        failures = sorted(state.failures.items())
+        failed = [ClientEvaluation(client=client, problem=text[:MAX_MESSAGE]) for client, text in failures]
         if state.is_masked:
-            metrics, sums, lost = metric_totals(totals.values)
-            problem = NON_FINITE_METRICS + ", ".join(lost) if lost else _answers_problem(failed, state.absent, ())
-            examples = sum(totals.weights.values())
-            # An empty answer makes the job warn of an unweighted mean.
-            counts = (item for ready in state.roster if UNCOUNTED in ready.names for item in ready.examples.items())
-            uncounted = sorted(client for client, count in counts if count == 1)
-            clients = tuple(ClientEvaluation(client=client) for client in uncounted[:MAX_CLIENT_EVALUATIONS])
-            result = PooledMetrics(metrics=metrics, examples=examples, problem=problem, clients=clients, sums=sums)
-            return replace(state, result=result)
+            return replace(state, result=_masked_result(state, totals, failed))
         views: Mapping[int, EvaluationView] = totals[self.answer_channel]
         answers = self._limited([self._recorded(index, view) for index, view in views.items()])
         result = combined([*answers, *failed], state.absent, takes_mean=self.takes_mean)
-        return replace(state, result=_over_all_examples(result, [*views.values()]) if self.takes_mean else result)
+        if self.takes_mean:
+            result = _over_all_examples(result, list(views.values()))
+        return replace(state, result=result)
 
     def _recorded(self, index: int, view: EvaluationView) -> ClientEvaluation:
         """Return a client's answer without the names and numbers that a record cannot hold."""
@@ -133,11 +134,33 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
         )
 
     def _limited(self, answers: Sequence[ClientEvaluation]) -> list[ClientEvaluation]:
-        limit = self.weight_limit([item.examples for item in answers if item.examples]) if self.weight_limit else None
-        return [
-            item.model_copy(update={"weight": limit}) if limit and (item.examples or 0) > limit else item
-            for item in answers
-        ]
+        """Cap the weight of each client that claims more examples than `weight_limit` allows."""
+        if self.weight_limit is None:
+            return list(answers)
+        limit = self.weight_limit([answer.examples for answer in answers if answer.examples])
+        limited = []
+        for answer in answers:
+            if limit and (answer.examples or 0) > limit:
+                limited.append(answer.model_copy(update={"weight": limit}))
+            else:
+                limited.append(answer)
+        return limited
+
+
+def _masked_result(state: EvaluationInquiry, totals: Totals, failed: Sequence[ClientEvaluation]) -> PooledMetrics:
+    """Read the metrics from a secure sum."""
+    pooled = metric_totals(totals.values)
+    problem = _answers_problem(failed, state.absent, ())
+    if pooled.not_finite:
+        problem = NON_FINITE_METRICS + ", ".join(pooled.not_finite)
+    uncounted: list[int] = []
+    for party in state.roster:
+        if UNCOUNTED in party.names:
+            uncounted += [client for client, examples in party.examples.items() if examples == 1]
+    # An empty answer makes the job warn of an unweighted mean.
+    clients = tuple(ClientEvaluation(client=client) for client in sorted(uncounted)[:MAX_CLIENT_EVALUATIONS])
+    examples = sum(totals.weights.values())
+    return PooledMetrics(metrics=pooled.metrics, examples=examples, problem=problem, clients=clients, sums=pooled.sums)
 
 
 def _over_all_examples(result: PooledMetrics, views: Sequence[EvaluationView]) -> PooledMetrics:
@@ -175,14 +198,23 @@ def combined(
     )
 
 
-def _spread(items: Sequence[ClientEvaluation], name: str) -> Spread:
+def _spread(answers: Sequence[ClientEvaluation], name: str) -> Spread:
     """Return the spread of a metric over the clients; `LARGEST_METRIC` keeps it finite."""
-    weights = [item.weight or (1 if item.examples is None else item.examples) for item in items]
-    weights = weights if any(weights) else [1] * len(items)
-    values, total = [item.metrics[name] for item in items], sum(weights)
-    mean = fsum(value * (weight / total) for value, weight in zip(values, weights, strict=True))
-    variance = fsum((value - mean) ** 2 * (weight / total) for value, weight in zip(values, weights, strict=True))
-    return Spread(clients=len(items), mean=mean, deviation=sqrt(variance), lowest=min(values), highest=max(values))
+    weights = [_weight(answer) for answer in answers]
+    if not any(weights):
+        weights = [1] * len(answers)
+    total_weight = sum(weights)
+    shares = [weight / total_weight for weight in weights]
+    values = [answer.metrics[name] for answer in answers]
+    mean = fsum(value * share for value, share in zip(values, shares, strict=True))
+    variance = fsum((value - mean) ** 2 * share for value, share in zip(values, shares, strict=True))
+    return Spread(clients=len(answers), mean=mean, deviation=sqrt(variance), lowest=min(values), highest=max(values))
+
+
+def _weight(answer: ClientEvaluation) -> int:
+    if answer.weight:
+        return answer.weight
+    return 1 if answer.examples is None else answer.examples
 
 
 def _answers_problem(answers: Sequence[ClientEvaluation], pending: Sequence[int], names: Sequence[str]) -> str | None:

@@ -1,4 +1,11 @@
-"""Algorithms whose small answers go to the operator, between the commits of rounds."""
+"""The interface of a statistic: an exchange between rounds, whose small answers go to the operator.
+
+The operator sends the question of an `Inquiry`. Each client calls ``check_disclosure`` and ``contribute`` with its
+`StatisticSite`. The operator then calls ``update``, which sets the result or a new question.
+
+Under secure aggregation, answers are *masked*: they are vectors of integers of which only the total can be read. A
+*party* is a process that sends one such vector for its clients, and the *roster* lists the parties.
+"""
 
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
@@ -59,7 +66,7 @@ class StatisticSite(Protocol):
         """Return the declared columns of its table, and its summary as integers by name."""
 
     def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
-        """Describe the subset, dates and computed terms of its study."""
+        """Describe the values that the job computes from the columns of its table."""
 
     def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
         """Write the result of a check to the client's own log."""
@@ -113,7 +120,7 @@ class SurveyCheck(Statistic[QuestionT, Findings]):
     """A further exchange after the survey, whose warnings and errors are added to the survey's."""
 
     omission: ClassVar[str] = "it is left out"
-    """What it means for the job if some site cannot take part."""
+    """The consequence for the job if some site cannot take part."""
 
     @abstractmethod
     def question_after(self, survey: TableSurvey, preparation: Preparation) -> QuestionT | None:

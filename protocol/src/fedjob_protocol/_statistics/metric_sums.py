@@ -1,4 +1,10 @@
-"""An evaluation as one vector of sums, so that only the mean over all clients is known."""
+"""Turn a client's evaluation into a vector of integers, so that a secure sum shows only the mean over all clients.
+
+A client with accuracy 0.8 on 50 examples adds 40, in fixed point, to ``mean/accuracy`` and 50 to ``weight/accuracy``.
+If the metric is not finite, it adds 1 to ``lost/accuracy`` instead. ``sum/…`` holds the sums behind built-in metrics,
+``pooled`` counts the clients that have these, and ``clients`` counts all. A *party* is a process that sends one vector.
+It announces the names of its custom metrics first, so that all vectors have one layout.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -48,25 +54,33 @@ def own_names(figures: Iterable[str]) -> tuple[str, ...]:
 
 def metric_layout(roster: Iterable[Ready]) -> list[str]:
     """Return the entries of the vector in order. It omits a metric of too few parties, whose mean would be theirs."""
-    times = Counter(name for ready in roster if ready.has_examples for name in set(ready.names).difference(USUAL))
-    own = sorted(name for name, count in times.items() if count >= MIN_PARTIES)[:MAX_METRICS]
-    means = (f"{kind}/{name}" for name in (*USUAL, *own) for kind in ("mean", "weight", "lost"))
-    return ["clients", "pooled", *means, *_SUMS]
+    parties_by_metric = Counter[str]()
+    for party in roster:
+        if party.has_examples:
+            parties_by_metric.update(set(party.names).difference(USUAL))
+    custom_metrics = sorted(name for name, parties in parties_by_metric.items() if parties >= MIN_PARTIES)
+    entries = ["clients", "pooled"]
+    for name in (*USUAL, *custom_metrics[:MAX_METRICS]):
+        entries += [f"mean/{name}", f"weight/{name}", f"lost/{name}"]
+    return [*entries, *_SUMS]
 
 
 def metric_totals(totals: Mapping[str, int]) -> MetricTotals:
     """Return the means weighted by examples; metrics over all examples replace them, if every client has their sums."""
+    nonzero = {name: total for name, total in totals.items() if total}
 
-    def of(kind: str) -> dict[str, int]:
-        return {name.removeprefix(kind): total for name, total in totals.items() if total and name.startswith(kind)}
+    def entries_of(prefix: str) -> dict[str, int]:
+        return {name.removeprefix(prefix): total for name, total in nonzero.items() if name.startswith(prefix)}
 
-    lost = sorted(of("lost/"))
-    weights = {name: weight for name, weight in of("weight/").items() if weight > 0 and name not in lost}
-    means = {name: totals[f"mean/{name}"] / (weight * ONE) for name, weight in weights.items()}
+    not_finite = sorted(entries_of("lost/"))
+    means = {}
+    for name, weight in entries_of("weight/").items():
+        if weight > 0 and name not in not_finite:
+            means[name] = totals[f"mean/{name}"] / (weight * ONE)
     if totals["pooled"] != totals["clients"]:
-        return MetricTotals(means, None, lost)
-    sums = {name: totals[f"sum/{name}"] for name in _with_zeros(of("sum/"))}
-    return MetricTotals(means | pooled_metrics(sums), sums, lost)
+        return MetricTotals(means, None, not_finite)
+    sums = {name: totals[f"sum/{name}"] for name in _with_zeros(entries_of("sum/"))}
+    return MetricTotals(means | pooled_metrics(sums), sums, not_finite)
 
 
 def _with_zeros(names: Iterable[str]) -> list[str]:

@@ -1,4 +1,10 @@
-"""The survey of tables: sites summarise their columns, and the pooled summaries say how rows become examples."""
+"""The survey of tables, which the operator runs before round 1.
+
+Each site summarises its columns. The pooled summaries give the warnings about sites that differ, and the
+*preparation*: the means, scales and levels by which all sites encode their rows. Under secure aggregation the answers
+are *masked*, so the operator sees only their totals. Each site then also sends its *schema*, the declared columns
+without figures, which fixes the layout of the sums.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -71,12 +77,16 @@ class Survey(Statistic[Question, PooledSurvey]):
             survey, preparation = pool_totals(self._schema(state), totals.values, self.model)
             answers = {client: state.schemas[ready.party] for ready in state.roster for client in ready.examples}
         else:
-            sites = self._sites(answers := totals[self.answer_channel])
-            if (question := next_question(sites)) != state.question:
+            answers = totals[self.answer_channel]
+            sites = self._sites(answers)
+            question = next_question(sites)
+            if question != state.question:
                 return replace(state, question=question)
             survey, preparation = pool(sites, self.model)
-            survey = without_figures(survey) if self.has_noise else survey
-        return replace(state, result=(survey.model_copy(update={"provenance": _provenance(answers)}), preparation))
+            if self.has_noise:
+                survey = without_figures(survey)
+        survey = survey.model_copy(update={"provenance": _provenance(answers)})
+        return replace(state, result=(survey, preparation))
 
     def _schema(self, state: SurveyState) -> SiteSummary:
         if (first := shared_schema(state.schemas)) is None:
@@ -103,8 +113,10 @@ def distinct_names(site_names: Mapping[int, str], clients: Iterable[int]) -> dic
 
 def shared_schema(schemas: Mapping[int, SiteSummary | None]) -> SiteSummary | None:
     """Return the declared columns, if all parties have the same."""
-    blanks = [schema and _comparable(schema) for schema in schemas.values()]
-    return blanks[0] if blanks and all(other == blanks[0] for other in blanks) else None
+    blanks = [None if schema is None else _comparable(schema) for schema in schemas.values()]
+    if not blanks or any(blank != blanks[0] for blank in blanks):
+        return None
+    return blanks[0]
 
 
 def _comparable(summary: SiteSummary) -> SiteSummary:
@@ -112,8 +124,14 @@ def _comparable(summary: SiteSummary) -> SiteSummary:
 
 
 def _provenance(answers: Mapping[int, SiteSummary | None]) -> tuple[SurveyedProvenance, ...] | None:
-    having: dict[Provenance, list[int]] = {}  # the clients of a host share theirs
+    """List each set of fingerprints of data and code once, with its clients. Those of a host share theirs."""
+    clients_by_provenance: dict[Provenance, list[int]] = {}
     for client in sorted(answers):
-        if (summary := answers[client]) and summary.provenance:
-            having.setdefault(summary.provenance, []).append(client)
-    return tuple(SurveyedProvenance(**dict(own), clients=tuple(clients)) for own, clients in having.items()) or None
+        summary = answers[client]
+        if summary and summary.provenance:
+            clients_by_provenance.setdefault(summary.provenance, []).append(client)
+    entries = [
+        SurveyedProvenance(**dict(provenance), clients=tuple(clients))
+        for provenance, clients in clients_by_provenance.items()
+    ]
+    return tuple(entries) or None

@@ -27,7 +27,8 @@ FEW_ROWS: Final = 0.05
 
 def confounded(survey: TableSurvey, state: State, sums: Mapping[str, Floats]) -> tuple[str, ...] | None:
     """Describe each such change, given the state and the totals of round 1; ``None`` if they cannot tell."""
-    sites, preparation = [site.summary for site in survey.sites], state.preparation
+    sites = [site.summary for site in survey.sites]
+    preparation = state.preparation
     if not sums.keys() >= {"rows", "loss", "score", "information"}:  # the user's algorithm may ask for others
         return None
     if preparation is None or "b" not in state.model or as_vector(state.model).any():
@@ -35,28 +36,31 @@ def confounded(survey: TableSurvey, state: State, sums: Mapping[str, Floats]) ->
     if len(sites) < 2 or all(site.is_partition for site in sites):
         return None
     products = _cross_products(sums, preparation, sites)
-    groups = [found for site in sites if (found := _site_sums(site, preparation)) is not None]
-    total, untold = products[-2], len(sites) - len(groups)
+    groups = [site_sums for site in sites if (site_sums := _site_sums(site, preparation)) is not None]
+    total = products[-2]
+    untold = len(sites) - len(groups)
     if untold:  # they count as one site
         groups.append(total - sum(groups))
     if min(group[-2] for group in groups) < 0.5 or not np.allclose(sum(groups), total, atol=1e-3):
         return None  # the survey describes other rows
     pooled = _least_squares(products, [total], [True] * len(preparation.terms))
-    within = _least_squares(products, groups, [each.estimate is not None for each in pooled])
+    within = _least_squares(products, groups, [effect.estimate is not None for effect in pooled])
     changes = tuple(_changes(pooled, within, preparation))
     return changes if changes or untold < 2 or groups[-1][-2] < FEW_ROWS * total[-2] else None
 
 
 def _cross_products(sums: Mapping[str, Floats], preparation: Preparation, sites: Sequence[SiteSummary]) -> Floats:
     """Return those of the inputs, the constant 1 and the outcome, in this order."""
-    inputs, outcome = sums["information"], sums["score"]
+    inputs = sums["information"]
+    outcome = sums["score"]
     if preparation.classes:  # every row has the probability 1/2
         no, yes = preparation.class_weights or (1.0, 1.0)
         outcome = (outcome + 2 * inputs[-1]) / yes
         inputs = 4 * ((no + yes) * inputs - sums.get("variance", inputs)) / (no * yes)
         squares = outcome[-1]
     elif preparation.has_fixed_dispersion:  # every row has the mean 1
-        outcome, deviation = outcome + inputs[-1], spread([site.outcome for site in sites])[1]
+        outcome = outcome + inputs[-1]
+        deviation = spread([site.outcome for site in sites])[1]
         squares = outcome[-1] ** 2 / sums["rows"] + sums["rows"] * deviation**2
     else:
         squares = 2 * sums["loss"]
@@ -67,8 +71,8 @@ def _site_sums(site: SiteSummary, preparation: Preparation) -> Floats | None:
     """Return the sums of the same columns at a site; ``None`` if it has not told one."""
     parts = {part.key: part for part in site.columns}
     outcome = Feature(key="", levels=preparation.classes or None, mean=preparation.mean, scale=preparation.scale)
-    found = [_column_sums(parts[feature.key], feature, site.rows) for feature in preparation.inputs]
-    sums = np.concatenate([*found, [site.rows], _column_sums(site.outcome, outcome, site.rows)])
+    input_sums = [_column_sums(parts[feature.key], feature, site.rows) for feature in preparation.inputs]
+    sums = np.concatenate([*input_sums, [site.rows], _column_sums(site.outcome, outcome, site.rows)])
     return None if np.isnan(sums).any() else sums
 
 
@@ -91,7 +95,8 @@ def _least_squares(products: Floats, groups: Sequence[Floats], are_used: Sequenc
     directions, causes = basis_of(information, rows)
     step = newton_step(directions, centred[-1, :-2], information)
     variance = max(centred[-1, -1] - step.gain, 1e-9) / max(rows - len(groups) - directions.shape[1], 1)
-    errors, are_own = np.sqrt(variance * np.diagonal(step.covariance)), directions.any(axis=1)
+    errors = np.sqrt(variance * np.diagonal(step.covariance))
+    are_own = directions.any(axis=1)
     if len(groups) > 1:  # inputs that together tell the site have another meaning within sites
         are_own &= ~causes.any(axis=0)
     return [

@@ -1,4 +1,8 @@
-"""Doubts about the values of an outcome that count as the event."""
+"""Warn if the wrong values of a yes-or-no outcome seem to count as the event.
+
+By default the event is the value that is sorted last, which is wrong for Dead and Living. And every value that is not
+the event counts as none, even Unknown. These checks run before any model is fitted.
+"""
 
 import re
 from collections.abc import Collection, Iterator, Sequence
@@ -52,7 +56,8 @@ def event_doubts(
         is_stated: The user or a convention has chosen the events.
         parameters: The place of ``positive`` in the manifest.
     """
-    events, others = [*map(value_key, events)], [*map(value_key, others)]
+    events = [*map(value_key, events)]
+    others = [*map(value_key, others)]
     remedy = f"name the event in {parameters}.positive (--positive)"
     yield from (MISCOUNTED[kind].format(name) for kind in miscounted(events, others))
     if is_stated or len(events) != 1 or len(others) != 1:
@@ -60,8 +65,8 @@ def event_doubts(
     if _CENSORING.fullmatch(name) and (events, others) == ([YES], [NO]):
         yield f"the outcome {name!r} seems to mark censored rows, but these count as the events; {remedy}"
     elif not _is_settled(events[0], others[0]):
-        found = f"{events[0]!r} counts as the event, and not {others[0]!r}, only because it is sorted last"
-        yield f"in the outcome {name!r}, {found}; {remedy}"
+        problem = f"{events[0]!r} counts as the event, and not {others[0]!r}, only because it is sorted last"
+        yield f"in the outcome {name!r}, {problem}; {remedy}"
 
 
 def _is_settled(event: str, other: str) -> bool:

@@ -1,4 +1,8 @@
-"""The findings of a survey of pictures or texts, whose sites have only their classes to compare."""
+"""The findings of a survey of images or texts, whose sites have only their classes to compare.
+
+The survey collects each site's counts by class before round 1. Classes are matched by name, so these functions look
+for misspelt and absent ones. Sites *are apart* if they have files of their own, and not parts of one partition.
+"""
 
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
@@ -17,35 +21,37 @@ def noun(design: Design) -> str:
 
 def label_problem(sites: Sequence[SurveyedSite], *, are_apart: bool) -> str | None:
     """Return why the classes cannot be united."""
-    design, labels = sites[0].summary.design, [site.summary.label for site in sites]
+    design = sites[0].summary.design
+    labels = [site.summary.label for site in sites]
     if design.classes is not None or design.outcome is Outcome.NONE:
         return None
-    told = level_rows(labels)
+    reported = level_rows(labels)
     if rare := [site for site in sites if site.summary.label.has_unknown]:
         least = max(site.summary.min_cell for site in rare)
-        found = f"a class at {shortened([site.name for site in rare], 5)} is too rare to be named"
-        return f"{found}, as no site has {least} {noun(design)} of it to train on; {_LIST_THEM}, or remove that one"
-    if are_apart and not any(part.has_rare or len(part.levels) in (1, len(told)) for part in labels):
+        problem = f"a class at {shortened([site.name for site in rare], 5)} is too rare to be named"
+        return f"{problem}, as no site has {least} {noun(design)} of it to train on; {_LIST_THEM}, or remove that one"
+    if are_apart and not any(part.has_rare or len(part.levels) in (1, len(reported)) for part in labels):
         rename = "rename the folders, " if design.data_set == IMAGES else ""
         remedy = f"{rename}map the names with data.parameters.recode, or {_LIST_THEM}"
         return f"no site has all of them, so some may be one class under two names; {remedy}"
-    return "there is only one class, so there is nothing to learn" if len(told) < 2 else None
+    return "there is only one class, so there is nothing to learn" if len(reported) < 2 else None
 
 
-def lacking(own: SiteSummary, classes: Collection[str]) -> set[str]:
+def lacking(summary: SiteSummary, classes: Collection[str]) -> set[str]:
     """Return the classes that a site does not tell, whatever its size: it may have misspelt a folder."""
-    return set(classes) - {level.key for level in own.outcome.levels}
+    return set(classes) - {level.key for level in summary.outcome.levels}
 
 
 def absent(sites: str, design: Design, classes: Sequence[str]) -> str:
     """Describe classes that a site lacks."""
-    found = f"few or no {noun(design)} have the class {shortened(classes, 5)}"
-    return f"{sites}: {found}; classes are matched by name, so the others keep their numbers"
+    problem = f"few or no {noun(design)} have the class {shortened(classes, 5)}"
+    return f"{sites}: {problem}; classes are matched by name, so the others keep their numbers"
 
 
 def warnings(sites: Sequence[SurveyedSite], *, are_apart: bool) -> Iterator[str]:
     """Yield the warnings about examples that are left out, and about classes."""
-    design, labels = sites[0].summary.design, [site.summary.label for site in sites]
+    design = sites[0].summary.design
+    labels = [site.summary.label for site in sites]
     names = {level.key: level.name for part in labels for level in part.levels}
     for site in sites:
         if count := site.summary.unreadable:
@@ -54,25 +60,21 @@ def warnings(sites: Sequence[SurveyedSite], *, are_apart: bool) -> Iterator[str]
             yield absent(site.name, design, [names[key] for key in keys])
     whole = [site for site in sites if not site.summary.is_partition]  # an evaluator has all parts of a partition
     if few := [site.name for site in whole if 0 < site.summary.held_out < site.summary.min_cell]:
-        found = f"too few {noun(design)} are held out for the site to send metrics"
+        problem = f"too few {noun(design)} are held out for the site to send metrics"
         failure = ", so an evaluation by the clients fails the job" if len(few) == len(sites) else ""
-        yield f"{shortened(few, 5)}: {found}{failure}; raise data.parameters.heldOut"
+        yield f"{shortened(few, 5)}: {problem}{failure}; raise data.parameters.heldOut"
     if unseen := [key for key in design.classes or () if key not in names]:
         yield f"few or no {noun(design)} have the class {shortened(unseen, 5)}, so the model will hardly learn it"
 
 
 def _unusable(count: int, design: Design) -> str:
     if design.data_set == IMAGES:
-        return (
-            "1 file cannot be read as a picture, and is"
-            if count == 1
-            else f"{count} files cannot be read as pictures, and are"
-        )
-    return (
-        "1 example has no text or no answer, and is"
-        if count == 1
-        else f"{count} examples have no text or no answer, and are"
-    )
+        if count == 1:
+            return "1 file cannot be read as a picture, and is"
+        return f"{count} files cannot be read as pictures, and are"
+    if count == 1:
+        return "1 example has no text or no answer, and is"
+    return f"{count} examples have no text or no answer, and are"
 
 
 def spellings(sites: Sequence[SurveyedSite]) -> Iterator[str]:

@@ -1,6 +1,8 @@
-"""Find where the tables of the sites differ. Each finding names site and column.
+"""Find where the tables of the sites differ, from the summaries that they send before round 1.
 
-It is an error if the model would be wrong, and a warning if the sites' patients may simply differ.
+Each finding names site and column. It is an error if the model would be wrong, and a warning if the sites' patients
+may simply differ. A *part* is one site's summary of one column, and `BySite` holds all parts of a column. Sites *are
+apart* if they have files of their own; the parts of one partitioned file differ by design.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -60,49 +62,66 @@ class Findings:
 
 def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
     """Compare the summaries; ``model`` is the name of a built-in one."""
-    found = Findings(errors=[*other_designs(sites)], notes=[*_guesses(sites)])
-    if found.errors:
-        return found
-    doubts = _grouped((line, site.name) for site in sites for line in reader_warnings(site.summary))
-    found.warnings += [f"{names}: {line}" for line, names in doubts]
-    design, labels = sites[0].summary.design, {site.name: site.summary.label for site in sites}
+    findings = Findings(errors=[*other_designs(sites)], notes=[*_guesses(sites)])
+    if findings.errors:
+        return findings
+    of_readers = _grouped((line, site.name) for site in sites for line in reader_warnings(site.summary))
+    findings.warnings += [f"{names}: {line}" for line, names in of_readers]
     are_apart = len(sites) > 1 and not all(site.summary.is_partition for site in sites)
+    _compare_labels(findings, sites, model, are_apart=are_apart)
+    _compare_inputs(findings, sites, model, are_apart=are_apart)
+    return findings
+
+
+def _compare_labels(findings: Findings, sites: Sequence[SurveyedSite], model: str | None, *, are_apart: bool) -> None:
+    design = sites[0].summary.design
+    labels = {site.name: site.summary.label for site in sites}
     if design.data_set:
-        problem = _examples.label_problem(sites, are_apart=are_apart)
-        found.errors += [f"the classes are {_values(labels)}: {problem}"] if problem else []
-        found.warnings += _examples.warnings(sites, are_apart=are_apart)
-        found.notes += _examples.spellings(sites)
+        if problem := _examples.label_problem(sites, are_apart=are_apart):
+            findings.errors.append(f"the classes are {_values(labels)}: {problem}")
+        findings.warnings += _examples.warnings(sites, are_apart=are_apart)
+        findings.notes += _examples.spellings(sites)
     elif design.outcome is Outcome.NONE:
         if holding := shortened([site.name for site in sites if site.summary.held_out], 5):
-            found.warnings.append(f"{holding}: the analysis lacks the rows that heldOut or testPath holds out")
-        found.errors += _unmatched_positive(sites, design)
+            findings.warnings.append(f"{holding}: the analysis lacks the rows that heldOut or testPath holds out")
+        findings.errors += _unmatched_positive(sites, design)
     elif design.outcome is Outcome.VALUES:
-        found.warnings += _flag_warnings(labels, sites[0].summary, _flags(sites, labels), are_apart=are_apart)
+        findings.warnings += _flag_warnings(labels, sites[0].summary, _flags(sites, labels), are_apart=are_apart)
     elif problem := _label_problem(sites, labels, model, are_apart=are_apart):
-        found.errors.append(f"the label {_name(labels)} has {_values(labels)}: {problem}")
+        findings.errors.append(f"the label {_name(labels)} has {_values(labels)}: {problem}")
     else:
-        found.warnings += _event_doubts(labels, design, model)
-        found.warnings += _absent_classes(sites) if are_apart else ()
-    found.warnings += open_label.doubts(sites)
-    found.notes += open_label.notes(sites)
-    columns, flags, is_forest = by_column(sites), {}, model_traits(model).is_forest
-    found.errors += _unknown_references(sites, columns)
+        findings.warnings += _event_warnings(labels, design, model)
+        if are_apart:
+            findings.warnings += _absent_classes(sites)
+    findings.warnings += open_label.warnings(sites)
+    findings.notes += open_label.notes(sites)
+
+
+def _compare_inputs(findings: Findings, sites: Sequence[SurveyedSite], model: str | None, *, are_apart: bool) -> None:
+    design = sites[0].summary.design
+    columns = by_column(sites)
+    findings.errors += _unknown_references(sites, columns)
+    flags_by_column = {}
     for column in columns.values():
         if error := _dot_error(column, design):
-            found.errors.append(f"column {_name(column)} {error}")
+            findings.errors.append(f"column {_name(column)} {error}")
         elif is_left_out(column):
-            # Trees promise not to depend on how rows are spread, but each site judges a column by its own rows.
-            is_disputed = is_forest and any(part.kind in (Kind.NUMBER, Kind.CATEGORY) for part in column.values())
-            (found.warnings if is_disputed else found.notes).append(_left_out(column))
+            # Raw inputs must not depend on how rows are spread, but each site judges a column by its own rows.
+            is_usable_somewhere = any(part.kind in (Kind.NUMBER, Kind.CATEGORY) for part in column.values())
+            if is_usable_somewhere and model_traits(model).takes_raw_inputs:
+                findings.warnings.append(_left_out(column))
+            else:
+                findings.notes.append(_left_out(column))
         elif error := _column_error(sites, column, design):
-            found.errors.append(f"column {_name(column)} {error}")
+            findings.errors.append(f"column {_name(column)} {error}")
         else:
-            flags[_name(column)] = raised = _flags(sites, column)
-            found.warnings += _column_warnings(sites, column)
-            found.warnings += _flag_warnings(column, sites[0].summary, raised, are_apart=are_apart)
-    found.warnings += [*_warnings.filled(flags), *_table_warnings(sites, columns, model)]
-    found.notes += _warnings.per_unit(flags, design)
-    return found
+            flags = _flags(sites, column)
+            flags_by_column[_name(column)] = flags
+            findings.warnings += _column_warnings(sites, column)
+            findings.warnings += _flag_warnings(column, sites[0].summary, flags, are_apart=are_apart)
+    findings.warnings += _warnings.filled(flags_by_column)
+    findings.warnings += _table_warnings(sites, columns, model)
+    findings.notes += _warnings.per_unit(flags_by_column, design)
 
 
 def _name(column: BySite) -> str:
@@ -137,8 +156,8 @@ def _guesses(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     for site in sites:
         for count, why in ((site.summary.without_label, "without a label"), (site.summary.incomplete, "with gaps")):
             if count:
-                told = count if count >= least else f"fewer than {least}"
-                yield f"{site.name}: {told} {_examples.noun(site.summary.design)} {why} are left out"
+                reported = count if count >= least else f"fewer than {least}"
+                yield f"{site.name}: {reported} {_examples.noun(site.summary.design)} {why} are left out"
 
 
 def other_designs(sites: Sequence[SurveyedSite]) -> Iterator[str]:
@@ -186,7 +205,8 @@ def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite]
 
 
 def _label_problem(sites: Sequence[SurveyedSite], labels: BySite, model: str | None, *, are_apart: bool) -> str | None:
-    design, told = sites[0].summary.design, set(level_rows(labels.values()))
+    design = sites[0].summary.design
+    reported = set(level_rows(labels.values()))
     name_them = _warnings.NAME_LABELS
     if design.positive is not None:
         outcomes = [site.summary.outcome for site in sites]
@@ -197,12 +217,12 @@ def _label_problem(sites: Sequence[SurveyedSite], labels: BySite, model: str | N
             return _warnings.NO_COMMON_NEGATIVE
         return _weight_problem(design, {NO, YES})
     if design.outcome is Outcome.SURVIVAL:
-        return None if told <= {NO, YES} else "list the values that mean an event in data.parameters.positive"
-    classes = set(design.classes or told)
+        return None if reported <= {NO, YES} else "list the values that mean an event in data.parameters.positive"
+    classes = set(design.classes or reported)
     if design.classes is None and (unknown := _sites(labels, lambda part: part.has_unknown)):
-        other = open_label.AS_VALUES if model_traits(model).is_forest else "use the model linear"
+        other = open_label.AS_VALUES if model_traits(model).has_open_label else "use the model linear"
         return f"some labels at {unknown} are too rare to be named; {name_them}; for numbers {other}"
-    could_have_all = (part.has_rare or len(part.levels) in (1, len(told)) for part in labels.values())
+    could_have_all = (part.has_rare or len(part.levels) in (1, len(reported)) for part in labels.values())
     if are_apart and design.classes is None and not any(could_have_all):
         return f"no site has all of them, so they may be coded differently; {name_them}"
     if len(classes) < 2:
@@ -225,14 +245,16 @@ def _weight_problem(design: Design, classes: set[str]) -> str | None:
     return f"classWeights names {unknown[0]!r}; use the classes {shortened(in_order(classes), 8)}" if unknown else None
 
 
-def _event_doubts(labels: BySite, design: Design, model: str | None) -> Iterator[str]:
-    name, told = next(iter(labels.values())).name, in_order(level_rows(labels.values()))
+def _event_warnings(labels: BySite, design: Design, model: str | None) -> Iterator[str]:
+    name = next(iter(labels.values())).name
+    reported = in_order(level_rows(labels.values()))
     if design.positive is not None:
-        others = [key for key in told if key not in design.positive]
+        others = [key for key in reported if key not in design.positive]
         yield from event_doubts(name, design.positive, others, is_stated=True)
         return
-    traits, classes = model_traits(model), design.classes or told
-    if design.outcome is Outcome.SURVIVAL or traits.is_binary or (traits.is_forest and len(classes) == 2):
+    traits = model_traits(model)
+    classes = design.classes or reported
+    if design.outcome is Outcome.SURVIVAL or traits.is_binary or (traits.has_open_label and len(classes) == 2):
         yield from event_doubts(name, classes[1:], classes[:1], is_stated=False)
 
 
@@ -266,9 +288,9 @@ def _dot_error(column: BySite, design: Design) -> str | None:
     if not design.has_formula or len(unused) in (0, len(column)):
         return None
     kind = next(iter(unused.values())).kind
-    found = f"has {_WORDS.get(kind, 'no values')} at {_sites(unused, lambda part: part.kind is kind)}"
+    problem = f"has {_WORDS.get(kind, 'no values')} at {_sites(unused, lambda part: part.kind is kind)}"
     other = "" if kind is Kind.EMPTY else ", or list it in data.parameters.categorical or numeric"
-    return f"{found}, so the dot cannot stand for it; {leave_out(design)}{other}"
+    return f"{problem}, so the dot cannot stand for it; {leave_out(design)}{other}"
 
 
 def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design) -> str | None:
@@ -291,12 +313,16 @@ def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design)
 
 
 def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[str]:
-    name, design = _name(column), sites[0].summary.design
+    name = _name(column)
+    design = sites[0].summary.design
     if telling := _sites(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
         remedy = f"if it is not known before the outcome, {leave_out(design)}"
         yield f"{telling}: column {name} gives the label away; {remedy}"
-    gaps, rows = sum(part.missing for part in column.values()), sum(site.summary.rows for site in sites)
-    fills = design.outcome is not Outcome.NONE and not sites[0].summary.keeps_gaps and rules.has_many_gaps(gaps, rows)
+    missing = sum(part.missing for part in column.values())
+    rows = sum(site.summary.rows for site in sites)
+    fills = (
+        design.outcome is not Outcome.NONE and not sites[0].summary.keeps_gaps and rules.has_many_gaps(missing, rows)
+    )
     if fills and (masked := _sites(column, lambda part: part.is_masked and part.counted + part.missing >= ENOUGH_ROWS)):
         yield f"{masked}: column {name} has numbers that are too rare to be told; the mean that fills gaps lacks them"
     if rare := _sites(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
@@ -314,8 +340,9 @@ def _pooled(column: BySite) -> PooledColumn:
 
 def _flags(sites: Sequence[SurveyedSite], column: BySite) -> dict[str, list[str]]:
     """Return the names of the sites by flag."""
-    gaps, rows = sum(part.missing for part in column.values()), sum(site.summary.rows for site in sites)
-    total = _pooled(column)._replace(has_many_gaps=rules.has_many_gaps(gaps, rows))
+    missing = sum(part.missing for part in column.values())
+    rows = sum(site.summary.rows for site in sites)
+    total = _pooled(column)._replace(has_many_gaps=rules.has_many_gaps(missing, rows))
     flags: dict[str, list[str]] = {}
     for site in sites:
         for flag in rules.column_flags(site.summary, column[site.name], total):
@@ -326,7 +353,8 @@ def _flags(sites: Sequence[SurveyedSite], column: BySite) -> dict[str, list[str]
 def _flag_warnings(
     column: BySite, summary: SiteSummary, flags: Mapping[str, list[str]], *, are_apart: bool
 ) -> Iterator[str]:
-    name, sites = _name(column), {flag: shortened(names, 5) for flag, names in flags.items()}
+    name = _name(column)
+    sites = {flag: shortened(names, 5) for flag, names in flags.items()}
     yield from _warnings.own_faults(name, summary, sites)
     if not are_apart:
         return
@@ -342,21 +370,22 @@ def _flag_warnings(
 def _far_numbers(column: BySite, design: Design) -> Iterator[str]:
     """Compare each site with the median site, which one wrong site does not move; two sites with each other."""
     samples = {site: Sample(part.counted, *spread([part])) for site, part in column.items()}
-    samples = {site: each for site, each in samples.items() if each.deviation and each.rows >= MIN_CELL}
+    samples = {site: sample for site, sample in samples.items() if sample.deviation and sample.rows >= MIN_CELL}
     if len(samples) < 2 or rules.has_two_codes(_pooled(column)):
         return
-    large = {site: each for site, each in samples.items() if each.rows >= ENOUGH_ROWS}
+    large = {site: sample for site, sample in samples.items() if sample.rows >= ENOUGH_ROWS}
     other, usual = next(iter((large or samples).items()))
     if len(large or samples) > 2:
         rows, means, deviations = zip(*(large or samples).values(), strict=True)
-        other, usual = "the median site", Sample(int(median(rows) * len(rows) / 2), median(means), median(deviations))
-    for site, own in samples.items():
-        if not rules.is_far(own, usual, is_time=rules.has_sign(column[site], Sign.TIME)):
+        other = "the median site"
+        usual = Sample(int(median(rows) * len(rows) / 2), median(means), median(deviations))
+    for site, here in samples.items():
+        if not rules.is_far(here, usual, is_time=rules.has_sign(column[site], Sign.TIME)):
             continue
         if design.has_formula or site not in large:  # in a study, the sums include numbers that few rows have
             yield _warnings.far(site, _name(column))
         else:
             yield (
-                f"{site}: column {_name(column)} has mean {own.mean:.4g} and standard deviation {own.deviation:.3g}, "
+                f"{site}: column {_name(column)} has mean {here.mean:.4g} and standard deviation {here.deviation:.3g}, "
                 f"{other} {usual.mean:.4g} and {usual.deviation:.3g}; {_warnings.CHECK_UNIT}"
             )

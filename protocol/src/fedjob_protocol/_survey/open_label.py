@@ -31,29 +31,32 @@ def needs_values(sites: Sequence[SurveyedSite]) -> bool:
     if any(summary.label_guess == "Survey" for summary in summaries):
         return True
     labels = [summary.label for summary in summaries if summary.design.outcome is Outcome.CLASSES]
-    told = level_rows(labels)
-    if not labels or not all(summary.label_guess for summary in summaries) or not all(map(is_number, told)):
+    reported = level_rows(labels)
+    if not labels or not all(summary.label_guess for summary in summaries) or not all(map(is_number, reported)):
         return False
-    return len(labels) < len(summaries) or not are_classes([*map(float, told)])
+    return len(labels) < len(summaries) or not are_classes([*map(float, reported)])
 
 
-def doubts(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+def warnings(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     """Yield a warning about more than two classes, which could be scores or counts, or include a misspelt one."""
-    first, rows = sites[0].summary, level_rows(site.summary.label for site in sites)
-    told = in_order(rows)
-    if not first.label_guess or first.design.outcome is not Outcome.CLASSES or len(told) <= 2:
+    first = sites[0].summary
+    rows = level_rows(site.summary.label for site in sites)
+    reported = in_order(rows)
+    if not first.label_guess or first.design.outcome is not Outcome.CLASSES or len(reported) <= 2:
         return
-    if all(map(is_number, told)):
-        found = f"the label {first.label.name!r} has only the whole numbers {shortened(told, MAX_CODES)}"
-        yield f"{found}, so they count as classes; for a score or a count, {AS_VALUES}; otherwise, {AS_CLASSES}"
+    if all(map(is_number, reported)):
+        problem = f"the label {first.label.name!r} has only the whole numbers {shortened(reported, MAX_CODES)}"
+        yield f"{problem}, so they count as classes; for a score or a count, {AS_VALUES}; otherwise, {AS_CLASSES}"
     elif min(rows.values()) < FEW_ROWS:
-        found = f"the label {first.label.name!r} has {len(told)} classes, of which one has fewer than {FEW_ROWS} rows"
-        yield f"{found}; if it is misspelt, correct it; otherwise list the classes in data.parameters.classes"
+        problem = (
+            f"the label {first.label.name!r} has {len(reported)} classes, of which one has fewer than {FEW_ROWS} rows"
+        )
+        yield f"{problem}; if it is misspelt, correct it; otherwise list the classes in data.parameters.classes"
 
 
 def notes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     """Yield a note if numbers are taken for values, which could be the codes of many classes."""
     first = sites[0].summary
     if first.label_guess and first.design.outcome is Outcome.VALUES:
-        found = f"the label {first.label.name!r} has fractions or more than {MAX_CODES} numbers"
-        yield f"{found}, so the model predicts a number; if they are codes of classes, {AS_CLASSES}"
+        problem = f"the label {first.label.name!r} has fractions or more than {MAX_CODES} numbers"
+        yield f"{problem}, so the model predicts a number; if they are codes of classes, {AS_CLASSES}"

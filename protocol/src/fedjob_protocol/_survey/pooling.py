@@ -1,4 +1,9 @@
-"""Pool the summaries of all sites into one preparation."""
+"""Pool the summaries that the sites send before round 1 into one preparation.
+
+The *preparation* says how every site encodes its rows: a pooled mean and scale for each number, and the union of the
+levels for each category. The operator calls `next_question` after each set of answers, and `pool` after the last.
+A further question is needed if a site has rare values that others may name, or drops rows for an unused column.
+"""
 
 import math
 from collections import Counter
@@ -29,15 +34,20 @@ from fedjob_protocol.wire import MAX_MESSAGE
 
 def next_question(sites: Sequence[SurveyedSite]) -> Question:
     """Return the question that follows from the answers. The survey is over once all sites have answered this one."""
-    columns = by_column(sites)
-    left_out = [key for key, column in columns.items() if is_left_out(column)]
-    labels = {site.summary.label.key: [each.summary.label for each in sites] for site in sites[:1]}
-    used = {key: [*column.values()] for key, column in columns.items() if key not in left_out} | labels
-    return Question(
-        left_out=tuple(key for key in left_out if any(each.kind not in UNUSABLE for each in columns[key].values())),
-        known={key: in_order(level_rows(column)) for key, column in used.items() if any(c.has_rare for c in column)},
-        has_values=needs_values(sites),
-    )
+    left_out = []
+    used = {}
+    for key, column in by_column(sites).items():
+        if not is_left_out(column):
+            used[key] = list(column.values())
+        elif any(part.kind not in UNUSABLE for part in column.values()):  # that site has to be told
+            left_out.append(key)
+    if sites:
+        used[sites[0].summary.label.key] = [site.summary.label for site in sites]
+    known = {}
+    for key, parts in used.items():
+        if any(part.has_rare for part in parts):
+            known[key] = in_order(level_rows(parts))
+    return Question(left_out=tuple(left_out), known=known, has_values=needs_values(sites))
 
 
 def pool(sites: Sequence[SurveyedSite], model: str | None) -> tuple[TableSurvey, Preparation | None]:
@@ -47,7 +57,8 @@ def pool(sites: Sequence[SurveyedSite], model: str | None) -> tuple[TableSurvey,
         sites: At least one, with different names.
         model: Name of the built-in model; ``None`` for a custom trainer.
     """
-    findings, preparation = mismatches.compare(sites, model), None
+    findings = mismatches.compare(sites, model)
+    preparation = None
     columns = [column for column in by_column(sites).values() if not is_left_out(column)]
     if not findings.errors and len(columns) <= MAX_COLUMNS:
         preparation = _preparation(sites, columns, model).model_copy(update={"width": sites[0].summary.width})
@@ -72,7 +83,7 @@ def own_preparation(summary: SiteSummary, model: str | None) -> Preparation:
     """Return the preparation that a site can expect before the survey. Its constant numbers may vary elsewhere."""
     sites = [SurveyedSite(client=0, name="this site", summary=summary)]
     alone = _preparation(sites, [column for column in by_column(sites).values() if not is_left_out(column)], model)
-    features = tuple(Feature(key=each.key) if each.levels == () else each for each in alone.features)
+    features = tuple(Feature(key=feature.key) if feature.levels == () else feature for feature in alone.features)
     return alone.model_copy(update={"features": features})
 
 
@@ -82,8 +93,9 @@ def _lines(texts: Sequence[str]) -> tuple[str, ...]:
 
 
 def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model: str | None) -> Preparation:
-    design, outcomes = sites[0].summary.design, [site.summary.outcome for site in sites]
-    is_raw = model_traits(model).is_forest
+    design = sites[0].summary.design
+    outcomes = [site.summary.outcome for site in sites]
+    is_raw = model_traits(model).takes_raw_inputs
     features = tuple((_raw_feature if is_raw else _feature)(column, design) for column in columns)
     if design.outcome is Outcome.NONE:
         return Preparation(design=design, features=features)
@@ -104,8 +116,8 @@ def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model
     classes = (NO, YES) if is_yes_or_no else design.classes or in_order(counts)
     if len(classes) == 2:  # the rows that a site does not tell have the other class
         for site in sites:
-            if len(told := site.summary.outcome.levels) == 1:
-                counts[classes[told[0].key == classes[0]]] += max(site.summary.rows - told[0].rows, 0)
+            if len(reported := site.summary.outcome.levels) == 1:
+                counts[classes[reported[0].key == classes[0]]] += max(site.summary.rows - reported[0].rows, 0)
     return Preparation(
         design=design,
         features=features,

@@ -1,4 +1,7 @@
-"""The warnings that a site's reader gives about its own data."""
+"""List the warnings that a site has found while reading its file.
+
+They travel in the summary that it sends before round 1. The survey and `fedjob-client check` both print them.
+"""
 
 from fedjob_protocol._tables.summary import SiteSummary
 

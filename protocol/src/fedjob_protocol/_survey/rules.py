@@ -1,4 +1,7 @@
-"""The rules by which one site stands out. The plain survey and the masked one share them.
+"""The statistical rules by which one site's column stands out, as with another unit or another spelling.
+
+The operator applies them to the summaries that sites send before round 1. Under secure aggregation, each site applies
+them to itself. A *part* is one site's summary of one column, and a *flag* is the name of a finding about it.
 
 A difference counts if it is both large and beyond chance, so that neither large nor small sites raise false alarms.
 """
@@ -77,17 +80,17 @@ def has_two_codes(total: PooledColumn) -> bool:
     return any(math.isclose(total.deviation**2, (total.mean - low) * (low + 1 - total.mean)) for low in (0, 1))
 
 
-def is_far(own: Sample, others: Sample, share: float = 1.0, *, is_time: bool = False) -> bool:
+def is_far(here: Sample, others: Sample, share: float = 1.0, *, is_time: bool = False) -> bool:
     """Return whether two samples differ by more than a share of the limits."""
-    small, large = sorted((own, others))
+    small, large = sorted((here, others))
     if small.rows < MIN_CELL or large.rows < 2 * MIN_CELL:
         return False
     error = math.sqrt(1 / small.rows + 1 / large.rows)
     by_chance = BEYOND_CHANCE * error * math.sqrt(1 + ENOUGH_ROWS / small.rows)  # few rows give heavy tails, as for t
-    wider = math.log(own.deviation) - math.log(others.deviation)
-    variations = [each.deviation / max(abs(each.mean), each.deviation / 100) for each in (small, large)]
-    if own.mean * others.mean > 0:
-        larger = math.log(abs(own.mean)) - math.log(abs(others.mean))
+    wider = math.log(here.deviation) - math.log(others.deviation)
+    variations = [sample.deviation / max(abs(sample.mean), sample.deviation / 100) for sample in (small, large)]
+    if here.mean * others.mean > 0:
+        larger = math.log(abs(here.mean)) - math.log(abs(others.mean))
         unit = OTHER_TIME_UNIT if is_time else OTHER_UNIT if min(variations) < 1 else FAR_SPREAD
         is_scaled = wider * larger > 0 and min(abs(wider), abs(larger)) > share * math.log(unit)
         if is_scaled and abs(larger) > by_chance * max(variations):
@@ -99,21 +102,24 @@ def is_far(own: Sample, others: Sample, share: float = 1.0, *, is_time: bool = F
     margin = math.sqrt(kurtosis - 1) * error  # two standard errors of `wider`
     if small.rows >= 2 * MIN_CELL and abs(wider) > share * math.log(FAR_SPREAD) + margin:
         return True
-    narrow, wide = sorted((own.deviation, others.deviation))
+    narrow, wide = sorted((here.deviation, others.deviation))
     limit = share * FAR_MEAN * min(wide, narrow * math.exp(margin))
-    return abs(own.mean - others.mean) > max(limit, by_chance * wide)
+    return abs(here.mean - others.mean) > max(limit, by_chance * wide)
 
 
-def _is_too_few(found: int, rows: int, found_by_all: int, all_rows: int) -> bool:
+def _is_too_few(having_here: int, rows: int, having_anywhere: int, all_rows: int) -> bool:
     """Return whether a site has far fewer rows with a value than the others, by the G-test."""
-    elsewhere, other_rows = found_by_all - found, all_rows - rows
-    if not (0 <= found < rows and 0 < elsewhere <= other_rows and 4 * found * other_rows < elsewhere * rows):
+    elsewhere = having_anywhere - having_here
+    other_rows = all_rows - rows
+    if not (
+        0 <= having_here < rows and 0 < elsewhere <= other_rows and 4 * having_here * other_rows < elsewhere * rows
+    ):
         return False
 
     def likelihood(having: int, among: int) -> float:
         return sum(count * math.log(count / among) for count in (having, among - having) if count)
 
-    gain = likelihood(found, rows) + likelihood(elsewhere, other_rows) - likelihood(found_by_all, all_rows)
+    gain = likelihood(having_here, rows) + likelihood(elsewhere, other_rows) - likelihood(having_anywhere, all_rows)
     return 2 * gain > BEYOND_CHANCE**2
 
 
@@ -122,29 +128,30 @@ def _frequent(pooled: Mapping[str, int]) -> set[str]:
     return {key for key, rows in pooled.items() if rows >= least}
 
 
-def lacking(own: SiteSummary, part: ColumnSummary, pooled: Mapping[str, int]) -> set[str]:
+def lacking(summary: SiteSummary, part: ColumnSummary, pooled: Mapping[str, int]) -> set[str]:
     """Return the frequent values that a site has too rarely to tell, although its size would let it."""
-    told = {level.key: level.rows for level in part.levels}
-    rows, all_rows = own.rows - part.missing, sum(pooled.values())
-    untold = rows - sum(told.values())
-    most = min(untold, own.min_cell - 1)
+    reported = {level.key: level.rows for level in part.levels}
+    rows = summary.rows - part.missing
+    all_rows = sum(pooled.values())
+    untold = rows - sum(reported.values())
+    most = min(untold, summary.min_cell - 1)
     return {
         key
         for key in _frequent(pooled)
-        if told.get(key, 0) < own.min_cell
+        if reported.get(key, 0) < summary.min_cell
         and rows >= MIN_CELL
-        and _is_too_few(told.get(key, most), rows, pooled[key] + most, all_rows + untold)
+        and _is_too_few(reported.get(key, most), rows, pooled[key] + most, all_rows + untold)
     }
 
 
-def column_flags(own: SiteSummary, part: ColumnSummary, total: PooledColumn) -> Iterator[str]:
+def column_flags(summary: SiteSummary, part: ColumnSummary, total: PooledColumn) -> Iterator[str]:
     """Yield what stands out in a site's column, apart from its mean and spread."""
-    if 2 * part.missing > own.rows and part.missing >= 2 * MIN_CELL:
+    if 2 * part.missing > summary.rows and part.missing >= 2 * MIN_CELL:
         yield "sparse"
     if total.has_many_gaps and has_sign(part, Sign.FILLED):
         yield Sign.FILLED
     yield from (sign for sign in (Sign.MISSING_CODE, Sign.PER_UNIT) if has_sign(part, sign))
-    yield from _category_flags(own, part, total.rows) if total.rows else _number_flags(part, total)
+    yield from _category_flags(summary, part, total.rows) if total.rows else _number_flags(part, total)
 
 
 def _number_flags(part: ColumnSummary, total: PooledColumn) -> Iterator[str]:
@@ -163,23 +170,24 @@ def _is_unlikely(chance: float, times: int) -> bool:
     return chance**times < math.erfc(BEYOND_CHANCE / math.sqrt(2))
 
 
-def _category_flags(own: SiteSummary, part: ColumnSummary, pooled: Mapping[str, int]) -> Iterator[str]:
-    told, all_rows = {level.key: level.rows for level in part.levels}, sum(pooled.values())
-    rows = sum(told.values())
+def _category_flags(summary: SiteSummary, part: ColumnSummary, pooled: Mapping[str, int]) -> Iterator[str]:
+    reported = {level.key: level.rows for level in part.levels}
+    all_rows = sum(pooled.values())
+    rows = sum(reported.values())
     if part.kind is Kind.EMPTY or not MIN_CELL <= rows < all_rows:
         return
-    if len(told) > 1:
+    if len(reported) > 1:
         yield "varies"
     elif not part.has_rare:
         yield from ["constant"] * _is_unlikely(pooled.get(part.levels[0].key, 0) / all_rows, rows)
         return
-    if lacking(own, part, pooled):
+    if lacking(summary, part, pooled):
         yield from ["lacks"] * (len(pooled) <= FEW_LEVELS)
         least = max(MIN_CELL, FREQUENT * rows) if len(pooled) > 4 else MIN_CELL
-        only_here = sum(count for key, count in told.items() if count == pooled.get(key) and count >= least)
+        only_here = sum(count for key, count in reported.items() if count == pooled.get(key) and count >= least)
         if _is_unlikely(rows / all_rows, only_here):
             yield "spelling"
-    elif rows >= ENOUGH_ROWS and (part.has_rare or _frequent(pooled) <= told.keys()):
+    elif rows >= ENOUGH_ROWS and (part.has_rare or _frequent(pooled) <= reported.keys()):
         yield "complete"
 
 
@@ -196,7 +204,7 @@ def negative_labels(label: ColumnSummary, design: Design) -> set[str]:
     return {level.key for level in label.levels} - {*design.positive}
 
 
-def may_miss_events(own: SiteSummary) -> bool:
+def may_miss_events(summary: SiteSummary) -> bool:
     """Return whether a site has no event, but several labels, of which one may be its word for the event."""
-    has_events = own.outcome.has_rare or any(level.key == YES for level in own.outcome.levels)
-    return not has_events and len(negative_labels(own.label, own.design)) > 1
+    has_events = summary.outcome.has_rare or any(level.key == YES for level in summary.outcome.levels)
+    return not has_events and len(negative_labels(summary.label, summary.design)) > 1

@@ -111,9 +111,11 @@ def without_figures(survey: TableSurvey) -> TableSurvey:
 def _column(blank: ColumnSummary, place: str, totals: Mapping[str, int]) -> ColumnSummary:
     rows = {level.key: _count(totals[f"{place}rows/{level.key}"]) for level in blank.levels}
     rare = [key for key in rows if totals[f"{place}rare/{key}"]]
-    counted, has_others = _count(totals[f"{place}counted"]), bool(totals[f"{place}unlisted_rare"])
+    counted = _count(totals[f"{place}counted"])
+    has_others = bool(totals[f"{place}unlisted_rare"])
     if blank.kind is Kind.NUMBER and sum(rows.values()) < counted:  # not only 0 and 1
-        rows, rare = dict.fromkeys(rows, 0), []
+        rows = dict.fromkeys(rows, 0)
+        rare = []
     leaks = {leak for leak in Leak if totals[place + leak]}
     fields = {
         "missing": _count(totals[f"{place}missing"]),

@@ -1,4 +1,8 @@
-"""The warnings that the plain survey and the masked one share. Reports print them, so they have no rare value."""
+"""Word the warnings about sites whose tables differ, alike with and without secure aggregation.
+
+``sites`` is a list of names as text, or `SOME_SITE` if masks hide them. A *flag* is the name of a finding, such as
+``sparse``. Reports print these warnings, so they quote no rare value.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
@@ -38,8 +42,8 @@ def own_faults(name: str, summary: SiteSummary, sites: Mapping[str, str]) -> Ite
 
 def missing_code(sites: str, name: str) -> str:
     """Describe `Sign.MISSING_CODE`."""
-    found = "has a number such as 9, 999 or -99 far from all its others"
-    return f"{sites}: column {name} {found}; if that stands for a gap, {_AS_GAP}"
+    problem = "has a number such as 9, 999 or -99 far from all its others"
+    return f"{sites}: column {name} {problem}; if that stands for a gap, {_AS_GAP}"
 
 
 def differences(name: str, values: str, sites: Mapping[str, str], lacking: int) -> Iterator[str]:
@@ -75,15 +79,15 @@ def absent(sites: str, name: str, classes: Sequence[str]) -> str:
 
 def missed_events(sites: str, name: str) -> str:
     """Describe sites that may have another word for the event."""
-    found = f"no row counts as the event, and the label {name} has other values than elsewhere"
-    return f"{sites}: {found}; if one means the event, add it to data.parameters.positive, or map it with {RECODE}"
+    problem = f"no row counts as the event, and the label {name} has other values than elsewhere"
+    return f"{sites}: {problem}; if one means the event, add it to data.parameters.positive, or map it with {RECODE}"
 
 
 def filled(flags: Mapping[str, Collection[str]]) -> Iterator[str]:
     """Describe the columns with many gaps that have no warning of their own, given the flags by column."""
     if names := [name for name, raised in flags.items() if Sign.FILLED in raised and "sparse" not in raised]:
-        found = f"the gaps in {shortened(names, 10)} are filled with the mean or the most frequent value"
-        yield f"{found}, which can bias every estimate; to fit the complete rows, use a formula, or missing: Drop"
+        problem = f"the gaps in {shortened(names, 10)} are filled with the mean or the most frequent value"
+        yield f"{problem}, which can bias every estimate; to fit the complete rows, use a formula, or missing: Drop"
 
 
 def per_unit(flags: Mapping[str, Collection[str]], design: Design) -> Iterator[str]:
@@ -97,14 +101,14 @@ def repeated(sites: str, names: Sequence[str], design: Design) -> str:
     """Describe patients with several rows. Under masks, the names of their identifiers are not known."""
     column = f"column {shortened(names, 3)}" if names else "a column of identifiers"
     if design.data_set:
-        found = f"{column} repeats, so a patient may be both trained on and held out, which makes metrics too good"
-        return f"{sites}: {found}; name it in data.parameters.group"
-    found = f"{column} repeats, so patients seem to have several rows, which count as independent"
+        problem = f"{column} repeats, so a patient may be both trained on and held out, which makes metrics too good"
+        return f"{sites}: {problem}; name it in data.parameters.group"
+    problem = f"{column} repeats, so patients seem to have several rows, which count as independent"
     if design.has_formula:
         remedy = "add cluster() of that column to the formula, or select one row of each with a subset"
-        return f"{sites}: {found}; for valid intervals, {remedy}; in a federation, {_OFFER_IDENTIFIER}"
+        return f"{sites}: {problem}; for valid intervals, {remedy}; in a federation, {_OFFER_IDENTIFIER}"
     remedy = "name it in data.parameters.group, and for valid intervals use a formula with cluster()"
-    return f"{sites}: {found}, and make held-out metrics too good; {remedy}"
+    return f"{sites}: {problem}, and make held-out metrics too good; {remedy}"
 
 
 def without_group(sites: str, others: str) -> str:

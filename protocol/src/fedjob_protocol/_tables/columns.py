@@ -1,4 +1,8 @@
-"""One column across the sites."""
+"""Match the sites' summaries column by column, and pool their counts and moments.
+
+The survey and the report both use this. A *part* is one site's summary of one column. Columns and levels are matched
+by their *keys*, their names without differences of case and spelling.
+"""
 
 import math
 import re
@@ -23,11 +27,11 @@ def in_order(keys: Iterable[str]) -> tuple[str, ...]:
 
 def by_column(sites: Sequence[SurveyedSite]) -> dict[str, BySite]:
     """Match the columns by their keys."""
-    found: dict[str, dict[str, ColumnSummary]] = {}
+    columns: dict[str, dict[str, ColumnSummary]] = {}
     for site in sites:
         for column in site.summary.columns:
-            found.setdefault(column.key, {})[site.name] = column
-    return {key: found[key] for key in in_order(found)}
+            columns.setdefault(column.key, {})[site.name] = column
+    return {key: columns[key] for key in in_order(columns)}
 
 
 def is_left_out(column: BySite) -> bool:

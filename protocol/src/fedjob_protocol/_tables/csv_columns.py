@@ -62,8 +62,8 @@ def places_of(wanted: Sequence[str], names: Sequence[str]) -> list[int] | None:
     places: dict[str, int] = {}
     for place, name in enumerate(map(hashed, names)):
         places[name] = -1 if name in places else place
-    found = [places.get(hashed(name), -1) for name in wanted]
-    return found if found and -1 not in found and len(set(found)) == len(found) else None
+    positions = [places.get(hashed(name), -1) for name in wanted]
+    return positions if positions and -1 not in positions and len(set(positions)) == len(positions) else None
 
 
 def only_in(names: Sequence[str], others: Sequence[str]) -> str:

@@ -1,4 +1,8 @@
-"""Names and values without the differences of letter case, blanks and spelling."""
+"""Normalise the names of columns and the values of categories, so that sites which spell them differently match.
+
+The normal form is a *key*. The names ``Age`` and ``AGE`` have the key ``age``, and the values ``Yes``, ``ja`` and
+``1.0`` have the key ``1``. Checkpoints hold keys, so a change here can change digests.
+"""
 
 import difflib
 import hashlib
@@ -34,7 +38,8 @@ def folded(text: str) -> str:
     """Return a text without the differences of letter case, blanks and Unicode forms."""
     while not text.isascii():  # each step can undo another
         visible = "".join(letter for letter in text if letter.isprintable() or letter.isspace())
-        before, text = text, unicodedata.normalize("NFKC", visible.casefold())
+        before = text
+        text = unicodedata.normalize("NFKC", visible.casefold())
         if text == before:
             return spelling(text)
     return spelling(text.lower())

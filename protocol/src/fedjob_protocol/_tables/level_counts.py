@@ -1,4 +1,8 @@
-"""The true counts of a site's column, as far as they follow from the survey."""
+"""Derive the true counts of a site's category from its summary, for totals over all sites.
+
+A summary omits the levels that few patients have. If only one level is omitted, its count follows from the site's
+number of rows: with 100 rows and 97 non-smokers, 3 smoke.
+"""
 
 from collections.abc import Sequence
 
@@ -7,14 +11,17 @@ from fedjob_protocol._tables.summary import ColumnSummary
 
 
 def rows_by_level(part: ColumnSummary, keys: Sequence[str], rows: int) -> list[int] | None:
-    """Return the rows of each value, without the gaps; `OTHER` has all values that ``keys`` lacks."""
-    told = {level.key: level.rows for level in part.levels} | (part.rare_rows or {})
-    counts = {key: told.get(key, 0) for key in keys}
+    """Return the rows of each level in ``keys``, or ``None`` if they do not follow. `OTHER` has all further levels."""
+    reported = {level.key: level.rows for level in part.levels} | (part.rare_rows or {})
+    counts = {key: reported.get(key, 0) for key in keys}
     if OTHER in counts:
-        counts[OTHER] = sum(told.values()) - sum(counts.values())
-    if rest := rows - part.missing - sum(counts.values()):
-        possible = [key for key in keys if key not in told and (key == OTHER or part.rare_rows is None)]
-        if len(possible) != 1:
+        counts[OTHER] = sum(reported.values()) - sum(counts.values())
+    unassigned = rows - part.missing - sum(counts.values())
+    if unassigned:
+        candidates = [key for key in keys if key not in reported]
+        if part.rare_rows is not None:  # the site has counted every level that has a name
+            candidates = [key for key in candidates if key == OTHER]
+        if len(candidates) != 1:
             return None
-        counts[possible[0]] += rest
-    return [*counts.values()]
+        counts[candidates[0]] += unassigned
+    return list(counts.values())

@@ -1,6 +1,8 @@
 """Count the patients among some rows, for the limits of a site.
 
-Everywhere, ``patients`` has a 64-bit hash of each row's patient. With ``None``, each row is another patient.
+A site's limits protect patients, not rows: ten visits of one patient are no group of ten. So the rules on disclosure
+count through these functions. Everywhere, ``patients`` has a 64-bit hash of each row's patient, from the column that
+``data.parameters.group`` names. With ``None``, each row is another patient.
 """
 
 from typing import Any, Final, TypeAlias
@@ -11,6 +13,7 @@ import numpy.typing as npt
 Array: TypeAlias = npt.NDArray[Any]
 
 _ODD: Final = np.uint64(0x9E3779B97F4A7C15)
+"""A multiplier that spreads small codes over 64 bits, so that a patient's hash plus a code identifies the pair."""
 
 
 def patients_of(patients: Array | None, rows: Any) -> Array | None:
@@ -34,27 +37,37 @@ def count_patients(flags: Array, patients: Array | None) -> int:
 
 
 def patients_by_code(codes: Array, patients: Array | None, minlength: int = 0) -> Array:
-    """Return the number of patients who have each code from 0, as `numpy.bincount` does for rows."""
+    """Return the number of patients who have each code from 0, as `numpy.bincount` does for rows.
+
+    The codes [0, 0, 1, 1] of the patients [A, A, A, B] give [1, 2]: a patient counts once for each of their codes.
+    """
     if patients is not None:
         pairs = patients + codes.astype(np.uint64) * _ODD
-        codes = codes[np.unique(pairs, return_index=True)[1]]
+        _, first_rows = np.unique(pairs, return_index=True)
+        codes = codes[first_rows]
     return np.bincount(codes, minlength=minlength)
 
 
 def patients_by_value(values: Array, patients: Array | None) -> Array:
     """Return the number of patients who have each distinct value, from the lowest value up."""
     if patients is None:
-        return np.unique(values, return_counts=True)[1]
-    return patients_by_code(np.unique(values, return_inverse=True)[1], patients)
+        _, counts = np.unique(values, return_counts=True)
+        return counts
+    _, codes = np.unique(values, return_inverse=True)
+    return patients_by_code(codes, patients)
 
 
 def usual_value(values: Array, patients: Array | None) -> Any:
-    """Return the value from which the fewest patients differ in any of their rows. There must be a row."""
+    """Return the value from which the fewest patients differ in any of their rows. There must be a row.
+
+    For the values [7, 7, 7, 0, 0] of the patients [A, A, A, B, C], it is 0.
+    """
     if patients is not None:
-        _, first_rows, owners = np.unique(patients, return_index=True, return_inverse=True)
+        _, first_rows, patient_of_row = np.unique(patients, return_index=True, return_inverse=True)
         first_values = values[first_rows]
-        is_constant = np.bincount(owners, values != first_values[owners]) == 0
-        if is_constant.any():
+        has_changed = values != first_values[patient_of_row]
+        is_constant = np.bincount(patient_of_row, weights=has_changed) == 0
+        if is_constant.any():  # a patient with several values differs from any value
             values = first_values[is_constant]
     distinct, counts = np.unique(values, return_counts=True)
     return distinct[counts.argmax()]
@@ -70,12 +83,15 @@ def differing_patients(values: Array, patients: Array | None) -> int:
 def rows_for_patients(least: int, patients: Array | None) -> int:
     """Return a number of rows that always belong to ``least`` patients or more.
 
-    It is rounded up to a power of two, so that it does not tell how many rows some patient has.
+    If the two patients with the most rows have 6 and 4, any 11 rows belong to three. That is rounded up to a power of
+    two, here 16, so that it does not tell how many rows some patient has.
     """
     if patients is None or not has_repeats(patients):
         return least
-    descending = np.sort(np.unique(patients, return_counts=True)[1])[::-1]
-    return 1 << int(descending[: least - 1].sum()).bit_length()
+    _, row_counts = np.unique(patients, return_counts=True)
+    descending = np.sort(row_counts)[::-1]
+    most_rows_of_fewer = int(descending[: least - 1].sum())
+    return 1 << most_rows_of_fewer.bit_length()
 
 
 def counted_unit(patients: Array | None) -> str:

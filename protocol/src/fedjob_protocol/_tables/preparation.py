@@ -69,12 +69,13 @@ class Preparation(Answer):
     def feature(self, column: str) -> Feature:
         """Return a column by its name, whatever its letter case and blanks; raise `ValueError` if the job has none."""
         key = name_key(column)
-        if feature := next((each for each in self.features if each.key == key), None):
+        if feature := next((candidate for candidate in self.features if candidate.key == key), None):
             return feature
         if key and key in (self.design.label, self.design.time):
             raise ValueError(f"column {column!r} belongs to the model's outcome; use site.table.outcome, time or event")
+        keys = [candidate.key for candidate in self.features]
         raise ValueError(
-            f"the job has no column {column!r}, only {shortened([each.key for each in self.features], 20)}; correct "
+            f"the job has no column {column!r}, only {shortened(keys, 20)}; correct "
             "the name, or see whether data.parameters.ignore, privacy.columns, a site or the survey leaves it out"
         )
 

@@ -18,7 +18,8 @@ def first_round(
     config: ClientConfig, trainer: Trainer, preparation: Preparation | None, training: TrainingConfig
 ) -> dict[str, Any]:
     """Take the round, and return the algorithm's name and the titles of its results. The user's exceptions pass."""
-    settings, sizes = config.site_algorithm, list[int]()
+    settings = config.site_algorithm
+    sizes = list[int]()
     try:
         outcome = run_rounds(
             as_algorithm(load(settings)),

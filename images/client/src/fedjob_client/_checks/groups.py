@@ -1,4 +1,8 @@
-"""The part of ``fedjob try`` about ``training.vectorize``: whether it is possible, and whether it pays."""
+"""Tell in `fedjob try` whether ``training.vectorize`` is possible, and whether it pays.
+
+With that setting, a process trains a *group* of its clients in one pass, in which each client is a *lane*. This module
+times some clients in both ways.
+"""
 
 # ruff: noqa: T201 - a command that prints its results
 
@@ -55,13 +59,13 @@ def tell_gain(host: ClientConfig, base: Params, preparation: Preparation | None)
             raise
         return {}  # nobody has asked for it
     gain = alone / together
-    found = f"a host trains {count} clients in {together:.2g} s together, and in {alone:.2g} s one by one"
+    timing = f"a host trains {count} clients in {together:.2g} s together, and in {alone:.2g} s one by one"
     if is_set:
-        print(f"vectorize: {found}{'; the setting gains nothing here' if gain < 1 else ''}")
+        print(f"vectorize: {timing}{'; the setting gains nothing here' if gain < 1 else ''}")
     elif gain >= WORTHWHILE:
-        print(f"vectorize: {found}; set spec.training.vectorize: true")
+        print(f"vectorize: {timing}; set spec.training.vectorize: true")
     else:
-        print(f"vectorize: {found}; the setting would gain little")
+        print(f"vectorize: {timing}; the setting would gain little")
     return {"vectorize": {"clients": count, "seconds_together": together, "seconds_one_by_one": alone}}
 
 
@@ -70,11 +74,14 @@ class _Race:
 
     def __init__(self, host: ClientConfig, folder: Path, base: Params, preparation: Preparation | None) -> None:
         assert host.training is not None
-        self._clients, self._base, self._training = HostedClients(host, Settings(state_dir=folder)), base, host.training
+        self._clients = HostedClients(host, Settings(state_dir=folder))
+        self._base = base
+        self._training = host.training
         self._call = partial(self._clients.call, step=(1, 0), preparation=preparation)
         self._correction: Params | None = {} if host.traits.needs_sgd else None
         self._group: Group | None = None
-        self._indices, self._end = self._clients.indices, 0.0
+        self._indices = self._clients.indices
+        self._end = 0.0
 
     def seconds(self) -> tuple[int, float, float]:
         """Return a number of clients, and their best times one by one and together. Raises `Cancelled` if too slow."""
@@ -112,7 +119,8 @@ class _Race:
         trained(job.trainer, lent(job.trainer, self._base, "train"), self._config(job))
 
     def _together(self) -> None:
-        lanes, self._group = list[Lane](), None
+        lanes = list[Lane]()
+        self._group = None
         for index in self._indices:
             group, lane = self._call(index, self._lane)
             lanes += [lane] if lane else []

@@ -1,4 +1,8 @@
-"""Find out whether a trainer's update depends on the client that a host has trained before."""
+"""Find out whether a trainer's update depends on the client that a host has trained before.
+
+A *host* is a process with several clients, so a trainer that keeps state in globals leaks it from one to the next.
+`fedjob try` trains two clients in both orders, and `judge` compares their updates.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

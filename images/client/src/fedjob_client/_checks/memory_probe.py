@@ -36,17 +36,18 @@ MARGIN: Final = 1.1
 def measure(question: NeedQuestion) -> Need:
     """Create the client's trainer in this process, and take a few steps if that is possible."""
     # Imported here, because they import NumPy, which then reads its number of threads.
-    from fedjob_client._checks.trial_steps import _own_trainer, _survey  # noqa: PLC0415
+    from fedjob_client._checks.trial_steps import _survey  # noqa: PLC0415
     from fedjob_client._program.loading import JobLoader  # noqa: PLC0415
 
     for name in question.libraries:
         importlib.import_module(name)
-    config, (_, shared) = question.config, _private_bytes(os.getpid())
+    config = question.config
+    _, shared = _private_bytes(os.getpid())
     with tempfile.TemporaryDirectory(prefix="fedjob-need-", ignore_cleanup_errors=True) as folder:
         loader = JobLoader(config, Settings(state_dir=Path(folder)))
         job = loader.load(config)
         job.call(config.index, _survey)
-        trainer = _own_trainer(job)
+        trainer = job.inner
         model_bytes, has_stepped = _exercise(trainer, question.training, config.seed)
         if twin := job.load_twin and job.load_twin(None, None):
             twin.call(config.index, _survey)
@@ -55,7 +56,8 @@ def measure(question: NeedQuestion) -> Need:
     ranks = sys.modules.get("fedjob_client.torch._ranks.processes")
     processes = [os.getpid(), *(ranks.processes().ids if ranks else ())]
     peak, resting = (sum(each) - shared for each in zip(*map(_private_bytes, processes), strict=True))
-    held, unseen = MODELS_IN_TRANSFER * model_bytes, 0 if has_stepped else MODELS_IN_TRAINING * model_bytes
+    held = MODELS_IN_TRANSFER * model_bytes
+    unseen = 0 if has_stepped else MODELS_IN_TRAINING * model_bytes
     unseen *= 2 if twin else 1
     alone = MODELS_ALONE * model_bytes if config.baseline else 0
     return Need(
@@ -76,7 +78,8 @@ def _exercise(trainer: Any, training: TrainingConfig, seed: int) -> tuple[int, b
     if module is None or not isinstance(trainer, module.TorchTrainer):
         return sum(array.nbytes for array in trainer.init(seed).values()), False
     params = module._arrays(trainer._fedjob_tensors())  # noqa: SLF001 - init would create a second module
-    size, batches = sum(array.nbytes for array in params.values()), min(training.gradient_accumulation or 1, 2)
+    size = sum(array.nbytes for array in params.values())
+    batches = min(training.gradient_accumulation or 1, 2)
     short = {"epochs": 1, "local_steps": None, "gradient_accumulation": batches}
     config = TrainConfig(**dict(training) | short, round=1)
     make_loader = trainer.make_loader

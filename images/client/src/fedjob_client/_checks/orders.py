@@ -1,4 +1,8 @@
-"""Train two clients in both orders, each order in a fresh process. Must not import NumPy before those processes do."""
+"""Train two clients in both orders, each order in a fresh process.
+
+`fedjob try` compares the results, to find a trainer that shares state between the clients of a process. This module
+must not import NumPy before those processes do.
+"""
 
 import multiprocessing
 import os

@@ -1,6 +1,6 @@
 """Write a client's own model, for `fedjob model pull --client`. The command line reads no client's state itself.
 
-As a program, it reads a `Request` from standard input, and writes the file in its argument.
+As a program, it reads a `OwnModelRequest` from standard input, and writes the file in its argument.
 """
 
 import sys
@@ -13,7 +13,7 @@ from fedjob_protocol._storage.own_model import OwnModel
 from fedjob_protocol.wire import Message
 
 
-class Request(Message):
+class OwnModelRequest(Message):
     """The arguments of `own_model_file`."""
 
     own: OwnModel
@@ -25,7 +25,7 @@ class Request(Message):
 
 def main() -> None:
     """Run the program."""
-    asked = Request.model_validate_json(sys.stdin.buffer.read())
+    asked = OwnModelRequest.model_validate_json(sys.stdin.buffer.read())
     try:
         shared = read_model_file(asked.model_file, asked.own.checkpoint)
         blocks = own_model_file(asked.own, shared, asked.exclude, Path(asked.state), trained_round=asked.trained_round)

@@ -1,4 +1,8 @@
-"""Train two clients one after the other, as a host does."""
+"""Train two clients one after the other in this process, and return digests of their updates.
+
+`fedjob try` runs this in a fresh process for each order of the two. If the digests differ, the trainer shares state
+between clients, and cannot run on a *host*, a process with several clients.
+"""
 
 import tempfile
 from collections.abc import Mapping

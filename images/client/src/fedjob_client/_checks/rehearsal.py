@@ -62,7 +62,7 @@ class Result(Message):
     """By key: the content of each column that seems to be personal at some site, and that the job does not name."""
 
 
-class _Sites:
+class _ClientLoader:
     """Loads the clients of a job. If its model has files to fetch and verify, they share them, as on a host."""
 
     def __init__(self) -> None:
@@ -145,7 +145,7 @@ def rehearse(trainer: Trainer) -> SiteSummary | None:
 def run(request: Request) -> Result:
     """Survey the clients of a job."""
     groups = [config.group for config in request.clients]
-    sites = _Sites()
+    sites = _ClientLoader()
     trainers = {}
     proposals = {}
     personal: dict[str, str] = {}

@@ -69,10 +69,10 @@ def main() -> None:
     """Run the program."""
     request = SurveyRequest.model_validate_json(sys.stdin.buffer.read())
     try:
-        found = survey(request)
+        result = survey(request)
     except ClientError as error:
         sys.exit(str(error))
-    print(found.model_dump_json(by_alias=True))  # noqa: T201 - the program's output
+    print(result.model_dump_json(by_alias=True))  # noqa: T201 - the program's output
 
 
 if __name__ == "__main__":

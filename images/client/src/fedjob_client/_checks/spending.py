@@ -50,7 +50,9 @@ def spending(
     Raises:
         ClientError: The first round would exceed a budget, or the site's ledger cannot be used.
     """
-    training, noise, most = plan.training or _Training(), settings.noise_multiplier, settings.max_epsilon
+    training = plan.training or _Training()
+    noise = settings.noise_multiplier
+    most = settings.max_epsilon
     rate, steps = accountant.record_steps(examples, training.batch_size, training.epochs)
     rounds = min(plan.rounds, accountant.trainings_within(rate, noise, steps, settings.delta, most))
     if not rounds:
@@ -61,7 +63,8 @@ def spending(
         yield "  the site sets no limit across jobs; for one, add require.recordPrivacy to its policy"
         return
     demand, state = site
-    ledger, rule = data_ledger(state, demand.data), demand.rule
+    ledger = data_ledger(state, demand.data)
+    rule = demand.rule
 
     def after(count: int) -> float:
         return site_epsilon(ledger, rule.delta, {Step(rate, noise): count * steps})

@@ -51,8 +51,8 @@ def main() -> None:
             _try(config, *_read(training, options))
         case ["json", training, options] if config:
             with redirect_stdout(sys.stderr):
-                found = _try(config, *_read(training, options))
-            print(json.dumps(found))
+                result = _try(config, *_read(training, options))
+            print(json.dumps(result))
         case _:
             sys.exit("start this program with: fedjob try FILE")
 
@@ -77,7 +77,8 @@ def _import(trainer: str, folder: str) -> int:
 
 def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) -> dict[str, Any]:
     """Call the trainer, and then check it for leaks. Exit if it has one that would change the job's model."""
-    check, began = options.leaks, time.monotonic()
+    check = options.leaks
+    began = time.monotonic()
     orders = Orders(check.libraries) if check else None
     trial = _run_steps(config, training, options)
     results = trial.results
@@ -90,7 +91,8 @@ def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) 
 
 def _check_leaks(orders: Orders, check: LeakCheck, trial: "Trial", began: float) -> str | None:
     """Add the verdict to the results, and return a warning if there is one."""
-    results, warning = trial.results, None
+    results = trial.results
+    warning = None
     if trial.hosting_problem:
         verdict = Verdict("Leaks", trial.hosting_problem)
     elif check.packing is None and results["seconds"] > MAX_OPTIONAL_SECONDS:

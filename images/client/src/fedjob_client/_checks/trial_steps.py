@@ -76,7 +76,8 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
     """Call the trainer, and print the result of each step."""
     if noise := config.privacy.differential if config.privacy else None:
         check_settings(config, noise.unit)
-    traits, index = config.traits, config.index
+    traits = config.traits
+    index = config.index
     results: dict[str, Any] = {}
     with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
         loader = JobLoader(config, Settings(state_dir=Path(folder)))
@@ -157,7 +158,8 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig, changed_
     call = partial(job.call, job.config.index, second_update, step=(2, 0), preparation=preparation)
     first = digest = ""
     with suppress(*() if is_stateful else (Exception,)):  # the check for leaks explains a second training that fails
-        first, digest = call(), restarted()
+        first = call()
+        digest = restarted()
     if first == digest:
         return None
     if is_stateful and digest == restarted():  # otherwise no training is reproducible
@@ -215,7 +217,8 @@ def _init(results: dict[str, Any], job: Loaded) -> Params:
 
 
 def _train(results: dict[str, Any], base: Params, training: TrainingConfig, job: Loaded) -> Params:
-    trainer, began = _with_noise(job) or job.trainer, time.perf_counter()
+    trainer = _with_noise(job) or job.trainer
+    began = time.perf_counter()
     params = {name: array.copy() for name, array in base.items()}
     config = TrainConfig(**dict(training), round=1)
     update, _ = job.meaning.observed(job.trainer, lambda: trained(trainer, params, config))
@@ -305,7 +308,7 @@ def _with_noise(job: Loaded) -> Any:
 def _fate_lines(fates: Mapping[str, str]) -> Iterator[str]:
     """Yield the tensors by their fate. Of many, those that differ only in a number are shown as one."""
     for fate, meaning in FATES.items():
-        names = [name for name, found in fates.items() if found == fate]
+        names = [name for name, role in fates.items() if role == fate]
         shown = names if len(names) <= MAX_LISTED else dict.fromkeys(re.sub(r"\d+", "*", name) for name in names)
         if names:
             line = f"  {len(names)} {fate} ({meaning}): {', '.join(shown)}"

@@ -45,10 +45,10 @@ def as_category(column: Column) -> Column:
     """Return a column with each of its numbers as a level."""
     if column.kind is Kind.CATEGORY:
         return column
-    is_gap = gaps(column)
-    numbers = np.unique(column.values[~is_gap])
+    is_missing = gaps(column)
+    numbers = np.unique(column.values[~is_missing])
     levels = tuple(map(value_key, numbers.tolist()))
-    codes = np.where(is_gap, -1, np.searchsorted(numbers, column.values))
+    codes = np.where(is_missing, -1, np.searchsorted(numbers, column.values))
     return replace(column, kind=Kind.CATEGORY, values=codes, levels=levels, spellings=levels)
 
 

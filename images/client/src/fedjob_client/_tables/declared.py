@@ -1,4 +1,9 @@
-"""A table whose columns the manifest declares, in a job in which no site tells its own figures."""
+"""Answer the survey in a job with ``spec.privacy``, in which no site sends its own figures.
+
+The manifest then declares the columns and their categories, in ``privacy.columns``. From these, every site derives the
+same *blank*: a summary without figures. With secure aggregation, a site fills the blank as a vector of integers, of
+which the server sees only the total over all sites. With differential privacy, the figures come from the manifest.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -17,7 +22,7 @@ from fedjob_protocol._numerics.sums import power_sums
 from fedjob_protocol._privacy.settings import DeclaredColumn
 from fedjob_protocol._survey.open_label import UNSTATED
 from fedjob_protocol._survey.totals import COUNTS, SUMS, UNREADABLE, places, with_patient_rows
-from fedjob_protocol._tables.summary import NO, YES, ColumnSummary, Kind, Level, Outcome, SiteSummary
+from fedjob_protocol._tables.summary import NO, YES, ColumnSummary, Design, Kind, Level, Outcome, SiteSummary
 
 
 def declared_kinds(columns: Sequence[DeclaredColumn] | None) -> Wanted:
@@ -25,15 +30,17 @@ def declared_kinds(columns: Sequence[DeclaredColumn] | None) -> Wanted:
     if not columns:
         remedy = "list the model's inputs there, and the outcome of a formula"
         raise ColumnError(f"privacy.columns is missing; {remedy}, since no site tells its columns")
+    keys = frozenset(name_key(column.name) for column in columns)
     categorical = frozenset(name_key(column.name) for column in columns if column.categories)
-    return Wanted(categorical=categorical, numeric=frozenset(name_key(each.name) for each in columns) - categorical)
+    return Wanted(categorical=categorical, numeric=keys - categorical)
 
 
 def declared_features(site: SiteTable, columns: Iterable[DeclaredColumn]) -> list[Column]:
     """Return the declared inputs of a table; raise `ColumnError` if it lacks one."""
     declared = _inputs(site, columns)
     for role, key in (site.design.roles or {}).items():
-        if key not in declared or (role != "time" and site.design.positive and not declared[key].categories):
+        needs_categories = role != "time" and site.design.positive
+        if key not in declared or (needs_categories and not declared[key].categories):
             raise ColumnError(
                 f"the {role} is column {key!r}; list it in privacy.columns, with its categories if it has any"
             )
@@ -42,52 +49,51 @@ def declared_features(site: SiteTable, columns: Iterable[DeclaredColumn]) -> lis
 
 def blank_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> SiteSummary:
     """Return the summary without figures, which is the same at every site."""
-    design, table = site.design, site.train.table
     if site.label_guess == "Site":
         raise ColumnError(f"no site tells whether the label has classes or numbers; {UNSTATED}")
-    label = outcome = _blank(design.label, design.label, None)
-    if design.outcome in (Outcome.CLASSES, Outcome.SURVIVAL):
-        is_yes_or_no = design.positive is not None or design.outcome is Outcome.SURVIVAL
-        if design.classes is None and not is_yes_or_no:
-            raise ColumnError("data.parameters.classes is missing; list the labels, since no site tells them")
-        label = _blank(design.label, design.label, design.classes or (() if design.positive else (NO, YES)))
-        outcome = _blank(design.label, design.label, (NO, YES)) if is_yes_or_no else label
+    design = site.design
+    table = site.train.table
+    label_levels, outcome_levels = _levels_of_label(design)
+    has_column_names = table.has_header or site.settings.columns
     return SiteSummary(
         design=design,
         rows=0,
         held_out=0,
         keeps_gaps=site.keeps_gaps,
-        width=None if table.has_header or site.settings.columns else len(table.keys),
-        label=label,
-        outcome=outcome,
+        width=None if has_column_names else len(table.keys),
+        label=_blank(design.label, design.label, label_levels),
+        outcome=_blank(design.label, design.label, outcome_levels),
         time=None if design.time is None else _blank(design.time, design.time, None),
-        columns=tuple(_blank(key, each.name, each.categories) for key, each in _inputs(site, columns).items()),
+        columns=tuple(_blank(key, column.name, column.categories) for key, column in _inputs(site, columns).items()),
     )
 
 
 def summary_figures(site: SiteTable, blank: SiteSummary, summary: SiteSummary) -> dict[str, int]:
-    """Return a site's own summary as a vector with the layout of the blank."""
+    """Return a site's summary as a vector with the layout of the blank, by names such as ``label/missing``."""
     train, _ = site.used(column.key for column in usable(site))
-    sources = {"label/": train.label, "outcome/": train.outcome}
+    label_columns = {"label/": train.label, "outcome/": train.outcome}
     figures = {name: getattr(summary, name) for name in COUNTS}
     if blank.design.data_set:
         figures[UNREADABLE] = summary.unreadable or 0
-    for (place, declared), (_, told) in zip(places(blank), places(summary), strict=True):
-        own = {name: getattr(told, name) for name in SUMS} | {"is_masked": int(told.is_masked)}
-        own |= {told.leak.value: 1} if told.leak else {}
-        column = sources.get(place) or train.table.columns[declared.key]
-        rows = _rows_by_level(column, train.numbers)
+    for (prefix, declared), (_, summarised) in zip(places(blank), places(summary), strict=True):
+        entries = {name: getattr(summarised, name) for name in SUMS}
+        entries["is_masked"] = int(summarised.is_masked)
+        if summarised.leak:
+            entries[summarised.leak.value] = 1
+        column = label_columns.get(prefix) or train.table.columns[declared.key]
+        true_rows = _rows_by_level(column, train.numbers)
         if declared.key in site.only_described:  # a flag for a declared value would confirm a guess at it
-            own["unlisted_rare"] = int(told.has_rare)
-            rows.clear()
-        own |= _level_figures(declared, told, rows, fills=place == "outcome/")
-        figures |= {place + name: value for name, value in own.items()}
+            entries["unlisted_rare"] = int(summarised.has_rare)
+            true_rows.clear()
+        entries |= _level_figures(declared, summarised, true_rows, is_outcome=prefix == "outcome/")
+        figures |= {prefix + name: value for name, value in entries.items()}
     return with_patient_rows(figures, summary.patient_rows)
 
 
 def manifest_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> SiteSummary:
     """Return a summary with the manifest's means and scales, and only the number of rows from the table."""
-    blank, by_key = blank_summary(site, columns), {name_key(each.name): each for each in columns}
+    blank = blank_summary(site, columns)
+    declared_by_key = {name_key(column.name): column for column in columns}
 
     def filled(column: ColumnSummary) -> ColumnSummary:
         if column.kind is Kind.CATEGORY:
@@ -95,49 +101,83 @@ def manifest_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> Site
             return column.model_copy(update={"levels": levels})
         if not column.key and site.design.data_set:  # texts without a label
             return column
-        given = by_key.get(column.key)
-        if given is None or given.mean is None or given.scale is None:
+        declared = declared_by_key.get(column.key)
+        if declared is None or declared.mean is None or declared.scale is None:
             raise ColumnError(f"privacy.columns needs mean and scale of {column.key!r}, since no site tells them")
-        total, squares = power_sums(1, given.mean, given.scale**2)
+        total, squares = power_sums(1, declared.mean, declared.scale**2)
         return column.model_copy(update={"levels": (), "counted": 1, "total": total, "squares": squares})
 
-    rows = len(site.used(column.key for column in usable(site))[0].numbers)
-    parts = {"label": filled(blank.label), "outcome": filled(blank.outcome)}
-    return blank.model_copy(update={"rows": rows, **parts, "columns": tuple(map(filled, blank.columns))})
+    train, _ = site.used(column.key for column in usable(site))
+    fields = {
+        "rows": len(train.numbers),
+        "label": filled(blank.label),
+        "outcome": filled(blank.outcome),
+        "columns": tuple(map(filled, blank.columns)),
+    }
+    return blank.model_copy(update=fields)
+
+
+def _levels_of_label(design: Design) -> tuple[Sequence[str] | None, Sequence[str] | None]:
+    """Return the declared levels of the label, and those after ``positive`` was applied; ``None`` for numbers."""
+    if design.outcome not in (Outcome.CLASSES, Outcome.SURVIVAL):
+        return None, None
+    is_yes_or_no = design.positive is not None or design.outcome is Outcome.SURVIVAL
+    if design.classes is None and not is_yes_or_no:
+        raise ColumnError("data.parameters.classes is missing; list the labels, since no site tells them")
+    if design.classes:
+        label_levels = design.classes
+    elif design.positive:
+        label_levels = ()
+    else:
+        label_levels = (NO, YES)
+    outcome_levels = (NO, YES) if is_yes_or_no else label_levels
+    return label_levels, outcome_levels
 
 
 def _inputs(site: SiteTable, columns: Iterable[DeclaredColumn]) -> dict[str, DeclaredColumn]:
-    outcome = (site.design.label, site.design.time)
-    return {key: column for column in columns if (key := name_key(column.name)) not in outcome}
+    """Return the declared columns by key, without label and time."""
+    outcome_keys = (site.design.label, site.design.time)
+    by_key = {name_key(column.name): column for column in columns}
+    return {key: column for key, column in by_key.items() if key not in outcome_keys}
 
 
 def _blank(key: str, name: str, categories: Sequence[str] | None) -> ColumnSummary:
     """Return a column without figures. A number has the levels 0 and 1, in case it has no other values."""
-    names = {value_key(cell): cell for cell in ((NO, YES) if categories is None else categories)}
-    answers = short_answers(names)
-    levels = tuple(Level(key=answers.get(level, level), name=cell, rows=0) for level, cell in names.items())
-    return ColumnSummary(key=key, name=name, kind=Kind.NUMBER if categories is None else Kind.CATEGORY, levels=levels)
+    kind = Kind.CATEGORY
+    if categories is None:
+        kind = Kind.NUMBER
+        categories = (NO, YES)
+    spellings = {value_key(category): category for category in categories}
+    answers = short_answers(spellings)
+    levels = tuple(Level(key=answers.get(level, level), name=spelt, rows=0) for level, spelt in spellings.items())
+    return ColumnSummary(key=key, name=name, kind=kind, levels=levels)
 
 
 def _rows_by_level(column: Column, rows: Array) -> Counter[str]:
+    """Count the rows of each level that occurs, including the rare ones."""
     if column.kind is not Kind.CATEGORY:
         return Counter()
     codes = column.values[rows]
-    return +Counter(dict(zip(column.levels, np.bincount(codes[codes >= 0]).tolist(), strict=False)))
+    counts = np.bincount(codes[codes >= 0]).tolist()
+    return Counter({level: count for level, count in zip(column.levels, counts, strict=False) if count})
 
 
-def _level_figures(declared: ColumnSummary, told: ColumnSummary, rows: Counter[str], *, fills: bool) -> dict[str, int]:
-    """Return the rows of the values that the site's limits let it tell, and flags for the others."""
-    known, common = [level.key for level in declared.levels], {level.key: level.rows for level in told.levels}
-    if fills and len(known) == 2 and len(common) == 1:  # the rows of the other class follow from the total
-        common |= rows
+def _level_figures(
+    declared: ColumnSummary, summarised: ColumnSummary, true_rows: Counter[str], *, is_outcome: bool
+) -> dict[str, int]:
+    """Return the rows of the levels that the site's limits let it tell, and flags for the others."""
+    declared_levels = [level.key for level in declared.levels]
+    common = {level.key: level.rows for level in summarised.levels}
+    if is_outcome and len(declared_levels) == 2 and len(common) == 1:  # the other class follows from the total
+        common |= true_rows
     figures = Counter[str]()
-    for found in {*common, *rows}:
-        key = key_among(found, known)
-        if key not in known:
-            figures["unlisted" if found in common else "unlisted_rare"] = 1
-        elif found in common:
-            figures[f"rows/{key}"] += common[found]
+    for level in {*common, *true_rows}:
+        key = key_among(level, declared_levels)
+        if key not in declared_levels:
+            flag = "unlisted" if level in common else "unlisted_rare"
+            figures[flag] = 1
+        elif level in common:
+            figures[f"rows/{key}"] += common[level]
         else:
             figures[f"rare/{key}"] = 1
     return figures

@@ -1,4 +1,10 @@
-"""A site's pictures or texts as the survey sees them: a table with a label and no inputs."""
+"""Present a site's images or texts as a table with a label and no inputs.
+
+In that form, the survey of classes, the site's limits and partitions work as for any table. `ExampleTrainer` builds
+one `ExampleTable` when a job is loaded. A *listing* has one row for each example of a folder or file, and reads an
+example on demand. A *group* is a set of examples that stay on one side of the split and at one client, such as those
+of one patient.
+"""
 
 import logging
 from collections.abc import Iterator
@@ -21,7 +27,6 @@ from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._datasets.partition import WITHOUT_LABELS, Parts, held_out_owners, owners
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.table import Column, Table
-from fedjob_client._datasets.registry import limited
 from fedjob_client._datasets.shared import Results, SharedData
 from fedjob_client._datasets.table import TableParameters
 from fedjob_client._datasets.users import check_not_member, held_out_of_each
@@ -30,6 +35,7 @@ from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client._tables.cells import gaps
 from fedjob_client._tables.preprocessing import examples
 from fedjob_client._tables.reading.labels import blank_label
+from fedjob_client._tables.reading.splits import at_most
 from fedjob_client._tables.reading.table_reader import design_of
 from fedjob_client._tables.site_table import Rows, SiteTable, coded
 from fedjob_client.data.dataset import Array, Split, path_of
@@ -57,22 +63,28 @@ class ExampleRows(Rows):
 
     listing: Listing
     groups: Array
-    """For every row of the listing."""
+    """The group of every row of the listing."""
 
     @override
     def refuse(self, column: Column, is_wrong: Array, problem: str) -> None:
-        """Raise `ColumnError` for the first wrong label. A folder has no lines."""
-        if is_wrong.any():
-            row = int(self.numbers[is_wrong.argmax()])
-            where = f"line {line}: the label" if (line := self.table.line_of(row)) else "the folder"
-            found = f"{self.table.source}: {where} {column.spellings[column.values[row]][:40]!r}"
-            raise ColumnError(f"{found} {problem}", f"a label {problem}")
+        """Raise `ColumnError` for the first wrong label, which is a cell of a file or the name of a folder."""
+        if not is_wrong.any():
+            return
+        row = int(self.numbers[is_wrong.argmax()])
+        line = self.table.line_of(row)
+        where = f"line {line}: the label" if line else "the folder"
+        label = column.spellings[column.values[row]]
+        raise ColumnError(f"{self.table.source}: {where} {label[:40]!r} {problem}", f"a label {problem}")
+
+    def shares_group_with(self, other: "ExampleRows") -> bool:
+        """Return whether some group has examples among both selections."""
+        return bool(np.isin(self.groups[self.numbers], other.groups[other.numbers]).any())
 
 
 class ExampleTable(SiteTable):
-    """Lists and checks a client's pictures or texts; with ``threads``, several pictures at a time.
+    """Lists and checks a client's images or texts; with ``threads``, several images at a time.
 
-    With a partition, it decodes only the pictures of its own part.
+    With a partition, it decodes only the images of its own part.
 
     Raises:
         ClientError: They cannot be read, or do not fit the settings.
@@ -82,30 +94,38 @@ class ExampleTable(SiteTable):
     test: ExampleRows
 
     def __init__(self, config: DataConfig, shared: SharedData | None = None, threads: int = 1) -> None:
-        results = Results() if shared is None else shared.of(config).once("examples", Results)
-        self.config = config = local_data(config)
-        kind = ImagesParameters if config.name == IMAGES else TextsParameters
-        own = read_parameters(kind, config.parameters, where="data.parameters", error=DataError)
-        self._own, self._threads = cast("ImagesParameters | TextsParameters", own), threads
-        self.settings = TableParameters(classes=own.classes, held_out=own.held_out, test_path=own.test_path)
-        self._offer, self._model, self._traits, self.features = offer_of(config), None, model_traits(None), []
-        check_not_member(own_user := self._own.user, self._offer)
-        self._user = None if own_user is None else name_key(own_user)
-        self._checks_own_part = config.name == IMAGES and config.partition is not None and config.partition.count > 1
-        self.train, self.test, self.without_label, self.unreadable = results.once("rows", self._listed)
-        self._whole, self.design = (self.train, self.test), self._designed()
+        cache = Results() if shared is None else shared.of(config).once("examples", Results)
+        config = local_data(config)
+        parameter_class = ImagesParameters if config.name == IMAGES else TextsParameters
+        parameters = read_parameters(parameter_class, config.parameters, where="data.parameters", error=DataError)
+        self.config = config
+        self.settings = TableParameters(
+            classes=parameters.classes, held_out=parameters.held_out, test_path=parameters.test_path
+        )
+        self.features = []
+        self._parameters = cast("ImagesParameters | TextsParameters", parameters)
+        self._threads = threads
+        self._offer = offer_of(config)
+        self._model = None
+        self._traits = model_traits(None)
+        user = self._parameters.user
+        check_not_member(user, self._offer)
+        self._user = None if user is None else name_key(user)
+        scheme = config.partition
+        self._checks_own_part = config.name == IMAGES and scheme is not None and scheme.count > 1
+
+        self.train, self.test, self.without_label, self.unreadable = cache.once("rows", self._examples_of_all_clients)
+        self._whole = (self.train, self.test)
+        self.design = self._build_design()
         if self._offer is None:
-            results.once("checked", lambda: self.check_classes(*self._whole))
-        self.train, self.test = results.once("limited", self._limited)
-        if (scheme := config.partition) is not None:
-            train, test = results.once("parts", lambda: self._parts(scheme))
-            self.train = replace(self.train, numbers=self.train.numbers[train.of(scheme)])
-            self.test = replace(self.test, numbers=self.test.numbers[test.of(scheme)])
-            if scheme.index:
-                self.without_label = self.unreadable = 0  # the first client counts them
+            cache.once("checked", lambda: self.check_classes(*self._whole))
+        self.train, self.test = cache.once("limited", self._limited)
+        if scheme is not None:
+            train_parts, test_parts = cache.once("parts", lambda: self._parts(scheme))
+            self._keep_part(train_parts, test_parts, scheme)
             if self._checks_own_part:
-                self.train, self.test, self.unreadable = results.once(("readable", scheme.index), self._readable_part)
-        results.once("logged", self._log_warnings)
+                self.train, self.test, self.unreadable = cache.once(("readable", scheme.index), self._readable_part)
+        cache.once("logged", self._log_warnings)
 
     def _log_warnings(self) -> None:
         """Tell the site's owner, also in a private job whose survey has no warnings."""
@@ -123,9 +143,10 @@ class ExampleTable(SiteTable):
 
     @property
     def files(self) -> tuple[str, ...]:
-        """The local paths of the data, and the pictures that tables name."""
-        given = filter(None, (self.config.path, self._own.test_path))
-        return (*given, *dict.fromkeys((*self.train.listing.files, *self.test.listing.files)))
+        """The local paths of the data, and of the images that a table lists."""
+        data_paths = filter(None, (self.config.path, self._parameters.test_path))
+        image_paths = dict.fromkeys((*self.train.listing.files, *self.test.listing.files))
+        return (*data_paths, *image_paths)
 
     def undivided(self) -> "ExampleTable":
         """Return the table before its limits and its partition."""
@@ -144,142 +165,168 @@ class ExampleTable(SiteTable):
     @override
     def check_classes(self, *parts: Rows) -> None:
         """Compare a member's labels with its policy first: the job's list would confirm a guess at another class."""
-        if isinstance(self._offer, ExampleOffer) and (listed := self._offer.classes):
-            found = {rows.label.levels[code] for rows in parts for code in np.unique(rows.label.values[rows.numbers])}
-            if found - {key_among(key, found) for key in listed}:
+        if isinstance(self._offer, ExampleOffer) and self._offer.classes:
+            present: set[str] = set()
+            for rows in parts:
+                codes = np.unique(rows.label.values[rows.numbers])
+                present.update(rows.label.levels[code] for code in codes)
+            listed = {key_among(key, present) for key in self._offer.classes}
+            if present - listed:
                 problem = "the site's data have a class that the site's policy does not list"
                 raise RefusedError(f"data: {problem}; add it to classes there, or remove its examples")
         super().check_classes(*parts)
 
-    def _designed(self) -> Design:
+    def _build_design(self) -> Design:
         if self.train.listing.label is not None:
             design = design_of(self.settings, self.train.label, has_classes=True)
-        elif self._own.classes is None:
+        elif self._parameters.classes is None:
             design = Design(outcome=Outcome.NONE, label="")
         else:
             raise SettingsError("data.parameters.classes: needs a label; name its column in data.parameters.label")
-        window = self._own.window if isinstance(self._own, ImagesParameters) else None
+        window = self._parameters.window if isinstance(self._parameters, ImagesParameters) else None
         return design.model_copy(update={"data_set": self.config.name, "window": window})
 
+    def _examples_of_all_clients(self) -> tuple[ExampleRows, ExampleRows, int, int]:
+        """Return the training and held-out examples, and how many examples lack a label or cannot be read."""
+        path = path_of(self.config)
+        test_path = self._parameters.test_path
+        is_same_path = test_path is not None and Path(test_path).resolve() == path.resolve()  # as for an evaluator
+        only_held_out = is_same_path and self._parameters.split is not None and path.is_file()
+        whole = self._list(path, only_held_out=only_held_out)
+        listed = [whole]
+        train = whole
+        test = whole
+        if test_path is None or (is_same_path and _has_both_sides(whole)):
+            train, test = self._split_examples(whole)
+        elif not is_same_path:
+            test = self._list(Path(test_path), only_held_out=True)
+            listed.append(test)
+            if whole.listing.is_held_out is not None:
+                train, _ = _stated_split(whole, needs_held_out=False)
+            if _has_both_sides(test):
+                _, test = _stated_split(test, needs_held_out=True)
+        if train is not test and whole.listing.has_patients:
+            _refuse_parted_patients(train, test)
+        unreadable = sum(int(np.count_nonzero(~rows.listing.is_usable)) for rows in listed)
+        left_out = sum(rows.table.rows - len(rows.numbers) for rows in listed)
+        return train, test, left_out - unreadable, unreadable
+
     def _list(self, path: Path, *, only_held_out: bool = False) -> ExampleRows:
+        """Return the usable examples of a folder or file; raise `ColumnError` if it has none."""
+        listing = self._read_listing(path, only_held_out=only_held_out)
+        table = _for_survey(listing, self._user, is_member=self._offer is not None)
+        label = blank_label(table)
+        if listing.label is not None:
+            label = replace(listing.label, key=LABEL, name=LABEL, title="")
+        numbers = np.flatnonzero(listing.is_usable & ~gaps(label))
+        if not len(numbers):
+            wanted = "picture that can be read" if self.config.name == IMAGES else "example with a text or an answer"
+            if label.key:
+                wanted += " and a label"
+            problem = f"no {wanted}; the site's log says more"
+            raise ColumnError(f"{path}: has {problem}", f"its data have {problem}")
+        if label.key and len(np.unique(label.values[numbers])) < len(label.levels):
+            note = "a class has no example that can be read, so this site does not name it"
+            table = replace(table, notes=(*table.notes, note))
+        table = replace(table, warnings=(*table.warnings, *self._label_warnings(listing, numbers)))
+        groups = listing.groups
+        if groups is None:
+            class_names = np.array([*label.levels, ""], object)[label.values.astype(int)]
+            groups = single_groups(listing.keys, class_names)
+        return ExampleRows(table=table, label=label, outcome=label, numbers=numbers, listing=listing, groups=groups)
+
+    def _read_listing(self, path: Path, *, only_held_out: bool) -> Listing:
         # These import pyarrow, which has to wait until after a fork.
         from fedjob_client._datasets.media.picture_listing import checked, list_pictures  # noqa: PLC0415
         from fedjob_client._datasets.media.text_files import list_texts  # noqa: PLC0415
 
-        if isinstance(self._own, ImagesParameters):
-            listing = list_pictures(path, self._own, self._offer, only_held_out=only_held_out)
-            if not self._checks_own_part:
-                rows = np.arange(listing.table.rows)
-                check = checked(listing, rows, self._threads, is_member=self._offer is not None)
-                listing = replace(
-                    listing, table=check.told_in(listing.table), is_usable=~np.isin(rows, check.unreadable)
-                )
-        else:
-            listing = list_texts(path, self._own, self._offer, only_held_out=only_held_out)
-        table = _for_survey(listing, self._user, is_member=self._offer is not None)
-        label = blank_label(table) if listing.label is None else replace(listing.label, key=LABEL, name=LABEL, title="")
-        if not len(numbers := np.flatnonzero(listing.is_usable & ~gaps(label))):
-            what = "picture that can be read" if self.config.name == IMAGES else "example with a text or an answer"
-            problem = f"has no {what}{' and a label' * bool(label.key)}; the site's log says more"
-            raise ColumnError(f"{path}: {problem}", f"its data {problem.replace('has', 'have', 1)}")
-        if label.key and len(np.unique(label.values[numbers])) < len(label.levels):
-            note = "a class has no example that can be read, so this site does not name it"
-            table = _with_notes(table, (note,))
-        table = replace(table, warnings=(*table.warnings, *self._label_warnings(listing, numbers)))
-        groups = listing.groups
-        if groups is None:
-            names = np.array([*label.levels, ""], object)[label.values.astype(int)]
-            groups = single_groups(listing.keys, names)
-        return ExampleRows(table=table, label=label, outcome=label, numbers=numbers, listing=listing, groups=groups)
+        if not isinstance(self._parameters, ImagesParameters):
+            return list_texts(path, self._parameters, self._offer, only_held_out=only_held_out)
+        listing = list_pictures(path, self._parameters, self._offer, only_held_out=only_held_out)
+        if self._checks_own_part:
+            return listing
+        rows = np.arange(listing.table.rows)
+        check = checked(listing, rows, self._threads, is_member=self._offer is not None)
+        return replace(listing, table=check.told_in(listing.table), is_usable=~np.isin(rows, check.unreadable))
 
     def _label_warnings(self, listing: Listing, rows: Array) -> Iterator[str]:
         if listing.label is None:
             return
         # A job's list confirms nothing at a member, since it is drafted from the sites' catalogue.
-        confirmed = self._offer.classes if isinstance(self._offer, ExampleOffer) else self._own.classes
+        confirmed = self._offer.classes if isinstance(self._offer, ExampleOffer) else self._parameters.classes
         if not confirmed:
             yield from listing.class_doubts
             yield from class_doubts(listing.label.levels)
         tolerated_share = 0 if self.config.name == IMAGES else _AMBIGUOUS_TEXTS
         yield from contradictions(listing.keys[rows], listing.label.values[rows], tolerated_share)
 
-    def _listed(self) -> tuple[ExampleRows, ExampleRows, int, int]:
-        """Return the training and held-out examples of all clients, and how many lack a label or cannot be read."""
-        path, test_path = path_of(self.config), self._own.test_path
-        is_own_test = test_path is not None and Path(test_path).resolve() == path.resolve()  # as for an evaluator
-        whole = self._list(path, only_held_out=is_own_test and self._own.split is not None and path.is_file())
-        files = [whole]
-        if test_path is None:
-            train, test = self._shares(whole)
-        elif is_own_test:
-            train, test = self._shares(whole) if _has_both_sides(whole) else (whole, whole)
-        else:
-            files.append(test := self._list(Path(test_path), only_held_out=True))
-            train = whole if whole.listing.is_held_out is None else _given_sides(whole, needs_held_out=False)[0]
-            if _has_both_sides(test):
-                test = _given_sides(test, needs_held_out=True)[1]
-        if train is not test and whole.listing.has_patients:
-            _refuse_parted_patients(train, test)
-        unreadable = sum(int(np.count_nonzero(~each.listing.is_usable)) for each in files)
-        without_label = sum(each.table.rows - len(each.numbers) for each in files) - unreadable
-        return train, test, without_label, unreadable
-
     def _readable_part(self) -> tuple[ExampleRows, ExampleRows, int]:
-        """Return this client's training and held-out pictures that can be read, and the number of the others."""
-        from fedjob_client._datasets.media.picture_listing import checked  # noqa: PLC0415 - as in _list
+        """Return this client's training and held-out images that can be read, and the number of the others."""
+        from fedjob_client._datasets.media.picture_listing import checked  # noqa: PLC0415 - as in _read_listing
 
-        train, test = self.train, self.test
+        train = self.train
+        test = self.test
         is_member = self._offer is not None
         if train.listing is test.listing:
-            found = [
-                checked(train.listing, np.union1d(train.numbers, test.numbers), self._threads, is_member=is_member)
-            ]
+            both = np.union1d(train.numbers, test.numbers)
+            train_check = checked(train.listing, both, self._threads, is_member=is_member)
+            test_check = train_check
+            unreadable = len(train_check.unreadable)
         else:
-            found = [checked(rows.listing, rows.numbers, self._threads, is_member=is_member) for rows in (train, test)]
-        train, test = (
-            replace(
-                rows, numbers=rows.numbers[~np.isin(rows.numbers, check.unreadable)], table=check.told_in(rows.table)
-            )
-            for rows, check in ((train, found[0]), (test, found[-1]))
-        )
+            train_check = checked(train.listing, train.numbers, self._threads, is_member=is_member)
+            test_check = checked(test.listing, test.numbers, self._threads, is_member=is_member)
+            unreadable = len(train_check.unreadable) + len(test_check.unreadable)
+        is_readable = ~np.isin(train.numbers, train_check.unreadable)
+        train = replace(train, numbers=train.numbers[is_readable], table=train_check.told_in(train.table))
+        is_readable = ~np.isin(test.numbers, test_check.unreadable)
+        test = replace(test, numbers=test.numbers[is_readable], table=test_check.told_in(test.table))
         if len(self.train.numbers) and not len(train.numbers):
             problem = "a client's part has no picture that can be read to train on; the site's log says more"
             raise ColumnError(f"{train.table.source}: {problem}", problem)
-        return train, test, sum(len(check.unreadable) for check in found)
+        return train, test, unreadable
 
     def _limited(self) -> tuple[ExampleRows, ExampleRows]:
-        first = self.train.numbers[limited(len(self.train.numbers), self.config.max_train_samples)]
-        second = self.test.numbers[limited(len(self.test.numbers), self.config.max_test_samples)]
-        return replace(self.train, numbers=first), replace(self.test, numbers=second)
+        return at_most(self.train, self.config.max_train_samples), at_most(self.test, self.config.max_test_samples)
 
-    def _shares(self, whole: ExampleRows) -> tuple[ExampleRows, ExampleRows]:
+    def _split_examples(self, whole: ExampleRows) -> tuple[ExampleRows, ExampleRows]:
+        """Return the training and held-out examples: as the data state them, or else by drawing whole groups."""
         if whole.listing.is_held_out is not None:
-            return _given_sides(whole, needs_held_out=True)
-        # Unreadable pictures take part, so that an evaluator holds out the same ones as the clients of a partition.
+            return _stated_split(whole, needs_held_out=True)
+        # Unreadable images take part, so that an evaluator holds out the same ones as the clients of a partition.
         rows = np.flatnonzero(~gaps(whole.label)) if self.config.name == IMAGES else whole.numbers
         groups = whole.groups[rows]
         users = whole.table.users
-        share = self._own.held_out
+        share = self._parameters.held_out
         is_held_out = held_out(groups, share) if users is None else held_out_of_each(users[rows], share, groups)
         is_held_out = is_held_out[np.searchsorted(rows, whole.numbers)]
-        if whole.listing.has_patients and self._own.held_out and not is_held_out.any():
+        if whole.listing.has_patients and share and not is_held_out.any():
             problem = "all examples have the same patient, so none can be held out; correct data.parameters.group "
             problem += "or groupPattern, or set heldOut to 0"
             raise ColumnError(f"{whole.table.source}: {problem}", problem)
-        return replace(whole, numbers=whole.numbers[~is_held_out]), replace(whole, numbers=whole.numbers[is_held_out])
+        train = replace(whole, numbers=whole.numbers[~is_held_out])
+        test = replace(whole, numbers=whole.numbers[is_held_out])
+        return train, test
 
     def _parts(self, scheme: PartitionConfig) -> tuple[Parts, Parts]:
-        if not self.train.label.key and scheme.scheme not in WITHOUT_LABELS:
+        """Assign each training example and each held-out example to a client."""
+        train = self.train
+        test = self.test
+        if not train.label.key and scheme.scheme not in WITHOUT_LABELS:
             raise SettingsError(f"data.partition: {scheme.scheme} needs labels; use IID or QuantitySkew")
-        levels = in_order({*self.train.label.levels, *self.test.label.levels})
-        train, test = ((at.groups[at.numbers], coded(at.label, levels, at.numbers)) for at in (self.train, self.test))
+        levels = in_order({*train.label.levels, *test.label.levels})
+        train_labels = coded(train.label, levels, train.numbers)
+        test_labels = coded(test.label, levels, test.numbers)
+        train_groups = train.groups[train.numbers]
+        test_groups = test.groups[test.numbers]
         if scheme.scheme is PartitionScheme.BY_USER:
-            by_patient = self._user is None and self.train.listing.has_patients
-            users = (train[0], test[0]) if by_patient else (self.train.users, self.test.users)
-            first, second = owners(train[1], scheme, users[0]), held_out_owners(train[1], test[1], scheme, users)
+            users = (train.users, test.users)
+            if self._user is None and train.listing.has_patients:  # each patient is a user
+                users = (train_groups, test_groups)
+            train_owners = owners(train_labels, scheme, users[0])
+            test_owners = held_out_owners(train_labels, test_labels, scheme, users)
         else:
-            first, second = group_owners(train, test, scheme)
-        return Parts(first, scheme.count), Parts(second, scheme.count)
+            train_owners, test_owners = group_owners((train_groups, train_labels), (test_groups, test_labels), scheme)
+        return Parts(train_owners, scheme.count), Parts(test_owners, scheme.count)
 
 
 def _has_both_sides(rows: ExampleRows) -> bool:
@@ -287,7 +334,7 @@ def _has_both_sides(rows: ExampleRows) -> bool:
     return is_held_out is not None and bool(is_held_out.any()) and not is_held_out.all()
 
 
-def _given_sides(whole: ExampleRows, *, needs_held_out: bool) -> tuple[ExampleRows, ExampleRows]:
+def _stated_split(whole: ExampleRows, *, needs_held_out: bool) -> tuple[ExampleRows, ExampleRows]:
     """Return the training and held-out examples as folders or a column state them; raise `ColumnError`."""
     listing = whole.listing
     assert listing.is_held_out is not None
@@ -296,7 +343,7 @@ def _given_sides(whole: ExampleRows, *, needs_held_out: bool) -> tuple[ExampleRo
     test = replace(whole, numbers=whole.numbers[is_held_out])
     problem = "the folder train, or the one beside it, has no picture that can be read in a class; see the site's log"
     if listing.is_reserved is not None:
-        if np.isin(test.groups[test.numbers], train.groups[train.numbers]).any():
+        if test.shares_group_with(train):
             unit = "a patient" if listing.has_patients else "a picture"
             problem = (
                 f"data.parameters.split has {unit} on both sides, which makes metrics too good; correct its column"
@@ -310,10 +357,6 @@ def _given_sides(whole: ExampleRows, *, needs_held_out: bool) -> tuple[ExampleRo
     return train, test
 
 
-def _with_notes(table: Table, notes: tuple[str, ...]) -> Table:
-    return replace(table, notes=(*table.notes, *notes))
-
-
 def _for_survey(listing: Listing, user: str | None, *, is_member: bool) -> Table:
     """Return the table without columns. Patients that are kept together need no warning, nor do users."""
     identifiers = {} if listing.has_patients else listing.table.identifiers
@@ -324,7 +367,7 @@ def _for_survey(listing: Listing, user: str | None, *, is_member: bool) -> Table
 
 
 def _refuse_parted_patients(train: ExampleRows, test: ExampleRows) -> None:
-    if np.isin(test.groups[test.numbers], train.groups[train.numbers]).any():
+    if test.shares_group_with(train):
         problem = "a patient has both training and held-out examples, which makes metrics too good; move them to one "
         problem += "side, or remove data.parameters.group and groupPattern"
         raise ColumnError(f"{test.table.source}: {problem}", problem)

@@ -1,22 +1,28 @@
-"""Find the personal columns that a job uses, such as names and postcodes."""
+"""Find the personal columns that a job uses as inputs, such as names and postcodes.
+
+The survey warns of them, since a model's categories would show their values, and `fedjob init` proposes to ignore
+them. A user confirms such a column by listing it in ``data.parameters.categorical`` or ``numeric``.
+"""
 
 from collections.abc import Iterator
 
-from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.personal import personal_content
+from fedjob_client._tables.reading.settings import column_keys
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.summary import Kind
 
 
 def personal_columns(site: SiteTable) -> dict[str, str]:
-    """Return what each such column seems to have, by its key, unless ``categorical`` or ``numeric`` lists it."""
-    usable = [column for column in site.features if column.kind in (Kind.NUMBER, Kind.CATEGORY)]
-    contents = {column.key: content for column in usable if (content := personal_content(column))}
+    """Return what each unconfirmed personal column seems to hold, by its key."""
+    contents = {}
+    for column in site.features:
+        if column.kind in (Kind.NUMBER, Kind.CATEGORY) and (content := personal_content(column)):
+            contents[column.key] = content
     if not contents:
         return {}
-    declared = {*map(name_key, (*site.settings.categorical, *site.settings.numeric))}
-    return {key: content for key, content in contents.items() if key not in declared}
+    confirmed = column_keys([*site.settings.categorical, *site.settings.numeric])
+    return {key: content for key, content in contents.items() if key not in confirmed}
 
 
 def personal_warnings(site: SiteTable) -> Iterator[str]:

@@ -1,4 +1,9 @@
-"""Predict for raw rows with a model of tables."""
+"""Predict for new rows with a model that was trained on tables.
+
+A model server's ``/predict`` and a site's own predictions call this. The rows arrive as a file or as JSON objects,
+with the column names and units of the sites' files. The checkpoint's *preparation* says how to encode them, and how to
+turn the model's outputs back into classes or values.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -46,36 +51,36 @@ def read_rows(
 
 
 def _read(
-    given: Any, files: Mapping[str, bytes], parameters: Mapping[str, Any], preparation: Preparation, wanted: Wanted
+    objects: Any, files: Mapping[str, bytes], parameters: Mapping[str, Any], preparation: Preparation, wanted: Wanted
 ) -> Table:
     # The other settings describe how a site saved its file, not this one.
     shared = {name: parameters[name] for name in ("missingValues", "columns", "recode") if name in parameters}
-    if (rules := parameters.get("recodeInputs")) is not None:
-        shared["recode"] = rules
+    if parameters.get("recodeInputs") is not None:
+        shared["recode"] = parameters["recodeInputs"]
     settings = FileFormat.model_validate(shared)
-    unnamed = settings.model_copy(update={"columns": None})
+    without_names = settings.model_copy(update={"columns": None})
     if not files:
-        if not (isinstance(given, list) and given and all(isinstance(row, dict) for row in given)):
+        are_rows = isinstance(objects, list) and all(isinstance(row, dict) for row in objects)
+        if not are_rows or not objects:
             example = preparation.terms[0].feature.key
             raise DataError(f'inputs: this model matches columns by name: send a file, or [{{"{example}": …}}]')
-        return table_of(given, unnamed, wanted)
+        return table_of(objects, without_names, wanted)
     if len(files) > 1:
         raise DataError(f"expected one file, got {len(files)}")
-    ((name, content),) = files.items()
-    table = read_table(content, unnamed, wanted, name=name)
+    ((file_name, content),) = files.items()
+    table = read_table(content, without_names, wanted, name=file_name)
     if table.has_header:
         return table
     names = _names(settings, preparation, len(table.keys))
-    return (
-        table
-        if names is None
-        else read_table(content, settings.model_copy(update={"columns": names}), wanted, name=name)
-    )
+    if names is None:
+        return table
+    return read_table(content, settings.model_copy(update={"columns": names}), wanted, name=file_name)
 
 
 def _names(settings: FileFormat, preparation: Preparation, width: int) -> tuple[Any, ...] | None:
     """Return the names for a file without a header: those of the sites' files, with or without the outcome."""
-    names, outcome = settings.columns, {preparation.design.label, preparation.design.time}
+    names = settings.columns
+    outcome = {preparation.design.label, preparation.design.time}
     if names is None and preparation.width is not None:
         names = tuple(map(str, range(preparation.width)))
     if names is None or len(names) == width:
@@ -84,36 +89,52 @@ def _names(settings: FileFormat, preparation: Preparation, width: int) -> tuple[
 
 
 def predict_rows(trainer: TableTrainer, params: Params, table: Table) -> dict[str, Any]:
-    """Return the fields of the answer for some rows."""
+    """Return the fields of the response for some rows, with notes on the cells that were replaced."""
     preparation = trainer.preparation
     assert preparation is not None
-    dtype = np.float32 if preparation.design.outcome is Outcome.CLASSES or preparation.is_raw else np.float64
-    blocks = np.array_split(np.arange(table.rows), 1 + table.rows * len(preparation.terms) // _BLOCK_CELLS)
-    outputs = [np.asarray(trainer.predict(params, inputs(table, rows, preparation).astype(dtype))) for rows in blocks]
+    takes_float32 = preparation.design.outcome is Outcome.CLASSES or preparation.is_raw
+    dtype = np.float32 if takes_float32 else np.float64
+    block_count = 1 + table.rows * len(preparation.terms) // _BLOCK_CELLS
+    blocks = []
+    for rows in np.array_split(np.arange(table.rows), block_count):
+        predicted = trainer.predict(params, inputs(table, rows, preparation).astype(dtype))
+        blocks.append(np.asarray(predicted))
     notes = [*table.notes, *substitutions(table, preparation)]
-    found = _answer(np.concatenate(outputs) if outputs[1:] else outputs[0], preparation)
-    return found | ({"notes": notes} if notes else {}) | ({"ids": table.verbatim} if table.verbatim else {})
+    outputs = np.concatenate(blocks) if len(blocks) > 1 else blocks[0]
+    response = _answer(outputs, preparation)
+    if notes:
+        response["notes"] = notes
+    if table.verbatim:
+        response["ids"] = table.verbatim
+    return response
 
 
 def predict_held_out(trainer: TableTrainer, params: Params, count: int) -> dict[str, Any]:
-    """Return the fields of the answer for the first held-out rows, with their labels."""
-    preparation, dataset = trainer.preparation, trainer.dataset
+    """Return the fields of the response for the first held-out rows, with their labels unless these are times."""
+    preparation = trainer.preparation
     assert preparation is not None
-    assert dataset is not None
-    x, y = dataset.test.x[:count], dataset.test.y[:count]
-    found = _answer(np.asarray(trainer.predict(params, x)), preparation)
-    return found if preparation.design.time else found | {"labels": _answer(y, preparation)["outputs"]}
+    assert trainer.dataset is not None
+    test = trainer.dataset.test
+    response = _answer(np.asarray(trainer.predict(params, test.x[:count])), preparation)
+    if not preparation.design.time:
+        response["labels"] = _answer(test.y[:count], preparation)["outputs"]
+    return response
 
 
 def _answer(outputs: Array, preparation: Preparation) -> dict[str, Any]:
+    """Convert a trainer's outputs to the units or the classes of the sites' files."""
     if not np.isfinite(outputs).all():
         raise DataError("the model's outputs for these inputs are not finite numbers")
     if preparation.design.outcome is not Outcome.CLASSES:
         return {"outputs": (preparation.mean + preparation.scale * outputs).tolist()}
     classes: list[Any] = list(preparation.classes)
-    classes = [*map(int, classes)] if all(name.removeprefix("-").isdecimal() for name in classes) else classes
-    if outputs.shape[1:] == (len(classes),):
-        best = outputs.argmax(axis=1)
-        return {"outputs": [classes[at] for at in best], "classes": classes, "probabilities": outputs.tolist()}
-    is_class = outputs.ndim == 1 and outputs.dtype.kind in "iu"
-    return {"outputs": [classes[at] for at in outputs] if is_class else outputs.tolist(), "classes": classes}
+    if all(name.removeprefix("-").isdecimal() for name in classes):
+        classes = [int(name) for name in classes]
+    are_probabilities = outputs.shape[1:] == (len(classes),)
+    if are_probabilities:
+        likeliest = [classes[position] for position in outputs.argmax(axis=1)]
+        return {"outputs": likeliest, "classes": classes, "probabilities": outputs.tolist()}
+    are_positions = outputs.ndim == 1 and outputs.dtype.kind in "iu"
+    if are_positions:
+        return {"outputs": [classes[position] for position in outputs], "classes": classes}
+    return {"outputs": outputs.tolist(), "classes": classes}

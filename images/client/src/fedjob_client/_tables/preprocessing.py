@@ -1,4 +1,11 @@
-"""Turn rows into examples, as a model's preparation says."""
+"""Encode a table's rows as the examples of a trainer.
+
+The *preparation* in each checkpoint holds the pooled means, scales and levels, so all sites and later predictions
+encode alike. A number is standardised, and a missing one becomes the mean. A category gets an indicator for each level
+but the first, and a missing value becomes the most frequent level; a single indicator is standardised too.
+
+With age (mean 60, scale 10) and stage (I, II, III), the row (70, III) has the inputs [1, 0, 1].
+"""
 
 from collections.abc import Iterator
 from typing import Final, cast
@@ -20,7 +27,7 @@ from fedjob_protocol._tables.preparation import OTHER, Feature, Preparation
 from fedjob_protocol._tables.summary import Kind, Outcome
 
 _SPARSE_RATIO: Final = 4
-"""Inputs for each column, from which a matrix of more than `_SPARSE_CELLS` is kept sparse."""
+"""The number of inputs for each column above which a matrix of more than `_SPARSE_CELLS` is kept sparse."""
 _SPARSE_CELLS: Final = 1 << 17
 
 
@@ -38,7 +45,7 @@ def wanted_by(preparation: Preparation) -> Wanted:
 
 
 def inputs(table: Table, rows: Array, preparation: Preparation) -> Array:
-    """Return the inputs of some rows in float64, or for trees in float32.
+    """Return the inputs of some rows, with the shape (rows, inputs). They are float64, or float32 if they are raw.
 
     Raises:
         ColumnError: A column is missing or of another kind.
@@ -51,64 +58,77 @@ def _inputs(
 ) -> Array:
     if preparation.is_raw:
         return raw_inputs(table, rows, preparation)
-    entries, width = _entries(table, rows, preparation), len(preparation.terms)
-    if may_be_sparse and width > _SPARSE_RATIO * len(needed(preparation)) and len(rows) * width > _SPARSE_CELLS:
-        positions, values = (np.empty((len(rows), len(needed(preparation))), kind) for kind in (np.int32, dtype))
-        for at, entry in enumerate(entries):
-            positions[:, at], values[:, at] = entry
+    entries = _entries(table, rows, preparation)
+    width = len(preparation.terms)
+    column_count = len(preparation.inputs)
+    if may_be_sparse and width > _SPARSE_RATIO * column_count and len(rows) * width > _SPARSE_CELLS:
+        positions = np.empty((len(rows), column_count), np.int32)
+        values = np.empty((len(rows), column_count), dtype)
+        for column, (position, value) in enumerate(entries):
+            positions[:, column] = position
+            values[:, column] = value
         return cast("Array", SparseRows(positions, values, width))
     x = np.zeros((len(rows), width), dtype)
     for position, value in entries:
-        x[slice(None) if isinstance(position, int) else np.arange(len(rows)), position] = value
+        if isinstance(position, int):
+            x[:, position] = value
+        else:
+            x[np.arange(len(rows)), position] = value
     return x
 
 
 def _entries(table: Table, rows: Array, preparation: Preparation) -> Iterator[tuple[int | Array, Array]]:
     """Yield for each column the one input of each row that may differ from 0: its position and its value."""
-    at = 0
-    for feature in needed(preparation):
+    start = 0
+    for feature in preparation.inputs:
         column = column_of(table, feature.key, "that the model needs")
         if feature.levels is not None:
             codes = _positions(as_category(column), feature)[rows]
             if len(feature.levels) == 2:
-                yield at, (codes - feature.mean) / feature.scale
-            else:
-                yield at + np.maximum(codes - 1, 0), codes > 0
-            at += len(feature.levels) - 1
+                yield start, (codes - feature.mean) / feature.scale
+            else:  # the first level has no indicator, so its rows write a 0 to that of the second
+                yield start + np.maximum(codes - 1, 0), codes > 0
+            start += len(feature.levels) - 1
         elif column.kind in (Kind.NUMBER, Kind.EMPTY):
-            yield at, np.nan_to_num((column.values[rows] - feature.mean) / feature.scale, copy=False)
-            at += 1
+            standardised = (column.values[rows] - feature.mean) / feature.scale
+            yield start, np.nan_to_num(standardised, copy=False)
+            start += 1
         else:
             raise ColumnError(f"column {feature.key!r} has no numbers, unlike at the other sites; code it alike")
 
 
 def _positions(column: Column, feature: Feature) -> Array:
     """Return each row's position among the model's levels."""
-    position = {level: number for number, level in enumerate(feature.levels or ())}
-    usual = position.get(feature.usual or "", 0)
-    unknown = position.get(OTHER, usual)
-    return np.asarray(
-        np.array([*(position.get(key_among(level, position), unknown) for level in column.levels), usual])[
-            column.values
-        ]
-    )
+    position_of = {level: position for position, level in enumerate(feature.levels or ())}
+    most_frequent = position_of.get(feature.usual or "", 0)
+    unknown = position_of.get(OTHER, most_frequent)
+    positions = [position_of.get(key_among(level, position_of), unknown) for level in column.levels]
+    lookup = np.array([*positions, most_frequent])  # a missing value has the code -1
+    return np.asarray(lookup[column.values])
 
 
 def substitutions(table: Table, preparation: Preparation, *, fills: bool = True) -> Iterator[str]:
-    """Say which cells `inputs` replaces."""
-    for feature in needed(preparation):
+    """Describe the cells that `inputs` replaces: unknown levels, and with ``fills`` missing values."""
+    for feature in preparation.inputs:
         column = table.columns[feature.key]
         filler = f"the mean, {feature.mean:.4g}" if feature.levels is None else repr(feature.usual)
-        if fills and not preparation.is_raw and (count := int(gaps(column).sum())):
-            yield f"column {column.name!r}: {count} of {table.rows} cells are missing, and count as {filler}"
-        if feature.levels and (
-            new := [
-                repr(key) for key in as_category(column).levels if key_among(key, feature.levels) not in feature.levels
-            ]
-        ):
-            usual = "a gap instead" if preparation.is_raw else filler
-            instead = "the category of rare values" if OTHER in feature.levels else usual
-            yield f"column {column.name!r}: the model does not know {shortened(new, 5)}, and uses {instead}"
+        if fills and not preparation.is_raw:
+            missing = int(gaps(column).sum())
+            if missing:
+                yield f"column {column.name!r}: {missing} of {table.rows} cells are missing, and count as {filler}"
+        known = feature.levels
+        if not known:
+            continue
+        unknown = [repr(level) for level in as_category(column).levels if key_among(level, known) not in known]
+        if not unknown:
+            continue
+        if OTHER in known:
+            replacement = "the category of rare values"
+        elif preparation.is_raw:
+            replacement = "a gap instead"
+        else:
+            replacement = filler
+        yield f"column {column.name!r}: the model does not know {shortened(unknown, 5)}, and uses {replacement}"
 
 
 def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating], *, may_be_sparse: bool = False) -> Split:
@@ -116,32 +136,41 @@ def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating], *, 
 
     Only the built-in trainer takes sparse inputs.
     """
-    design, y = preparation.design, rows.outcome.values[rows.numbers]
+    design = preparation.design
+    y = rows.outcome.values[rows.numbers]
     if design.outcome in (Outcome.VALUES, Outcome.NONE):
         y = (y - preparation.mean) / preparation.scale
     else:
-        position = {name: number for number, name in enumerate(preparation.classes)}
-        y = np.array([position.get(key_among(level, position), -1) for level in rows.outcome.levels], dtype=np.int64)[y]
+        position_of = {name: position for position, name in enumerate(preparation.classes)}
+        positions = [position_of.get(key_among(level, position_of), -1) for level in rows.outcome.levels]
+        y = np.array(positions, dtype=np.int64)[y]
         rows.refuse(rows.label, y < 0, f"is not among the model's labels ({shortened(preparation.classes, 8)})")
     if design.time is not None:
-        y = survival_labels(rows.table.columns[design.time].values[rows.numbers], y == 1)
+        times = rows.table.columns[design.time].values[rows.numbers]
+        y = survival_labels(times, y == 1)
     x = _inputs(rows.table, rows.numbers, preparation, dtype, may_be_sparse=may_be_sparse)
     return Split(x=x, y=y, names=tuple(term.name for term in preparation.terms), patients=rows.patients)
 
 
 def continued(stored: Preparation | None, surveyed: Preparation | None) -> Preparation | None:
-    """Return the inputs of the model that a job starts from, with this job's settings."""
+    """Return the preparation of a warm start: the ``stored`` model's encoding, with this job's settings.
+
+    Raises:
+        ArchitectureError: The model does not fit the tables that were ``surveyed``.
+    """
     if stored is None or surveyed is None:
         return stored
     if stored.is_raw != surveyed.is_raw:
         raise ArchitectureError(
             "model.initFrom: only one of its model and the job's has trees; use the same model.name"
         )
-    inputs, found = ({term.feature.key for term in each.terms} for each in (stored, surveyed))
-    if other := sorted((found - inputs) | (inputs - {feature.key for feature in surveyed.features})):
-        problem = f"only one of its model and the tables has the columns {shortened(other, 8)}"
+    model_keys = {term.feature.key for term in stored.terms}
+    only_in_tables = {term.feature.key for term in surveyed.terms} - model_keys
+    only_in_model = model_keys - {feature.key for feature in surveyed.features}
+    if differing := sorted(only_in_tables | only_in_model):
+        problem = f"only one of its model and the tables has the columns {shortened(differing, 8)}"
         raise ArchitectureError(f"model.initFrom: {problem}; use the same data.parameters.ignore")
-    if (stored.design.outcome, stored.classes) != (surveyed.design.outcome, surveyed.classes):
+    if stored.design.outcome != surveyed.design.outcome or stored.classes != surveyed.classes:
         problem = f"its model has the classes {list(stored.classes)}, the tables {list(surveyed.classes)}"
         raise ArchitectureError(f"model.initFrom: {problem}; use the same model and data.parameters.classes")
     if stored.has_fixed_dispersion != surveyed.has_fixed_dispersion:

@@ -1,4 +1,9 @@
-"""Complete the summary of a client whose file the job's owner has, so that the totals of a report are true."""
+"""Add the counts of rare values to a summary, so that the totals of a report are true.
+
+A summary omits each value that only a few patients have. If 3 smokers at one site and 40 at another were reported as
+40, the total would be wrong. So a client that the job's owner has started, and whose file the owner has anyway, also
+sends such counts. A member with its own policy never does.
+"""
 
 from typing import Final
 
@@ -11,7 +16,7 @@ from fedjob_client._tables.statistics import usable
 from fedjob_protocol._tables.summary import NO, YES, ColumnSummary, Question, SiteSummary
 
 MAX_PARTS: Final = 100
-"""Most values are rare in smaller parts of a file, and their counts could exceed the size of a survey."""
+"""The most clients that may share a file. In smaller parts most values are rare, and a survey has no room for all."""
 
 
 def with_rare_counts(summary: SiteSummary, site: SiteTable, question: Question) -> SiteSummary:
@@ -20,16 +25,17 @@ def with_rare_counts(summary: SiteSummary, site: SiteTable, question: Question) 
         return summary
     train, _ = site.used(column.key for column in usable(site) if column.key not in question.left_out)
 
-    def completed(part: ColumnSummary, column: Column) -> ColumnSummary:
-        if not part.has_rare:
-            return part
-        untold = {NO, YES, *question.known.get(part.key, ())} - {level.key for level in part.levels}
-        codes = column.values[train.numbers[~gaps(column)[train.numbers]]].astype(int)
-        counts = zip(column.levels or (NO, YES), np.bincount(codes).tolist(), strict=False)
-        return part.model_copy(update={"rare_rows": {key: rows for key, rows in counts if rows and key in untold}})
+    def completed(summarised: ColumnSummary, column: Column) -> ColumnSummary:
+        if not summarised.has_rare:
+            return summarised
+        nameable = {NO, YES, *question.known.get(summarised.key, ())}
+        omitted = nameable - {level.key for level in summarised.levels}
+        filled = train.where(~gaps(column))
+        counts = np.bincount(column.values[filled.numbers].astype(int)).tolist()
+        levels = column.levels or (NO, YES)
+        rare_rows = {key: rows for key, rows in zip(levels, counts, strict=False) if rows and key in omitted}
+        return summarised.model_copy(update={"rare_rows": rare_rows})
 
-    parts = {
-        "outcome": completed(summary.outcome, train.outcome),
-        "columns": tuple(map(completed, summary.columns, site.features)),
-    }
-    return summary.model_copy(update=parts)
+    outcome = completed(summary.outcome, train.outcome)
+    columns = tuple(map(completed, summary.columns, site.features))
+    return summary.model_copy(update={"outcome": outcome, "columns": columns})

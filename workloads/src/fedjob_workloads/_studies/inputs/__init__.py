@@ -1,1 +1,9 @@
-"""Compare between sites what a study reads beyond the surveyed columns: its subset, dates and computed terms."""
+"""Compare between sites what a study reads beyond the surveyed columns: its subset, dates and computed terms.
+
+Each of these is an *input*. After the survey, a site describes its inputs in an *outline*: rounded quartiles, short
+hashes of common values, and flags for placeholders. A *flag* also marks a way in which a site differs from the others,
+and a *finding* is the warning that follows from it.
+
+Start with `statistics`, the two exchanges. `totals` adds outlines up, `flags` compares them, and `findings` words the
+result. The operator runs this code too, so it may import only the protocol and pure modules of the workload.
+"""

@@ -1,4 +1,8 @@
-"""Turn the flags of the sites' outlines into warnings. Reports print them, so they quote only the study."""
+"""Word the warnings about sites that differ in a study's subset, dates or computed terms.
+
+Each of these is an *input*, and a *flag* such as ``2/far`` says that a site stands out in the input at position 2.
+The operator adds the warnings to those of the survey. Reports print them, so they quote only the study, and no data.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -38,7 +42,9 @@ def described(inputs: Sequence[StudyInput], sites: Mapping[str, str]) -> Finding
             reason = "the site has too few patients for quartiles, or its policy allows none"
             notes.append(f"{withholding}: the numbers of {_subject(study_input)} are not compared: {reason}")
     if OTHER_SHARE in sites:
-        columns = shortened([repr(each.name) for each in inputs if each.kind is InputKind.SUBSET_COLUMN], 8)
+        columns = shortened(
+            [repr(study_input.name) for study_input in inputs if study_input.kind is InputKind.SUBSET_COLUMN], 8
+        )
         problem = "the subset keeps a very different share of the rows than at the other sites"
         warnings.append(f"{sites[OTHER_SHARE]}: {problem}; check the units, codes and gaps of {columns} there")
     return Findings(warnings=[*dict.fromkeys(warnings)], notes=[*dict.fromkeys(notes)])

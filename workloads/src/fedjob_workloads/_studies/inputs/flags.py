@@ -1,4 +1,8 @@
-"""The rules by which a site's outline stands out, with and without masks.
+"""Decide whether a site differs from the others in a study's subset, dates or computed terms.
+
+A site's *outline* has rounded quartiles and hashes of common values for each such *input*. A *flag* names one finding
+about the input at a position, as in ``2/far``. Without secure aggregation, the operator calls `sites_by_flag` with all
+outlines. With it, each site calls `flags_against_totals`.
 
 A server may invent the totals. So a flag depends only on the outline, and no totals make a function here fail.
 """
@@ -123,7 +127,7 @@ def _differences(
 
 
 def _have_other_medians(first: Quartiles, second: Quartiles) -> bool:
-    """The range alone is no evidence: it differs widely by chance if three quarters of the patients have one value."""
+    """Return whether the medians differ. Ranges alone may differ widely by chance, if most patients have one value."""
     wider_range = max(first.interquartile_range, second.interquartile_range)
     return abs(first.median - second.median) > wider_range / 5
 
@@ -143,10 +147,12 @@ def _has_other_spelling(outline: InputOutline, pooled: PooledInput) -> bool:
 
 
 def _keeps_other_share(here: KeptRows, elsewhere: KeptRows) -> bool:
+    """Return whether the shares that a subset keeps differ widely, and by the G-test beyond chance."""
     if not (0 < here.kept <= here.offered and 0 < elsewhere.kept <= elsewhere.offered):
         return False
     low, high = sorted([here.kept / here.offered, elsewhere.kept / elsewhere.offered])
-    if high - low < SHARE_DIFFERENCE or high * (1 - low) < SHARE_ODDS_RATIO * low * (1 - high):
+    has_small_odds_ratio = high * (1 - low) < SHARE_ODDS_RATIO * low * (1 - high)
+    if high - low < SHARE_DIFFERENCE or has_small_odds_ratio:
         return False
     together = KeptRows(here.kept + elsewhere.kept, here.offered + elsewhere.offered)
     g_statistic = 2 * (_log_likelihood(here) + _log_likelihood(elsewhere) - _log_likelihood(together))
@@ -191,5 +197,5 @@ def _usual_rows(sites: Sequence[KeptRows]) -> KeptRows:
 
 
 def _size_of_median_site(sizes: Sequence[int]) -> int:
-    """A median over the sites is about as precise as half of them together."""
+    """Return the effective size of a median over the sites, which is about as precise as half of them together."""
     return int(median(sizes) * len(sizes) / 2)

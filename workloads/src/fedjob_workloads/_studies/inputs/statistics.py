@@ -1,4 +1,8 @@
-"""The exchanges that compare a study's subset, dates and computed terms between the sites.
+"""The two exchanges that compare a study's subset, dates and computed terms between the sites.
+
+The operator runs them after the survey. Each site describes these *inputs* in an *outline*, of rounded quartiles and
+flags. Without secure aggregation, `InputSurvey` collects the outlines and compares them. With it, the operator sees
+only their totals, so in `InputComparison` each site compares itself with these, and adds its flags to a second sum.
 
 They are apart from the survey, so that they change neither its sealed sums nor the model's preparation.
 """
@@ -165,6 +169,7 @@ def _inputs(state: FlagState) -> list[StudyInput]:
 
 
 def _far_columns(survey: TableSurvey) -> set[str]:
-    """Return the keys of the columns whose unit the survey has doubted."""
-    doubts = "\n".join(line for line in survey.warnings if CHECK_UNIT in line)
-    return {column.key for column in survey.sites[0].summary.columns if f"column {column.name!r}" in doubts}
+    """Return the keys of the columns about whose unit the survey has warned."""
+    unit_warnings = "\n".join(line for line in survey.warnings if CHECK_UNIT in line)
+    columns = survey.sites[0].summary.columns
+    return {column.key for column in columns if f"column {column.name!r}" in unit_warnings}

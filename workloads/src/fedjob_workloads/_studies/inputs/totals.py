@@ -1,4 +1,9 @@
-"""The outlines of all sites as one vector of sums."""
+"""Turn a site's outline into a vector of integers, and read the total of all sites' vectors.
+
+An *outline* describes a study's subset, dates and computed terms at one site. Under secure aggregation, only sums of
+outlines are known. Quartiles cannot be added, so each site weights its own by its patients: medians of 70 for 100
+patients and 80 for 300 give the pooled figure 77.5. A common value adds 1 to a counter that its hash selects.
+"""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence

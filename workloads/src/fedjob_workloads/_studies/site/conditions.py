@@ -1,6 +1,14 @@
-"""Find the expressions that set few rows apart, also deep inside a term.
+"""Find the conditions in a formula or subset that set a few patients apart, also deep inside a term.
 
-Where a job could be guessing at a rare value, no matching row counts like one: otherwise the refusal would confirm it.
+A strict site calls this before it accepts a study. A *small group* has fewer patients than ``sample.cell``.
+The site refuses:
+
+- a condition with a small side, as in ``I(age > 97)``, also one that a function hides, as in ``pmax(age, 97)``;
+- two thresholds with a small group between them, as in ``I(age > 60) + I(age > 60.1)``;
+- a *guess* at a rare value, as in ``weight == 83.4``. It is refused also if no row matches, since otherwise the
+  refusal would confirm the value.
+
+A *plain* condition is an ordinary criterion for inclusion, such as ``age >= 18``. Expressions are trees of `Node`.
 """
 
 from collections.abc import Iterable, Iterator
@@ -22,12 +30,14 @@ _CONDITIONS: Final = (*functions.COMPARISONS, "%in%", "is.na", "&", "|")
 
 
 class _Threshold(NamedTuple):
+    """A comparison within a variable that has rows on both sides."""
+
     variable: Node
     comparison: Node
     is_kink: bool
     """True if the variable only bends there, so that the rows exactly at the threshold are no group."""
     patients: int
-    """Those with a row above it."""
+    """The number of patients with a row above the threshold."""
 
 
 def singling_subset(subset: Node, sample: Sample) -> Iterator[Node]:
@@ -57,44 +67,74 @@ def singling_variables(variables: Iterable[Node], sample: Sample) -> Iterator[No
 
 
 def _singles_out(node: Node, sample: Sample) -> bool:
-    if _is_guess(node, sample) or any(_has_small_side(each, sample) for each in _conditions(node, sample)):
+    """Return whether the outermost function of an expression sets few patients apart."""
+    if _is_guess(node, sample):
+        return True
+    if any(_has_small_side(condition, sample) for condition in _conditions(node, sample)):
         return True
     if not is_computed_number(node):
         return False
     if node.is_call("*") and not sample.finite(node).any():  # a product of conditions that no row meets
-        return all(sample.finite(each).any() for each in node.arguments) and sample.has_rare_values(node)
+        is_each_met = all(sample.finite(factor).any() for factor in node.arguments)
+        return is_each_met and sample.has_rare_values(node)
     return is_dominated(node, sample)
 
 
 def _is_guess(node: Node, sample: Sample) -> bool:
     """Return whether an expression aims at a value that is not common, in columns that have rare ones."""
-    if node.is_call("==", "!=") and not all(each.columns for each in node.arguments):
-        fewest = sample.count(sample.values(node).data == node.is_call("=="))
-    elif node.is_call("%in%") or (node.is_call(*functions.FACTORS) and len(node.arguments) > 1):
-        (operand,) = operands(node)
-        names = functions.literals(node.arguments[1] if node.is_call("%in%") else functions.bound(node)["levels"])
-        places = np.nan_to_num(sample.values(operand).positions(operand, names), nan=-1).astype(int)
-        fewest = patients_by_code(places + 1, sample.patients, len(names) + 1)[1:].min(initial=sample.cell)
+    has_constant = any(not argument.columns for argument in node.arguments)
+    if node.is_call("==", "!=") and has_constant:
+        result_if_equal = node.is_call("==")
+        matching = sample.count(sample.values(node).data == result_if_equal)
+    elif node.is_call("%in%"):
+        matching = _patients_with_rarest(node, node.arguments[1], sample)
+    elif node.is_call(*functions.FACTORS) and len(node.arguments) > 1:
+        matching = _patients_with_rarest(node, functions.bound(node)["levels"], sample)
     else:
         return is_computed_number(node) and has_pole(node, sample) and sample.has_rare_values(node)
-    return fewest < sample.cell and sample.has_rare_values(node)
+    return matching < sample.cell and sample.has_rare_values(node)
+
+
+def _patients_with_rarest(call: Node, value_list: Node, sample: Sample) -> int:
+    """Count the patients who have the rarest of the values that a function lists, up to ``sample.cell``."""
+    (operand,) = operands(call)
+    values = functions.literals(value_list)
+    positions = sample.values(operand).positions(operand, values)
+    codes = np.nan_to_num(positions, nan=-1).astype(int) + 1  # 0 is any other value
+    counts = patients_by_code(codes, sample.patients, len(values) + 1)
+    return int(counts[1:].min(initial=sample.cell))
 
 
 def _conditions(node: Node, sample: Sample) -> list[Node]:
     """Return the condition that a function is, or those that it hides."""
-    if node.is_call("!", "ifelse", "&", "|"):  # as in R, a number counts as true unless it is 0
-        tests = map(unwrapped, operands(node)[: 1 if node.is_call("ifelse") else None])
-        hidden = [_compared("!=", each, 0) for each in tests if each.columns and not each.is_call("!", *_CONDITIONS)]
-        return [*hidden, node] if node.is_call("&", "|") else hidden
+    if node.is_call("!"):
+        return _numbers_as_conditions(operands(node))
+    if node.is_call("ifelse"):
+        return _numbers_as_conditions(operands(node)[:1])
+    if node.is_call("&", "|"):
+        return [*_numbers_as_conditions(operands(node)), node]
     if node.is_call("pmin", "pmax", "abs"):
-        first, *second = operands(node)
-        return [_compared(">" if node.is_call("pmin") else "<", first, second[0] if second else 0)]
+        first, *others = operands(node)
+        sign = ">" if node.is_call("pmin") else "<"
+        return [_compared(sign, first, others[0] if others else 0)]
     if node.is_call("cut", "ns"):
-        (x,), points = operands(node), functions.breaks(node) if node.is_call("cut") else functions.knots(node)
+        (operand,) = operands(node)
+        points = functions.breaks(node) if node.is_call("cut") else functions.knots(node)
         sign = ">" if functions.flag(node, "right", default=True) else ">="
-        points = points if turns(x, sample) else points[1:-1]
-        return [_compared(sign, x, point) for point in points if np.isfinite(point)]
+        if not turns(operand, sample):  # the outer points then only bound a scale
+            points = points[1:-1]
+        return [_compared(sign, operand, point) for point in points if np.isfinite(point)]
     return [node] if node.is_call(*_CONDITIONS) else []
+
+
+def _numbers_as_conditions(tests: Iterable[Node]) -> list[Node]:
+    """Return ``x != 0`` for each test that is a number. As in R, a number counts as true unless it is 0."""
+    numbers = [test for test in map(unwrapped, tests) if test.columns and not _is_condition(test)]
+    return [_compared("!=", number, 0) for number in numbers]
+
+
+def _is_condition(node: Node) -> bool:
+    return node.is_call("!", *_CONDITIONS)
 
 
 def _compared(sign: str, left: Node, right: Node | float) -> Node:
@@ -103,47 +143,63 @@ def _compared(sign: str, left: Node, right: Node | float) -> Node:
 
 
 def _has_small_side(condition: Node, sample: Sample) -> bool:
-    truths = sample.finite(condition)
+    """Return whether few patients meet a condition, or fail it. An empty side counts unless it has a plain cause."""
     answers = sample.values(condition).data
-    if fewest := min(sample.count(answers == 1), sample.count(answers == 0)):
-        return fewest < sample.cell
-    if condition.is_call("&", "|"):
-        is_explained = any(((sample.finite(each) != 0) == truths.any()).all() for each in condition.arguments)
+    smaller_side = min(sample.count(answers == 1), sample.count(answers == 0))
+    if smaller_side > 0:
+        return smaller_side < sample.cell
+    if condition.is_call("&", "|"):  # one operand may decide it alone
+        constant_answer = sample.finite(condition).any()
+        operand_answers = (sample.finite(operand) != 0 for operand in condition.arguments)
+        is_explained = any((truths == constant_answer).all() for truths in operand_answers)
     else:
         is_explained = _is_plain(condition, sample) and not _is_guess(condition, sample)
     return not is_explained and sample.has_rare_values(condition)
 
 
 def _is_plain(condition: Node, sample: Sample) -> bool:
-    """Return whether a condition asks for gaps, for stated values, or for one end of a scale."""
+    """Return whether a condition asks for missing values, for stated values, or for one end of a scale."""
     condition = unwrapped(condition)
     if condition.is_call("!"):
         return _is_plain(condition.arguments[0], sample)
     if condition.is_call(*_THRESHOLDS):
         left, right = condition.arguments
-        has_condition = any(each.is_call("!", *_CONDITIONS) for side in (left, right) for each in expressions(side))
-        return not (has_condition or left.columns & right.columns or turns(condition, sample))
+        has_inner_condition = any(map(_is_condition, [*expressions(left), *expressions(right)]))
+        if has_inner_condition or left.columns & right.columns:
+            return False
+        return not turns(condition, sample)
     if condition.is_call("==", "!=", "%in%", "is.na"):
-        return [unwrapped(each).kind for each in operands(condition) if each.columns] == ["Column"]
+        varying = [unwrapped(operand) for operand in operands(condition) if operand.columns]
+        return len(varying) == 1 and varying[0].kind == "Column"
     return condition.kind != "Call"
 
 
 def _thresholds(variable: Node, sample: Sample) -> Iterator[_Threshold]:
     for node in expressions(variable):
-        for each in _conditions(node, sample):
-            if each.is_call(*_THRESHOLDS) and 0 < (is_above := _above(each, sample)).sum() < len(sample.finite(each)):
-                yield _Threshold(variable, each, is_computed_number(node), sample.count(is_above))
+        for condition in _conditions(node, sample):
+            if not condition.is_call(*_THRESHOLDS):
+                continue
+            is_above = _above(condition, sample)
+            if 0 < is_above.sum() < len(sample.finite(condition)):
+                yield _Threshold(variable, condition, is_kink=is_computed_number(node), patients=sample.count(is_above))
 
 
 def _above(comparison: Node, sample: Sample) -> Array:
-    is_upward = comparison.is_call(">", ">=") == bool(comparison.arguments[0].columns)
-    return np.asarray(sample.values(comparison).data == is_upward)
+    """Flag the rows above a threshold, alike for ``age > 60``, ``60 < age`` and ``age <= 60``."""
+    has_column_on_left = bool(comparison.arguments[0].columns)
+    is_true_above = comparison.is_call(">", ">=") == has_column_on_left
+    return np.asarray(sample.values(comparison).data == is_true_above)
 
 
 def _enclose_few(first: _Threshold, second: _Threshold, sample: Sample) -> bool:
-    one, other = first.comparison, second.comparison
-    is_one_point = [each.key for each in one.arguments] == [each.key for each in other.arguments]
-    splits_ties_alike = first.is_kink or second.is_kink or one.is_call("<", ">=") == other.is_call("<", ">=")
-    if one.columns.isdisjoint(other.columns) or (is_one_point and splits_ties_alike):
+    """Return whether few patients, or none, lie between two different thresholds on a column with rare values."""
+    one = first.comparison
+    other = second.comparison
+    if one.columns.isdisjoint(other.columns):
         return False
-    return sample.count(_above(one, sample) ^ _above(other, sample)) < sample.cell and sample.has_rare_values(one)
+    is_same_point = [side.key for side in one.arguments] == [side.key for side in other.arguments]
+    splits_ties_alike = one.is_call("<", ">=") == other.is_call("<", ">=")
+    if is_same_point and (splits_ties_alike or first.is_kink or second.is_kink):
+        return False
+    is_between = _above(one, sample) ^ _above(other, sample)
+    return sample.count(is_between) < sample.cell and sample.has_rare_values(one)

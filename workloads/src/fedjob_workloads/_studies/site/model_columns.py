@@ -1,9 +1,14 @@
-"""The columns and groups that a formula builds from a site's own rows and levels."""
+"""Build a study's model from one site's own rows and levels, and find the small groups that its sums would show.
+
+A strict site does this before it has sent anything, so the levels of other sites are not known yet. The *frame* holds
+the study's variables in its complete rows. A *factor* is a variable with categories or with only two values. A *table*
+is a tuple of factors, such as (arm, sex), and its *cells* are the combinations of their values. A cell is small if it
+has fewer patients than ``statistics.minCell``.
+"""
 
 import math
 from collections.abc import Iterable, Iterator
 from functools import cached_property
-from itertools import product
 from typing import Final
 
 import numpy as np
@@ -27,77 +32,110 @@ LOST_CONCEALMENT: Final = 1e-4
 
 
 class ModelColumns:
-    """A view of a frame that has rows. Its members raise `FormulaError`."""
+    """The columns and groups of a frame that has rows. Its members raise `FormulaError`."""
 
     def __init__(self, frame: Frame) -> None:
-        self._frame, self._formula, self._by = frame, frame.selection.formula, frame.selection.by
-        self.sample = Sample(frame.columns, frame.consent.min_cell, frame.offered_patients).of(frame.rows)
-        self._terms = [*dict.fromkeys(filter(None, map(distinct, self._formula.terms)))]  # .site is constant here
+        self._frame = frame
+        self._formula = frame.selection.formula
+        self._by = frame.selection.by
         self._strata = distinct(self._formula.strata)
+        self.sample = Sample(frame.columns, frame.consent.min_cell, frame.offered_patients).of(frame.rows)
+        # Within one site, .site is a constant, which `distinct` drops.
+        self._terms = _distinct_terms(map(distinct, self._formula.terms))
 
     @cached_property
     def parameters(self) -> int:
         """The number of coefficients to which this site contributes."""
         if self._frame.selection.parameters.model == ORDINAL:
-            return len(self._columns) + len(self._levels(self._formula.outcome)) - 1
-        return len(self._columns) + (self._formula.time is None)
+            intercepts = len(self._levels(self._formula.outcome)) - 1
+        elif self._formula.time is None:
+            intercepts = 1
+        else:
+            intercepts = 0
+        return len(self._columns) + intercepts
 
     def groups(self) -> Iterator[Array]:
         """Yield each group over which the study sums values, as a flag for each row."""
-        for factors in self._own_tables:
+        for factors in self._named_tables:
             cells = cells_of(map(self._codes, factors))
-            yield from (cells == number for number in range(cells.max() + 1))
+            for number in range(cells.max() + 1):
+                yield cells == number
 
     def small_tables(self) -> Iterator[str]:
-        """Yield the name of each factor, or combination of factors, that has a small cell."""
-        failed: list[set[Node]] = []
-        tables = {frozenset(each): each for each in (*self._crossed_tables(), *self._own_tables)}
+        """Yield the name of each table that has a small cell, unless a part of it has one already."""
+        tables = {frozenset(factors): factors for factors in (*self._crossed_tables(), *self._named_tables)}
+        reported: list[set[Node]] = []
         for factors in sorted(tables.values(), key=len):
-            if not any(part <= {*factors} for part in failed) and self._has_small_cell(factors):
-                failed.append({*factors})
+            if any(smaller.issubset(factors) for smaller in reported):
+                continue
+            if self._has_small_cell(factors):
+                reported.append(set(factors))
                 yield label(factors)
 
     def is_crossed_only_for_by(self, names: Iterable[str]) -> bool:
         """Return whether some of these `small_tables` cross the groups of ``by``, although no term does."""
-        tables = {*map(label, self._tables_of_by())} - {*map(label, self._own_tables)}
-        return not tables.isdisjoint(names)
+        only_for_by = set(map(label, self._tables_of_by())) - set(map(label, self._named_tables))
+        return not only_for_by.isdisjoint(names)
 
     def isolates_rows(self) -> bool:
         """Return whether a weighted sum of the columns is, or nearly is, zero in all but a few rows."""
         formula = self._formula
-        computed = [each for each in formula.variables if not self._is_factor(each) and each.kind == "Call"]
-        # The survey tells the sums of the columns that are inside them.
-        inner = [node for node in distinct(at for each in computed for at in each.walk()) if node.kind == "Column"]
-        inner = [node for node in inner if (own := self.sample.values(node)).kind == "Number" and _is_whole(own.data)]
+        computed = [node for node in formula.variables if not self._is_factor(node) and node.kind == "Call"]
         others = distinct([formula.outcome, formula.start, formula.time, *formula.offsets, *self._strata, self._by])
-        columns = [*self._columns, *self._alone([*others, *inner])]
-        least = self._concealment(columns)
-        if least < EXACT or least > LOST_CONCEALMENT or not computed:
-            return least < EXACT
-        natural = [each for each in columns if {*each.term}.isdisjoint(computed)]
-        return least < LOST_CONCEALMENT * self._concealment(natural) ** 4
+        columns = [*self._columns, *self._main_effects([*others, *self._numbers_inside(computed)])]
+        with_computed = self._concealment(columns)
+        if with_computed < EXACT:
+            return True
+        if with_computed > LOST_CONCEALMENT or not computed:
+            return False
+        # An outlier is badly concealed anyway, and more so in a mild power. Only a loss beyond that is the job's doing.
+        plain_columns = [column for column in columns if set(column.term).isdisjoint(computed)]
+        return with_computed < LOST_CONCEALMENT * self._concealment(plain_columns) ** 4
+
+    def _numbers_inside(self, variables: Iterable[Node]) -> Iterator[Node]:
+        """Yield the complete columns of numbers from which variables are computed. The survey tells their sums."""
+        for node in distinct(part for variable in variables for part in variable.walk()):
+            if node.kind == "Column":
+                values = self.sample.values(node)
+                if values.kind == "Number" and np.isfinite(values.data).all():
+                    yield node
 
     def _concealment(self, columns: Iterable[Column]) -> float:
-        design = Design((Column(), *dict.fromkeys(columns)))
-        return concealment(lambda: (x for _, x in design.blocks(self._frame)), self.sample.cell, self.sample.patients)
+        """Return a number from 0, if these columns isolate a few rows exactly, to 1, if no row stands out."""
+        intercept = Column()
+        design = Design((intercept, *dict.fromkeys(columns)))
+
+        def blocks() -> Iterator[Array]:
+            return (matrix for _, matrix in design.blocks(self._frame))
+
+        return concealment(blocks, self.sample.cell, self.sample.patients)
 
     @cached_property
     def _columns(self) -> tuple[Column, ...]:
-        levels = {each.key: self._levels(each) for term in self._terms for each in term if self._has_levels(each)}
+        """The columns of the model matrix, without the intercept."""
+        variables = [variable for term in self._terms for variable in term]
+        levels = {variable.key: self._levels(variable) for variable in variables if self._has_levels(variable)}
         return coded_columns(self._terms, levels, has_intercept=True)
 
-    def _alone(self, variables: Iterable[Node]) -> Iterator[Column]:
-        for each in variables:
-            levels = self._levels(each) if self._has_levels(each) or each in (self._by, *self._strata) else ()
-            if levels or _is_whole(self._frame.values[each.key].data):
-                yield from (Column((Factor(each, levels, at),)) for at in range(len(levels) or 1))
+    def _main_effects(self, variables: Iterable[Node]) -> Iterator[Column]:
+        """Yield the columns that each variable gives by itself: an indicator for each level, or its numbers."""
+        for variable in variables:
+            forms_groups = self._has_levels(variable) or variable in (self._by, *self._strata)
+            levels = self._levels(variable) if forms_groups else ()
+            if levels:
+                for position in range(len(levels)):
+                    yield Column((Factor(variable, levels, position),))
+            elif np.isfinite(self._frame.values[variable.key].data).all():
+                yield Column((Factor(variable, (), 0),))
 
     def _has_levels(self, variable: Node) -> bool:
         return self._frame.values[variable.key].kind == "Category"
 
     def _levels(self, variable: Node) -> Levels:
+        """Return the levels that occur in this site's rows."""
         values = self._frame.values[variable.key].as_category(variable)
-        return tuple(values.levels[int(code)] for code in np.unique(values.data[~np.isnan(values.data)]))
+        codes = np.unique(values.data[~np.isnan(values.data)])
+        return tuple(values.levels[int(code)] for code in codes)
 
     def _is_factor(self, node: Node) -> bool:
         values = self._frame.values.get(node.key) or self.sample.values(node)
@@ -115,50 +153,69 @@ class ModelColumns:
     @cached_property
     def _products(self) -> list[Term]:
         """The terms, and the products within expressions."""
-        calls = (node for each in self._formula.variables for node in expressions(each) if is_computed_number(node))
-        return [*self._terms, *(distinct(operands(call)) for call in calls if call.is_call("*", "ifelse"))]
+        products = list(self._terms)
+        for variable in self._formula.variables:
+            calls = filter(is_computed_number, expressions(variable))
+            products += [distinct(operands(call)) for call in calls if call.is_call("*", "ifelse")]
+        return products
 
     @cached_property
-    def _own_tables(self) -> list[Term]:
-        single = ((each,) for each in self._formula.variables)
-        tables = [distinct([self._by]), self._strata, *map(self._factors, (*single, *self._products))]
-        return [*dict.fromkeys(filter(None, tables))]
+    def _named_tables(self) -> list[Term]:
+        """The tables that the study names: ``by``, the strata, each factor, and the factors of each product."""
+        tables = [distinct([self._by]), self._strata]
+        tables += [self._factors([variable]) for variable in self._formula.variables]
+        tables += [self._factors(term) for term in self._products]
+        return _distinct_terms(tables)
 
     def _crossed_tables(self) -> Iterator[Term]:
-        """Yield the combinations that no term names, but that the sums show."""
+        """Yield the tables that no term names, but that the sums show.
+
+        With ``arm:age`` and ``sex`` in a model, the sum of their product is the total age of one arm's men.
+        """
         by = distinct([self._by])
-        summed = [table for table in self._own_tables if table != by or (*by,) in self._terms]
-        # With arm:age and sex in a model, the sum of their product is the total age of one arm's men.
-        gates = [factors for each in self._products if 0 < len(factors := self._factors(each)) < len(each)]
-        yield from (distinct([*first, *second]) for first, second in product(gates, summed))
+        modelled_tables = [table for table in self._named_tables if table != by or by in self._terms]
+        for term in self._products:
+            factors = self._factors(term)
+            has_factors_and_numbers = 0 < len(factors) < len(term)
+            if has_factors_and_numbers:
+                for table in modelled_tables:
+                    yield distinct([*factors, *table])
         yield from self._tables_of_by()
 
     def _tables_of_by(self) -> Iterator[Term]:
-        """Yield the combinations that the results count for each group of ``by``."""
-        formula = self._formula
+        """Yield the tables that the results count for each group of ``by``."""
         by = distinct([self._by])
-        is_modelled = any(each.columns & at.columns for term in self._terms for each in term for at in by)
-        if by and (is_modelled or formula.time or self._frame.selection.parameters.site_estimates):
-            yield distinct([*by, *self._factors([formula.outcome])])
+        if not by:
+            return
+        variables = [variable for term in self._terms for variable in term]
+        is_modelled = any(variable.columns & by[0].columns for variable in variables)
+        if is_modelled or self._formula.time or self._frame.selection.parameters.site_estimates:
+            yield distinct([*by, *self._factors([self._formula.outcome])])
             yield distinct([*by, *self._strata])
 
     def _has_small_cell(self, factors: Term) -> bool:
-        codes, cluster = [*map(self._codes, factors)], self._formula.cluster
-        cells = cells_of(codes)
+        cells = cells_of(map(self._codes, factors))
         sizes = patients_by_code(cells, self.sample.patients)
+        cluster = self._formula.cluster
         if cluster and cluster.columns:  # the visits of one patient are no group
-            sizes = np.minimum(sizes, patients_by_code(cells, self._frame.clusters.astype(np.uint64)))
-        return bool(sizes.min() < self.sample.cell) or self._is_miss(factors)
+            cluster_counts = patients_by_code(cells, self._frame.clusters.astype(np.uint64))
+            sizes = np.minimum(sizes, cluster_counts)
+        return bool(sizes.min() < self.sample.cell) or self._is_missed_guess(factors)
 
-    def _is_miss(self, factors: Term) -> bool:
-        """Return whether conditions of the job meet in no row although they could, as a guess that has missed."""
-        guesses = [each for each in factors if source_column(each) is None]
-        if len(guesses) < 2:
+    def _is_missed_guess(self, factors: Term) -> bool:
+        """Return whether the job's own conditions meet in no row although they could.
+
+        That counts like a small cell. Otherwise a refusal would confirm that some patient meets them all.
+        """
+        conditions = [factor for factor in factors if source_column(factor) is None]
+        if len(conditions) < 2:
             return False
-        codes = [*map(self._codes, guesses)]
-        has_empty_cell = cells_of(codes).max() + 1 < math.prod(len(np.unique(each)) for each in codes)
-        return has_empty_cell and not has_all_possible_cells(guesses, self.sample)
+        codes = [self._codes(condition) for condition in conditions]
+        filled_cells = cells_of(codes).max() + 1
+        all_cells = math.prod(len(np.unique(values)) for values in codes)
+        return bool(filled_cells < all_cells) and not has_all_possible_cells(conditions, self.sample)
 
 
-def _is_whole(values: Array) -> bool:
-    return bool(np.isfinite(values).all())
+def _distinct_terms(terms: Iterable[Term]) -> list[Term]:
+    """Drop empty and repeated terms, and keep the order."""
+    return [term for term in dict.fromkeys(terms) if term]

@@ -108,10 +108,10 @@ class _Outliner:
             _, first = np.unique(self._patients[rows], return_index=True)
             rows = rows[first]
         sample = np.sort(numbers[rows])
-        cell = self._limits.min_cell
-        if len(sample) < 2 * cell:
+        min_cell = self._limits.min_cell
+        if len(sample) < 2 * min_cell:
             return sample[:0]
-        return np.asarray(np.clip(sample, sample[cell - 1], sample[-cell]))
+        return np.asarray(np.clip(sample, sample[min_cell - 1], sample[-min_cell]))
 
     def _value_hashes(self, node: Node, values: Values, named_values: Sequence[str]) -> dict[str, Any]:
         """Return the fields about the common values of a column, and about the named ones that it lacks."""

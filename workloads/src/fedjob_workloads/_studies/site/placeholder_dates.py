@@ -1,4 +1,8 @@
-"""Find the dates that seem to stand for a gap, such as 1900-01-01 or 9999-12-31."""
+"""Find the dates that seem to stand for a missing value, such as 1900-01-01 or 9999-12-31.
+
+One such date ruins an age or a time of follow-up, so a site flags them after the survey of a study. A date counts if
+it is impossible, if it is some program's day zero and unusually frequent, or if it lies years apart from the others.
+"""
 
 from datetime import date
 from typing import Final
@@ -33,13 +37,13 @@ def is_placeholder_date(days: Array) -> Array:
         return np.zeros(len(days), dtype=bool)
     is_origin = np.isin(dates, _ORIGINS)
     # Only the year of a birth may be known, so the heap must exceed that of any other day.
-    is_doubtful = is_origin & (rows >= max(MIN_CELL, 4 * rows[~is_origin].max(initial=0)))
-    is_doubtful |= (dates < _EARLIEST) | (dates > _LATEST)
+    is_placeholder = is_origin & (rows >= max(MIN_CELL, 4 * rows[~is_origin].max(initial=0)))
+    is_placeholder |= (dates < _EARLIEST) | (dates > _LATEST)
     latest = _count_isolated(dates, rows)
     earliest = _count_isolated(-dates[::-1], rows[::-1])
-    is_doubtful[len(dates) - latest :] = True
-    is_doubtful[:earliest] = True
-    return np.asarray(np.isin(days, dates[is_doubtful]))
+    is_placeholder[len(dates) - latest :] = True
+    is_placeholder[:earliest] = True
+    return np.asarray(np.isin(days, dates[is_placeholder]))
 
 
 def _count_isolated(dates: Array, rows: Array) -> int:
@@ -48,15 +52,15 @@ def _count_isolated(dates: Array, rows: Array) -> int:
         beyond = len(dates) - int(first)
         if first < 3 or beyond >= first:
             continue
-        gap = dates[first] - dates[first - 1]
+        distance = dates[first] - dates[first - 1]
         tail = dates[:first][-_TAIL:]
         # The step from the largest value of an exponential tail to the next is about the mean excess in that tail.
-        steps = gap / (tail.mean() - tail[0])
-        if first < _TAIL and gap < 50 * _YEAR:  # few dates say little about their spacing
+        steps = distance / (tail.mean() - tail[0])
+        if first < _TAIL and distance < 50 * _YEAR:  # few dates say little about their spacing
             continue
         is_heap = beyond <= 2 and rows[first:].max() >= max(_HEAP, 2 * rows[:first][-_TAIL:].max())
         if is_heap and steps > 1.5 and steps * rows[first:].sum() > 10:
             return beyond
-        if gap > 25 * _YEAR and steps > 10:
+        if distance > 25 * _YEAR and steps > 10:
             return beyond
     return 0

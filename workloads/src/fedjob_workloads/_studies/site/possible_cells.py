@@ -1,7 +1,9 @@
 """Tell a combination of conditions that no row has from one that no row could have.
 
-With ``relapse == 1``, the condition ``relapse == 1 | died == 1`` always holds. That cell is empty at any site, so it
-answers no guess. The conditions are evaluated on made-up rows with every combination of their inputs.
+A strict site refuses a study whose conditions meet in no row, since that may be a guess at one patient. But with
+``relapse == 1``, the condition ``relapse == 1 | died == 1`` always holds. One of their combinations, or *cells*, is
+empty at any site, and so answers no guess. To find the possible cells, the conditions are evaluated on synthetic rows
+with every combination of their inputs.
 """
 
 import math

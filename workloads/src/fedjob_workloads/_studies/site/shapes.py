@@ -1,6 +1,17 @@
-"""Find arithmetic that picks out rows without comparing: steep functions, and peaks at a chosen value."""
+"""Find arithmetic in a formula that picks out rows without comparing anything.
+
+A strict site calls this before it accepts a study. There are three shapes:
+
+- A term is *dominated* if a few patients have nearly all its spread: the sum of ``age^200`` is the oldest patient's.
+- It has a *pole* if it peaks or fails at a value that the job chooses, as ``1 / (weight - 83.4)`` does.
+- It *turns* if it both rises and falls with a column, as ``(weight - 83.4)^2`` does. That is harmless alone, but a
+  threshold or a steep function of it picks a value amid the others.
+
+Expressions are trees of `Node`. A group needs ``sample.cell`` patients.
+"""
 
 import math
+from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
@@ -22,7 +33,8 @@ LARGEST: Final = 1e100
 
 def is_dominated(call: Node, sample: Sample) -> bool:
     """Return whether fewer patients than a group needs have nearly all the spread of computed numbers."""
-    values, few = sample.finite(call), sample.cell - 1
+    values = sample.finite(call)
+    few = sample.cell - 1
     patients = patients_of(sample.patients, np.isfinite(sample.values(call).data))
     if patient_total(len(values), patients) <= few or np.abs(values).max() > LARGEST:
         return len(values) > 0
@@ -30,47 +42,72 @@ def is_dominated(call: Node, sample: Sample) -> bool:
         squares = np.square(values - np.median(values))
     else:
         _, first_rows, owners = np.unique(patients, return_index=True, return_inverse=True)
-        squares = np.bincount(owners, np.square(values - np.median(values[first_rows])))
-    squares = np.partition(squares, -few)
-    share = MILD_SHARE if _degree(call) <= MILD_DEGREE else STEEP_SHARE * (1 - few / len(squares)) ** 2
-    return bool(squares[:-few].sum() < share * squares.sum())
+        median = np.median(values[first_rows])
+        squares = np.bincount(owners, weights=np.square(values - median))
+    squares = np.partition(squares, -few)  # one for each patient, with the largest at the end
+    if _degree(call) <= MILD_DEGREE:
+        required_share = MILD_SHARE
+    else:
+        share_of_others = 1 - few / len(squares)
+        required_share = STEEP_SHARE * share_of_others**2
+    return bool(squares[:-few].sum() < required_share * squares.sum())
 
 
 def has_pole(call: Node, sample: Sample) -> bool:
     """Return whether a function could fail or peak at one value amid the others, whether or not a row has it."""
-    first, *others = operands(call)
-    exponent = _exponent(call)
-    if call.is_call("/") or exponent < 0:
-        divisors = others if call.is_call("/") else [first]
-        return any(_crosses_zero(each, sample) or turns(each, sample) or _is_extreme(each) for each in divisors)
-    if call.is_call(*LOGARITHMS, "sqrt", "exp") or (call.is_call("^") and exponent not in range(MILD_DEGREE + 1)):
-        return any(turns(each, sample) for each in (first, *others))
-    return call.is_call("*") and any(map(_is_extreme, (first, *others)))
+    if divisors := _divisors(call):
+        return any(_may_vanish(divisor, sample) for divisor in divisors)
+    is_unusual_power = call.is_call("^") and _exponent(call) not in range(MILD_DEGREE + 1)
+    if is_unusual_power or call.is_call(*LOGARITHMS, "sqrt", "exp"):
+        return any(turns(operand, sample) for operand in operands(call))
+    return call.is_call("*") and any(map(_is_extreme, operands(call)))
 
 
 def turns(node: Node, sample: Sample) -> bool:
     """Return whether some part of an expression both rises and falls with a column."""
-    return any(_turns(each, sample) for each in expressions(node) if is_computed_number(each))
+    return any(_turns(part, sample) for part in expressions(node) if is_computed_number(part))
 
 
 def is_computed_number(node: Node) -> bool:
-    """Return false for a column, a condition, a factor, and parentheses."""
-    is_call = node.kind == "Call" and not node.is_call("(", "I", "factor", "as.factor", "ordered", "relevel")
-    return is_call and levels(node, lambda _: None) is None
+    """Return whether a node computes numbers, unlike a column, a condition, a factor or parentheses."""
+    if node.kind != "Call" or node.is_call("(", "I", "factor", "as.factor", "ordered", "relevel"):
+        return False
+    return levels(node, lambda _: None) is None
 
 
 def _turns(call: Node, sample: Sample) -> bool:
+    """Judge a function of one column by its values, and one of several columns by its form."""
     if len(call.columns) == 1:
-        column, values = sample.columns[min(call.columns)].data, sample.values(call).data
+        (key,) = call.columns
+        column = sample.columns[key].data
+        values = sample.values(call).data
         is_known = np.isfinite(column) & np.isfinite(values)
         ordered = values[is_known][np.argsort(column[is_known])]
-        return bool((ordered[1:] > ordered[:-1]).any() and (ordered[1:] < ordered[:-1]).any())
+        rises = (ordered[1:] > ordered[:-1]).any()
+        falls = (ordered[1:] < ordered[:-1]).any()
+        return bool(rises and falls)
     parts = operands(call)
     if call.is_call("abs", "^"):
         return _crosses_zero(parts[0], sample)
-    if sum(len(part.columns) for part in parts) == len(call.columns):
+    has_each_column_once = sum(len(part.columns) for part in parts) == len(call.columns)
+    if has_each_column_once:
         return False
-    return (max(map(_degree, parts)) if call.is_call("/") else _degree(call)) > 1
+    if call.is_call("/"):
+        return max(map(_degree, parts)) > 1
+    return _degree(call) > 1
+
+
+def _divisors(call: Node) -> Sequence[Node]:
+    """Return the denominator of a division, or the base of a negative power."""
+    if call.is_call("/"):
+        return operands(call)[1:]
+    if _exponent(call) < 0:
+        return operands(call)[:1]
+    return ()
+
+
+def _may_vanish(divisor: Node, sample: Sample) -> bool:
+    return _crosses_zero(divisor, sample) or turns(divisor, sample) or _is_extreme(divisor)
 
 
 def _crosses_zero(node: Node, sample: Sample) -> bool:
@@ -79,7 +116,11 @@ def _crosses_zero(node: Node, sample: Sample) -> bool:
 
 
 def _is_extreme(node: Node) -> bool:
-    return not node.columns and not 1 / LARGEST < abs(float(evaluate(node, {}).data)) < LARGEST
+    """Return whether a node is a constant so large or small that it could make chosen rows overflow."""
+    if node.columns:
+        return False
+    magnitude = abs(float(evaluate(node, {}).data))
+    return not 1 / LARGEST < magnitude < LARGEST
 
 
 def _exponent(call: Node) -> float:
@@ -89,15 +130,20 @@ def _exponent(call: Node) -> float:
 
 
 def _degree(node: Node) -> float:
-    """Return the power with which an expression can grow; infinite if the job can make it as steep as it likes."""
-    if node.kind != "Call" or not node.columns:
-        return float(bool(node.columns))
-    parts, exponent = operands(node), _exponent(node)
-    degrees = [*map(_degree, parts)]
-    divisors = parts[1:] if node.is_call("/") else parts[:1] if exponent < 0 else []
-    is_shifted = any(each.is_call("+", "-", *LOGARITHMS) for part in divisors for each in expressions(part))
-    if is_shifted or node.is_call("exp") or (node.is_call("^") and math.isnan(exponent)):
+    """Return the power with which an expression can grow; infinite if the job can make it as steep as it likes.
+
+    It is 3 for ``weight / height^2``, and infinite for ``exp(age)`` and ``1 / (age - 18)``.
+    """
+    if not node.columns:
+        return 0.0
+    if node.kind != "Call":
+        return 1.0
+    exponent = _exponent(node)
+    degrees = [_degree(operand) for operand in operands(node)]
+    divisor_parts = [part for divisor in _divisors(node) for part in expressions(divisor)]
+    has_shifted_divisor = any(part.is_call("+", "-", *LOGARITHMS) for part in divisor_parts)
+    if has_shifted_divisor or node.is_call("exp"):
         return math.inf
     if node.is_call("^"):
-        return abs(exponent) * degrees[0]
+        return math.inf if math.isnan(exponent) else abs(exponent) * degrees[0]
     return sum(degrees) if node.is_call("*", "/") else max(degrees)

@@ -1,1 +1,11 @@
-"""The rules of a policy with ``strict: true`` that need the site's rows."""
+"""The rules of a policy with ``strict: true`` that need the site's rows.
+
+They answer two attacks by a server that chooses its jobs:
+
+- *Differencing*: two jobs sum over nearly the same rows, and their difference is one patient. `used_rows` lists a
+  job's sets of rows, `whole_file` and `row_sets` recognise these in later exports, and `history` stores them.
+- *Isolation*: a weighted sum of columns is zero in all but a few rows. `leverage` measures that, and `examples`
+  refuses it.
+
+This folder may import the data sets and the site's table. Start with `history`.
+"""

@@ -1,4 +1,12 @@
-"""The sets of rows that a site's jobs have used, in its state folder. SQLite provides the lock and the commit."""
+"""Remember which rows a strict site's jobs have used, and refuse a job that differs by only a few patients.
+
+If one job sums over 200 patients and the next over 199 of them, a subtraction gives the last patient's row. So before
+a member sends anything, it compares the job's sets of rows with all earlier ones, and stores them.
+
+The history is an SQLite file in the site's state folder; SQLite provides the lock and the commit. It holds no cell of
+the data. A row is a *token*, a hash of some of its columns under the site's secret key. The table ``files`` has the
+tokens of each version of a file, and ``jobs`` has one bit for each token and set.
+"""
 
 import hashlib
 import json
@@ -7,7 +15,7 @@ import secrets
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -29,13 +37,11 @@ from fedjob_client._tables.strict.row_sets import (
 from fedjob_client._tables.strict.whole_file import WholeFile
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._runtime.process import utc_now
-from fedjob_protocol._tables.patients import (
-    counted_unit,
-)
+from fedjob_protocol._tables.patients import counted_unit
 
 FILE: Final = "_used_rows.sqlite"
 FORMAT: Final = 1
-"""Covers the tables, and the way in which cells become tokens."""
+"""The version of the tables, and of the way in which cells become tokens."""
 LOCK_SECONDS: Final = 60.0
 _TABLES: Final = (
     "secret (key BLOB NOT NULL)",
@@ -58,53 +64,62 @@ class RowHistory:
     terms: StrictTerms
     limits: Disclosure
     is_trial: bool = False
-    """Only compare, and store nothing."""
+    """True to compare only, and store nothing."""
 
     def use(self, file: WholeFile, sets: Sequence[RowSet]) -> None:
         """Store some sets durably. Raise `RefusedError` if one is similar to an earlier one, or storing fails."""
         if self.is_trial and not (self.folder / FILE).exists():
             return
         with self._transaction() as database:
-            ((key,),) = database.execute("SELECT key FROM secret")
+            ((secret,),) = database.execute("SELECT key FROM secret")
 
             @cache
-            def usage(columns: str) -> Usage:
-                keys = json.loads(columns)
-                return usage_of(row_digests(file, keys, key), sets, has_patients=PATIENT in keys)
+            def usage_by(columns_json: str) -> Usage:
+                """Describe this job's sets by the tokens that some columns give."""
+                keys = json.loads(columns_json)
+                return usage_of(row_digests(file, keys, secret), sets, has_patients=PATIENT in keys)
 
             if not self.limits.allow_similar_rows:
-                self._compare(database, file, usage)
-            for columns in map(json.dumps, recognising_columns(file, self.terms)):
-                self._store(database, columns, usage(columns))
+                self._compare(database, file, usage_by)
+            for columns in recognising_columns(file, self.terms):
+                columns_json = json.dumps(columns)
+                self._store(database, columns_json, usage_by(columns_json))
 
-    def _compare(self, database: sqlite3.Connection, file: WholeFile, usage: Callable[[str], Usage]) -> None:
-        cell, with_groups = self.limits.min_cell, not self.limits.allow_small_groups
-        with closing(database.execute(_JOBS)) as jobs:
-            for name, at, data, digest, columns, *content in jobs:
-                if _digest(data, columns, *content) != digest:
+    def _compare(self, database: sqlite3.Connection, file: WholeFile, usage_by: Callable[[str], Usage]) -> None:
+        """Compare this job with each stored entry, by the columns with which that entry was made."""
+        min_cell = self.limits.min_cell
+        with_groups = not self.limits.allow_small_groups
+        with closing(database.execute(_JOBS)) as entries:
+            for job_name, accepted_at, data_name, digest, columns_json, tokens, kinds, members in entries:
+                if _digest(data_name, columns_json, tokens, kinds, members) != digest:
                     raise sqlite3.DatabaseError("an entry is damaged")
-                keys = json.loads(columns)
+                keys = json.loads(columns_json)
                 if PATIENT in keys and file.patients is None:  # that job also has an entry by row
                     continue
-                old = replace(_decoded(*content), has_patients=PATIENT in keys)
-                is_same_data = data == self.terms.data or has_similar_columns(file, keys)
-                if are_similar(old, usage(columns), cell, is_same_data=is_same_data, with_groups=with_groups):
+                old = _decoded(tokens, kinds, members, has_patients=PATIENT in keys)
+                new = usage_by(columns_json)
+                is_same_data = data_name == self.terms.data or has_similar_columns(file, keys)
+                if are_similar(old, new, min_cell, is_same_data=is_same_data, with_groups=with_groups):
                     # The earlier job may be that of another server, so only the site learns its name.
-                    _log.warning("the rows are nearly those of the job %s, accepted at %s", name, at)
+                    _log.warning("the rows are nearly those of the job %s, accepted at %s", job_name, accepted_at)
                     raise RefusedError(
                         f"statistics.allowSimilarRows: the job's rows, or a group of them, differ from earlier ones by "
-                        f"fewer than {cell} {counted_unit(file.patients)}, which a subtraction would show; use the "
+                        f"fewer than {min_cell} {counted_unit(file.patients)}, which a subtraction would show; use the "
                         "same file, subset, thresholds and columns with gaps as before, or write "
                         "`statistics: {allowSimilarRows: true}` in the site's policy"
                     )
 
-    def _store(self, database: sqlite3.Connection, columns: str, usage: Usage) -> None:
-        tokens, members = usage.tokens.astype("<u8").tobytes(), np.packbits(usage.members, axis=1).tobytes()
-        data, file, kinds = self.terms.data, _digest(columns, tokens), json.dumps(usage.kinds)
-        digest, now = _digest(data, columns, tokens, kinds, members), utc_now().isoformat(timespec="seconds")
-        database.execute("INSERT OR IGNORE INTO files VALUES (?, ?, ?)", (file, columns, tokens))
-        job = digest, self.job, now, data, file, kinds, members
-        database.execute("INSERT OR IGNORE INTO jobs VALUES (?, ?, ?, ?, ?, ?, ?)", job)
+    def _store(self, database: sqlite3.Connection, columns_json: str, usage: Usage) -> None:
+        tokens = usage.tokens.astype("<u8").tobytes()
+        file_digest = _digest(columns_json, tokens)
+        database.execute("INSERT OR IGNORE INTO files VALUES (?, ?, ?)", (file_digest, columns_json, tokens))
+
+        kinds = json.dumps(usage.kinds)
+        members = np.packbits(usage.members, axis=1).tobytes()
+        digest = _digest(self.terms.data, columns_json, tokens, kinds, members)
+        accepted_at = utc_now().isoformat(timespec="seconds")
+        entry = (digest, self.job, accepted_at, self.terms.data, file_digest, kinds, members)
+        database.execute("INSERT OR IGNORE INTO jobs VALUES (?, ?, ?, ?, ?, ?, ?)", entry)
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
@@ -139,10 +154,13 @@ def _open(database: sqlite3.Connection) -> None:
 
 
 def _digest(*parts: str | bytes) -> str:
-    return hashlib.sha256(b"\0".join(part.encode() if isinstance(part, str) else part for part in parts)).hexdigest()
+    encoded = [part.encode() if isinstance(part, str) else part for part in parts]
+    return hashlib.sha256(b"\0".join(encoded)).hexdigest()
 
 
-def _decoded(tokens: bytes, kinds: str, members: bytes) -> Usage:
-    rows, names = np.frombuffer(tokens, dtype="<u8"), json.loads(kinds)
-    flags = np.unpackbits(np.frombuffer(members, dtype=np.uint8).reshape(len(names), -1), axis=1, count=len(rows))
-    return Usage(tokens=rows, kinds=names, members=flags.astype(bool))
+def _decoded(token_bytes: bytes, kinds_json: str, member_bytes: bytes, *, has_patients: bool) -> Usage:
+    tokens = np.frombuffer(token_bytes, dtype="<u8")
+    kinds = json.loads(kinds_json)
+    packed = np.frombuffer(member_bytes, dtype=np.uint8).reshape(len(kinds), -1)
+    members = np.unpackbits(packed, axis=1, count=len(tokens)).astype(bool)
+    return Usage(tokens=tokens, kinds=kinds, members=members, has_patients=has_patients)

@@ -1,9 +1,13 @@
-"""Recognise rows across versions of a file, and compare the sets of rows of two jobs. Pure."""
+"""Recognise rows across versions of a file, and compare the sets of rows of two jobs.
+
+A strict site refuses a job if one of its sets differs from an earlier job's by a few patients, since a subtraction
+would show these. Equal sets are harmless. The file may have been sorted or exported anew in between, so a row is
+identified by a *token*, a keyed hash of its content. This module does no I/O; the history of rows calls it.
+"""
 
 import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from itertools import product
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -11,9 +15,7 @@ import numpy as np
 from fedjob_client._datasets.offer import StrictTerms
 from fedjob_client._tables.strict.whole_file import WholeFile
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._tables.patients import (
-    has_repeats,
-)
+from fedjob_protocol._tables.patients import has_repeats
 
 ANALYSED: Final = "analysed"
 GROUP: Final = "group"
@@ -92,71 +94,126 @@ def row_digests(file: WholeFile, columns: Sequence[str], key: bytes) -> Array:
 
 
 def _mixed(file: WholeFile, columns: Iterable[str]) -> Array:
+    """Combine the cells of each row into 64 bits."""
+    absent = np.uint64(1 << 63)
     mixed = np.zeros(file.rows, dtype=np.uint64)
     for name in columns:
-        mixed = (mixed ^ (mixed >> np.uint64(29)) ^ file.cells.get(name, np.uint64(1 << 63))) * _MULTIPLIER
+        mixed = mixed ^ (mixed >> np.uint64(29)) ^ file.cells.get(name, absent)
+        mixed = mixed * _MULTIPLIER
     return mixed
 
 
 def _keyed(numbers: Array, key: bytes) -> Array:
+    """Hash each number under the site's secret key."""
     distinct, positions = np.unique(numbers, return_inverse=True)
-    digests = (hashlib.blake2b(each.to_bytes(8), key=key, digest_size=8).digest() for each in distinct.tolist())
-    return np.asarray(np.frombuffer(b"".join(digests), dtype="<u8")[positions])
+    digests = (hashlib.blake2b(number.to_bytes(8), key=key, digest_size=8).digest() for number in distinct.tolist())
+    hashes = np.frombuffer(b"".join(digests), dtype="<u8")
+    return np.asarray(hashes[positions])
 
 
 def usage_of(digests: Array, sets: Sequence[RowSet], *, has_patients: bool = False) -> Usage:
-    """Describe some sets. Equal rows get consecutive tokens, of which a set has the first ones."""
-    distinct, codes, counts = np.unique(digests, return_inverse=True, return_counts=True)
-    ranks = np.arange(len(digests)) - np.repeat(np.cumsum(counts) - counts, counts)
-    members = [ranks < np.repeat(np.bincount(codes[each.rows], minlength=len(counts)), counts) for each in sets]
-    tokens = np.repeat(distinct, counts) + ranks.astype(np.uint64)
-    return Usage(
-        tokens=tokens, kinds=[each.kind for each in sets], members=np.array(members), has_patients=has_patients
-    )
+    """Describe some sets by tokens, given the digest of each row of the file.
 
-
-def are_similar(old: Usage, new: Usage, cell: int, *, is_same_data: bool, with_groups: bool) -> bool:
-    """Return whether a set of one job differs from one of the other, by fewer than ``cell`` patients."""
-    _, in_old, in_new = np.intersect1d(old.tokens, new.tokens, assume_unique=True, return_indices=True)
-    is_same_data = is_same_data or 2 * len(in_old) > len(old.tokens)
-    old_sizes = [len(old.owners(flags)) for flags in old.members]
-    new_sizes = [len(new.owners(flags)) for flags in new.members]
-    distances = {}
-    for (first, one), (second, other) in product(enumerate(old.kinds), enumerate(new.kinds)):
-        is_comparable = with_groups and {one, other} <= {ANALYSED, GROUP} if GROUP in (one, other) else one == other
-        if is_comparable and abs(old_sizes[first] - new_sizes[second]) < cell:
-            moved, gone, come = _changes(old, first, in_old, new, second, in_new)
-            distances[first, second] = moved + max(gone, come)
-            # Rows that are not recognised may be the same patients, with changes in columns that neither job sums.
-            if one == other == ANALYSED and is_same_data:
-                distances[first, second] = moved + abs(gone - come) or gone
-            # However many visits the others have gained, the few patients whom only one job has stand out.
-            if one == other == ANALYSED and old.has_patients:
-                only_in_one = np.setxor1d(old.owners(old.members[first]), new.owners(new.members[second]))
-                if 0 < len(only_in_one) < cell:
-                    distances[first, second] = len(only_in_one)
-    # The sets of a single job are a matter for the rule on small groups.
-    repeated = {first for (first, _), distance in distances.items() if not distance}
-    # Whenever two jobs differ by a dozen rows, some of their groups differ by a few.
-    has_same_rows = distances.get((0, 0)) == 0
-    return any(
-        0 < distance < cell and (has_same_rows or not old.kinds[first] == new.kinds[second] == GROUP)
-        for (first, second), distance in distances.items()
-        if first not in repeated or first == second == 0
-    )
-
-
-def _changes(old: Usage, first: int, in_old: Array, new: Usage, second: int, in_new: Array) -> tuple[int, int, int]:
-    """Count the patients by whom two sets differ, given the positions of the rows that both files have.
-
-    Returns:
-        Those with such a row in only one set; the further ones with a row that only the old file has; and those with
-        a row that only the new file has.
+    Equal rows cannot be told apart, so they get consecutive tokens, of which a set has the first ones. The digests
+    [70, 20, 70] give the tokens [20, 70, 71]. A set with only the first row, or only the last, has the token 70.
     """
-    is_moved = old.members[first, in_old] ^ new.members[second, in_new]
-    moved = len(old.owners(in_old[is_moved]))
-    old_changes = old.members[first].copy()
-    old_changes[in_old] = is_moved
-    new_changes = new.members[second].copy()
-    new_changes[in_new] = is_moved
-    return moved, len(old.owners(old_changes)) - moved, len(new.owners(new_changes)) - moved
+    distinct, codes, copies = np.unique(digests, return_inverse=True, return_counts=True)
+    first_positions = np.cumsum(copies) - copies
+    copy_numbers = np.arange(len(digests)) - np.repeat(first_positions, copies)  # [0, 0, 1] in the example
+    tokens = np.repeat(distinct, copies) + copy_numbers.astype(np.uint64)
+    members = []
+    for row_set in sets:
+        copies_in_set = np.bincount(codes[row_set.rows], minlength=len(copies))
+        members.append(copy_numbers < np.repeat(copies_in_set, copies))
+    kinds = [row_set.kind for row_set in sets]
+    return Usage(tokens=tokens, kinds=kinds, members=np.array(members), has_patients=has_patients)
+
+
+def are_similar(old: Usage, new: Usage, min_cell: int, *, is_same_data: bool, with_groups: bool) -> bool:
+    """Return whether a set of one job differs from one of the other, but by fewer than ``min_cell`` patients.
+
+    Args:
+        old: The sets of an earlier job.
+        new: The sets of this job, with tokens from the same columns.
+        min_cell: The fewest patients by whom sets may differ.
+        is_same_data: Both files are known to be versions of one data set, even if few tokens match.
+        with_groups: Also compare the sets of the kind `GROUP`.
+    """
+    distances = _JobPair(old, new, min_cell, is_same_data=is_same_data).distances(with_groups=with_groups)
+    repeated_sets = {old_set for (old_set, _), distance in distances.items() if distance == 0}
+    has_same_rows = distances.get((0, 0)) == 0
+    for (old_set, new_set), distance in distances.items():
+        # If the new job has the old set too, both are sets of one job, and a matter for the rule on small groups.
+        if old_set in repeated_sets and (old_set, new_set) != (0, 0):
+            continue
+        # Whenever two jobs differ by a dozen rows, some of their groups differ by a few.
+        are_groups = old.kinds[old_set] == new.kinds[new_set] == GROUP
+        if are_groups and not has_same_rows:
+            continue
+        if 0 < distance < min_cell:
+            return True
+    return False
+
+
+def _are_comparable(old_kind: str, new_kind: str, *, with_groups: bool) -> bool:
+    if GROUP in (old_kind, new_kind):
+        return with_groups and {old_kind, new_kind} <= {ANALYSED, GROUP}
+    return old_kind == new_kind
+
+
+class _JobPair:
+    """Counts the patients by whom the sets of two jobs differ. Sets are named by their positions."""
+
+    def __init__(self, old: Usage, new: Usage, min_cell: int, *, is_same_data: bool) -> None:
+        self._old = old
+        self._new = new
+        self._min_cell = min_cell
+        shared_tokens, self._shared_in_old, self._shared_in_new = np.intersect1d(
+            old.tokens, new.tokens, assume_unique=True, return_indices=True
+        )
+        self._is_same_data = is_same_data or 2 * len(shared_tokens) > len(old.tokens)
+
+    def distances(self, *, with_groups: bool) -> dict[tuple[int, int], int]:
+        """Return the distance of each pair of comparable sets that have about the same size."""
+        old_sizes = [len(self._old.owners(flags)) for flags in self._old.members]
+        new_sizes = [len(self._new.owners(flags)) for flags in self._new.members]
+        distances = {}
+        for old_set, old_kind in enumerate(self._old.kinds):
+            for new_set, new_kind in enumerate(self._new.kinds):
+                has_similar_size = abs(old_sizes[old_set] - new_sizes[new_set]) < self._min_cell
+                if has_similar_size and _are_comparable(old_kind, new_kind, with_groups=with_groups):
+                    distances[old_set, new_set] = self._distance(old_set, new_set)
+        return distances
+
+    def _distance(self, old_set: int, new_set: int) -> int:
+        old_flags = self._old.members[old_set]
+        new_flags = self._new.members[new_set]
+        are_analysed = self._old.kinds[old_set] == self._new.kinds[new_set] == ANALYSED
+        if are_analysed and self._old.has_patients:
+            # However many visits the others have gained, the few patients whom only one job has stand out.
+            in_only_one = np.setxor1d(self._old.owners(old_flags), self._new.owners(new_flags))
+            if 0 < len(in_only_one) < self._min_cell:
+                return len(in_only_one)
+        moved, removed, added = self._changed_patients(old_flags, new_flags)
+        if not (are_analysed and self._is_same_data):
+            return moved + max(removed, added)
+        # Rows that are not recognised may be the same patients, with changes in columns that neither job sums.
+        certainly_different = moved + abs(removed - added)
+        return certainly_different or removed
+
+    def _changed_patients(self, old_flags: Array, new_flags: Array) -> tuple[int, int, int]:
+        """Count the patients by whom two sets differ.
+
+        Returns:
+            The patients with a row that both files have, but only one set; the further ones with a row that only the
+            old file has; and the further ones with a row that only the new file has.
+        """
+        is_moved = old_flags[self._shared_in_old] ^ new_flags[self._shared_in_new]
+        moved = len(self._old.owners(self._shared_in_old[is_moved]))
+        is_moved_or_removed = old_flags.copy()
+        is_moved_or_removed[self._shared_in_old] = is_moved
+        is_moved_or_added = new_flags.copy()
+        is_moved_or_added[self._shared_in_new] = is_moved
+        removed = len(self._old.owners(is_moved_or_removed)) - moved
+        added = len(self._new.owners(is_moved_or_added)) - moved
+        return moved, removed, added

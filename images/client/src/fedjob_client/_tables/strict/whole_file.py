@@ -1,4 +1,9 @@
-"""A site's file as the policy alone describes it, whatever a job reads of it."""
+"""Read a strict site's file as its policy alone describes it, whatever a job reads of it.
+
+A member does this once for each job, for two purposes. It checks that the columns which the policy names still exist,
+so that a renamed column does not escape ``ignore``. And it gives each cell a code, by which the site's history
+recognises the rows of earlier jobs. The codes stay at the site.
+"""
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -26,7 +31,7 @@ class WholeFile:
 
     rows: int
     keys: tuple[str, ...] = ()
-    """Of all columns, as jobs name them."""
+    """The keys of all columns as jobs name them, after the renames of ``recode``."""
     keys_in_file: tuple[str, ...] = ()
     cells: Mapping[str, Array]
     """By the keys in the file: a code for each cell that does not depend on how the file was saved.
@@ -34,34 +39,40 @@ class WholeFile:
     patients: Array | None = None
     """A hash of each row's patient, if the policy names that column."""
     summed: frozenset[str] = frozenset()
-    """Those of `keys` that the present job sums."""
+    """The keys of the columns that the present job sums."""
 
     def telling_columns(self, terms: StrictTerms) -> list[str]:
         """Return the columns that tell rows apart. A constant one may be the date of the export."""
-        seen = (key for key in self.cells if terms.shows(key) or key not in self.keys)
-        return sorted(key for key in seen if (self.cells[key] != self.cells[key][:1]).any())
+        telling = []
+        for key, codes in self.cells.items():
+            is_renamed = key not in self.keys
+            if (terms.shows(key) or is_renamed) and (codes != codes[:1]).any():
+                telling.append(key)
+        return sorted(telling)
 
     def check_names(self, terms: StrictTerms) -> None:
         """Raise `RefusedError` if the policy names a column that the file lacks, and so may have under a new name."""
-        rule, lacking = "ignore", terms.withheld - {*self.keys, *self.keys_in_file}
+        rule = "ignore"
+        lacking = terms.withheld - {*self.keys, *self.keys_in_file}
         if terms.offered:
             if lacking:  # it may be a misspelling of an offered name, or a name that jobs must not learn
-                found = f"the site's ignore names a column that the file of {terms.data} lacks"
-                raise RefusedError(f"strict: {found}; correct or remove it in the site's policy")
-            rule, lacking = "offer", frozenset(terms.offered) - {*self.keys}
+                problem = f"the site's ignore names a column that the file of {terms.data} lacks"
+                raise RefusedError(f"strict: {problem}; correct or remove it in the site's policy")
+            rule = "offer"
+            lacking = frozenset(terms.offered) - set(self.keys)
         if lacking:
-            found = f"the site's {rule} names {shortened(sorted(lacking), 3)}, which the file of {terms.data} lacks"
-            raise RefusedError(f"strict: {found}; if the column has a new name, write that in the site's policy")
+            problem = f"the site's {rule} names {shortened(sorted(lacking), 3)}, which the file of {terms.data} lacks"
+            raise RefusedError(f"strict: {problem}; if the column has a new name, write that in the site's policy")
 
     def check_listed(self, keys: Iterable[str], terms: StrictTerms) -> None:
         """Raise `ColumnError` if a job sets the kind of a column that is absent or withheld, alike for both."""
         if lacking := sorted({*keys} - {*filter(terms.shows, self.keys)}):
-            found = f"its table has no column {lacking[0]!r} that categorical or numeric lists"
-            raise ColumnError(f"{found}; correct the name, or ask the site to offer it")
+            problem = f"its table has no column {lacking[0]!r} that categorical or numeric lists"
+            raise ColumnError(f"{problem}; correct the name, or ask the site to offer it")
 
 
 def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | None) -> WholeFile:
-    """Read a local file of ``table`` or ``csv``; raise `DataError`."""
+    """Read a local file of ``table`` or ``csv``, whose column ``group`` names the patient; raise `DataError`."""
     from fedjob_client._datasets.reading.columns import Columns  # noqa: PLC0415 - pyarrow, only after a fork
     from fedjob_client._datasets.reading.formats import read_grid  # noqa: PLC0415
     from fedjob_client._datasets.reading.recoding import recoded  # noqa: PLC0415
@@ -70,23 +81,29 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
     names = frozenset(key for key in offer.columns if not key.isdecimal())
     # A column that cannot be read is an error only if it is asked for.
     wanted = Wanted(expected=names, only=frozenset(), allows_short_rows=data.name != TABLE)
-    wanted = offer.strict.limited(wanted) if offer.strict else wanted
+    if offer.strict:
+        wanted = offer.strict.limited(wanted)
     wanted = wanted.with_roles(group)
     patients = None
     with naming(str(data.path)):
         grid = read_grid(path_of(data), form, wanted, [])
         renamed = recoded(grid, form, wanted, [])
         if wanted.group is not None:
-            patients = patient_keys(renamed, place_of(renamed, wanted.group, "group", is_secret=True), form, [])
-    in_file, keys = (tuple(name_key(each.name(at)) for at in range(len(each.columns))) for each in (grid, renamed))
-    columns, cells = Columns(grid, form, []), {}  # without recode, so that a new rule changes no row
-    for place, key in enumerate(in_file):
+            group_position = place_of(renamed, wanted.group, "group", is_secret=True)
+            patients = patient_keys(renamed, group_position, form, [])
+    keys_in_file = tuple(name_key(grid.name(position)) for position in range(len(grid.columns)))
+    keys = tuple(name_key(renamed.name(position)) for position in range(len(renamed.columns)))
+
+    columns = Columns(grid, form, [])  # without recode, so that a new rule changes no row
+    cells = {}
+    for position, key in enumerate(keys_in_file):
         with suppress(DataError):  # a job that reads this column reports it
-            if (column := columns.read(place)).kind in (Kind.NUMBER, Kind.CATEGORY):
+            column = columns.read(position)
+            if column.kind in (Kind.NUMBER, Kind.CATEGORY):
                 cells[key] = _codes(column)
-            elif column.kind is Kind.DATE and (days := columns.days(place)) is not None:
+            elif column.kind is Kind.DATE and (days := columns.days(position)) is not None:
                 cells[key] = _number_codes(days)
-    return WholeFile(rows=grid.rows, keys=keys, keys_in_file=in_file, cells=cells, patients=patients)
+    return WholeFile(rows=grid.rows, keys=keys, keys_in_file=keys_in_file, cells=cells, patients=patients)
 
 
 def of_examples(split: Split) -> WholeFile:
@@ -96,12 +113,14 @@ def of_examples(split: Split) -> WholeFile:
 
 
 def _codes(column: Column) -> Array:
+    """Return 32 bits for each cell. A number has the same code in a category as in a column of numbers."""
     if column.kind is Kind.NUMBER:
         return _number_codes(column.values)
-    codes = _number_codes(np.array([*(float(key) if is_number(key) else np.nan for key in column.levels), np.nan]))
-    for position, key in enumerate(column.levels):
-        if not is_number(key):
-            codes[position] = xxh3_64_intdigest(key.encode()) >> 32
+    level_numbers = [float(level) if is_number(level) else np.nan for level in column.levels]
+    codes = _number_codes(np.array([*level_numbers, np.nan]))  # the last is for a missing value
+    for position, level in enumerate(column.levels):
+        if not is_number(level):
+            codes[position] = xxh3_64_intdigest(level.encode()) >> 32
     return np.asarray(codes[column.values])
 
 
