@@ -1,4 +1,8 @@
-"""The trainer of the built-in models."""
+"""The trainer of the built-in regressions and small networks, for a job that names a model and no trainer.
+
+A model supplies shapes, gradients and outputs. `BuiltinTrainer` adds a client's data, the choice between CPU and GPU,
+the loop over batches, and the metrics. Users may subclass it, so its own attributes begin with two underscores.
+"""
 
 import logging
 import math
@@ -380,7 +384,8 @@ class BuiltinTrainer:
         if received != expected:
             name = next(name for name in sorted({*received, *expected}) if received.get(name) != expected.get(name))
             raise TrainerError(
-                f"the checkpoint has {_shape(received, name)}, but the job's model and data give {_shape(expected, name)}: "
+                f"the checkpoint has {_shape(received, name)}, "
+                f"but the job's model and data give {_shape(expected, name)}: "
                 "either this client's data have other columns or classes than those of the client that created the "
                 "model, or the job was changed after its start"
             )

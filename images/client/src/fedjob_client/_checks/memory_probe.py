@@ -51,7 +51,7 @@ def measure(question: NeedQuestion) -> Need:
         model_bytes, has_stepped = _exercise(trainer, question.training, config.seed)
         if twin := job.load_twin and job.load_twin(None, None):
             twin.call(config.index, _survey)
-            _exercise(_own_trainer(twin), question.training, config.seed)
+            _exercise(twin.inner, question.training, config.seed)
     gc.collect()
     ranks = sys.modules.get("fedjob_client.torch._ranks.processes")
     processes = [os.getpid(), *(ranks.processes().ids if ranks else ())]
