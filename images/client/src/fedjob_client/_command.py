@@ -22,7 +22,7 @@ from fedjob_client._policy.job_policy import mandate_of, need_of_agent
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
 from fedjob_client._policy.manifest import decisions
 from fedjob_client._policy.policy import NO_SITE, SiteData, SitePolicy
-from fedjob_client._policy.policy_file import _read_rules, check_record_rules, read_site
+from fedjob_client._policy.policy_file import read_rules, check_record_rules, read_site
 from fedjob_client._policy.proxies import proxies_for
 from fedjob_client._program.code import with_code, with_dockerfile
 from fedjob_client._program.mandated import with_mandate
@@ -87,7 +87,7 @@ class SiteOptions:
         if self.file is None:
             site = NO_SITE
         elif MANDATE_VARIABLE in os.environ:  # an agent's member needs only the files of its one job
-            site = _read_rules(self.file)
+            site = read_rules(self.file)
         else:
             site = read_site(self.file)
         named = {name: SiteData(path=path) for name, path in map(named_path, self.data)}

@@ -1,4 +1,8 @@
-"""Compare the units that sites state for the columns of a job. Their sums would add pounds to kilograms."""
+"""Compare the units that sites state for the columns of a job. Their sums would add pounds to kilograms.
+
+The coordinator's command line does so before it submits a job, and the hub before it lets a site take part. Both know
+only the sites' offers in the catalogue. Columns are matched by *key*, their name without differences of spelling.
+"""
 
 import re
 import unicodedata
@@ -16,6 +20,7 @@ from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_MESSAGE
+from fedjob_protocol._policy.workload import policy_of
 
 OUTCOME: Final = ("label", "time", "event")
 Columns: TypeAlias = Mapping[str, Mapping[str, OfferedColumn]]
@@ -24,17 +29,25 @@ Columns: TypeAlias = Mapping[str, Mapping[str, OfferedColumn]]
 
 def offered_columns(offers: Mapping[str, SiteOffer | None], data: str) -> Columns:
     """Match the columns that some sites offer in a data set."""
-    found: dict[str, dict[str, OfferedColumn]] = {}
+    columns: dict[str, dict[str, OfferedColumn]] = {}
     for site, offer in offers.items():
-        for column in (offer.data[data].columns or ()) if offer and data in offer.data else ():
-            found.setdefault(name_key(column.name), {})[site] = column
-    return found
+        if offer is None or data not in offer.data:
+            continue
+        for column in offer.data[data].columns or ():
+            columns.setdefault(name_key(column.name), {})[site] = column
+    return columns
 
 
 def listed_keys(config: ClientConfig, *parameters: str) -> set[str]:
     """Return the keys of the columns that some parameters of a job's data name."""
-    values = [value for name in parameters if (value := config.data.parameters.get(name)) is not None]
-    return {name_key(cell) for value in values for cell in (value if isinstance(value, list) else [value])}
+    keys: set[str] = set()
+    for parameter in parameters:
+        value = config.data.parameters.get(parameter)
+        if isinstance(value, list):
+            keys.update(map(name_key, value))
+        elif value is not None:
+            keys.add(name_key(value))
+    return keys
 
 
 def used_columns(config: ClientConfig, columns: Columns) -> set[str]:
@@ -44,10 +57,9 @@ def used_columns(config: ClientConfig, columns: Columns) -> set[str]:
     else:
         usable = {key for key, parts in columns.items() if all(part.kind not in UNUSABLE for part in parts.values())}
         inputs = usable - listed_keys(config, "ignore")
-    with suppress(ValueError, FormulaError):  # the sites refuse such a study
-        if study := study_of(config.site_algorithm.name, config.site_algorithm.parameters):
-            selection = study.selection(inputs)
-            return {*selection.read, *selection.grouping}
+    with suppress(ValueError, FormulaError):  # the sites refuse a job that does not fit these columns
+        if use := policy_of(config).column_use(config, inputs):
+            return set(use.keys)
     return inputs | listed_keys(config, *OUTCOME)
 
 
@@ -59,16 +71,20 @@ def unit_key(unit: str) -> str:
 
 def other_units(config: ClientConfig, columns: Columns, settled: Collection[str] = ()) -> Iterator[tuple[str, str]]:
     """Yield each site with another unit than most sites, and its problem; the ``settled`` sites count first."""
+    remedy = "ask the site to convert it with factor and unit in its policy's offer"
     for key in sorted(used_columns(config, columns) & columns.keys()):
-        units = {site: unit_key(part.unit) for site, part in columns[key].items() if part.unit}
-        if len({*units.values()}) < 2:
+        by_site = columns[key]
+        units = {site: unit_key(column.unit) for site, column in by_site.items() if column.unit}
+        if len(set(units.values())) < 2:
             continue
-        usual = Counter([units[site] for site in units if site in settled] or units.values()).most_common(1)[0][0]
-        others = [site for site, unit in units.items() if unit == usual]
-        against = f"{columns[key][others[0]].unit!r} at {shortened(others, 5)}"
-        for site, own in ((site, columns[key][site]) for site, unit in units.items() if unit != usual):
-            remedy = "ask the site to convert it with factor and unit in its policy's offer"
-            yield site, f"column {own.name!r} has the unit {own.unit!r}, but {against}; {remedy}"
+        settled_units = [unit for site, unit in units.items() if site in settled]
+        usual_unit, _ = Counter(settled_units or units.values()).most_common(1)[0]
+        usual_sites = [site for site, unit in units.items() if unit == usual_unit]
+        elsewhere = f"{by_site[usual_sites[0]].unit!r} at {shortened(usual_sites, 5)}"
+        for site, unit in units.items():
+            if unit != usual_unit:
+                column = by_site[site]
+                yield site, f"column {column.name!r} has the unit {column.unit!r}, but {elsewhere}; {remedy}"
 
 
 def unit_conflicts(

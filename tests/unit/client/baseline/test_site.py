@@ -2,12 +2,13 @@
 
 import pytest
 
-from fedjob_client._federation.approval.description import _computation, _sent
+from fedjob_client._federation.approval.description import _sent
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import NO_SITE, SiteFile
 from fedjob_client.errors import RefusedError
 from tests.unit.client.builders import a_config
 from tests.unit.client.federation.approval.hospital import an_analysis
+from fedjob_client._federation.approval.computation import computation_lines
 
 POLICY = {"trainers": ["builtin:softmax"], "data": {"digits": {}}}
 JOB = a_config(baseline={})
@@ -40,7 +41,7 @@ def test_with_secure_sums_the_approval_names_the_time_and_no_further_message():
     kept = an_analysis(baseline={}, privacy=SECURE)
     (added,) = set(_sent(kept, site)) - set(_sent(an_analysis(privacy=SECURE), site))
     assert "stays here, and so do its figures" in added
-    text = " ".join(_computation(kept, site, None))
+    text = " ".join(computation_lines(kept, site, None))
     assert ("doubles the time" in text, "Only this site sees" in text, "report" in text) == (True, True, False)
 
 

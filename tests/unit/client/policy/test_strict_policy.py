@@ -24,7 +24,7 @@ from fedjob_protocol._tables.preparation import Feature, Preparation
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_workloads._studies.design.model_frame import Consent
-from fedjob_workloads._studies.policy import allows_site_estimates
+from fedjob_client._policy.terms import allows_site_estimates
 from tests.unit.client.policy.strict_member import ACCEPTED, Member, patients, study, training
 
 

@@ -1,62 +1,130 @@
-"""Decide by the policy alone which pretrained model a job may load. Nothing is downloaded or opened."""
+"""A site's rules for fine-tuning: which pretrained model a job may load, from where, and with which sizes.
 
-from collections.abc import Mapping
-from typing import Any
+The pretrained model is the job's *base*. A policy lists the allowed ones in ``bases``, each with an optional revision
+and an optional folder that holds the site's own copy. Sites and the coordinator's forecast load this part; it
+downloads and opens nothing.
+"""
 
-from pydantic.alias_generators import to_camel
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
 
-from fedjob_client._datasets.parameters import read_parameters
-from fedjob_client._policy.base_list import ListedBase
-from fedjob_client._policy.policy import SitePolicy
-from fedjob_client.errors import RefusedError, SettingsError
+from typing_extensions import override
+
 from fedjob_protocol._codes.errors import quote
-from fedjob_protocol._federation.bases import matching_base
-from fedjob_protocol._registry.builtin import MODELS
-from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._federation.bases import matching_base, split_base
+from fedjob_protocol._policy.method_rules import alternatives
+from fedjob_protocol._policy.terms import Consents, Objection, SiteTerms
+from fedjob_protocol._policy.workload import AuditFields, WorkloadPolicy, model_settings
+from fedjob_protocol._tables.summary import TEXTS
 from fedjob_protocol.config import ClientConfig, ModelConfig
+from fedjob_workloads._finetuning.consent.description import OUTPUTS, REPEATS_TEXTS, base_in_words, tuning_in_words
+
+MAX_AUDITED_BASE: Final = 300
+"""Characters of a base that every line of the audit log repeats; a refused job may name anything."""
 
 
-def tuned_data_set(config: ClientConfig) -> str | None:
-    """Return the data set of a job's built-in pretrained model; ``None`` for any other job."""
-    return None if config.trainer else model_traits(config.model.name).data_set
+class FineTuningPolicy(WorkloadPolicy):
+    """The policy for jobs with a built-in pretrained model."""
+
+    outputs = OUTPUTS
+
+    @override
+    def size_objections(self, job: ClientConfig) -> Iterable[Objection]:
+        return ()  # the layers are those of a base that the site has listed
+
+    @override
+    def max_model_bytes(self, job: ClientConfig) -> int:
+        return job.max_model_bytes
+
+    @override
+    def model_objections(self, job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
+        model = job.model
+        entry = _matching_entry(model, terms)
+        if entry is None:
+            base = base_in_words(model)
+            message = f"bases: {quote(base)} is not allowed here; list it in {terms.policy_in_words}"
+            yield Objection(message, alternatives(base, list(terms.bases)))
+            return
+        settings = model_settings(model)
+        if isinstance(settings, Objection):
+            yield settings
+            return
+        yield from _memory_objections(settings.model_dump(by_alias=True), terms.limits)
+        if terms.bases[entry] is not None and model.parameters.get("digest") is None:
+            name, _ = split_base(entry)
+            problem = f"the site has its own copy of {name}, which only a digest can verify"
+            yield Objection(f"bases: {problem}; set model.parameters.digest, as fedjob init does")
+
+    @override
+    def site_model(self, job: ClientConfig, terms: SiteTerms) -> ModelConfig:
+        entry = _matching_entry(job.model, terms)
+        assert entry is not None
+        parameters = dict(job.model.parameters)
+        _, revision = split_base(entry)
+        if revision is not None:
+            parameters["revision"] = revision
+        if folder := terms.bases[entry]:
+            parameters["base"] = folder
+        return job.model.model_copy(update={"parameters": parameters})
+
+    @override
+    def needed_folders(self, job: ClientConfig, terms: SiteTerms) -> dict[str, str]:
+        if folder := _local_copy(job.model, terms):
+            return {folder: f"bases: the site's copy of {base_in_words(job.model)} is absent"}
+        return {}
+
+    @override
+    def purpose(self, job: ClientConfig, aim: str, terms: SiteTerms | None) -> Iterator[str]:
+        yield from tuning_in_words(job.model)
+        if terms is None:
+            return
+        if folder := _local_copy(job.model, terms):
+            yield f"This site loads it from {folder}."
+        else:
+            yield "This site downloads it once the job is approved."
+
+    @override
+    def sent(self, job: ClientConfig, consents: Consents) -> Iterator[str]:
+        return OUTPUTS.lines(job)
+
+    @override
+    def audit_fields(self, job: ClientConfig) -> AuditFields:
+        return AuditFields(every_line={"base": base_in_words(job.model)[:MAX_AUDITED_BASE]})
+
+    @override
+    def audited_choices(self, asked: ModelConfig, loaded: ModelConfig) -> dict[str, Any]:
+        if loaded.parameters["base"] == asked.parameters["base"]:
+            return {}
+        return {"baseFolder": loaded.parameters["base"]}
+
+    @override
+    def data_warnings(self, data_format: str, *, has_label: bool) -> Iterator[str]:
+        if data_format == TEXTS and not has_label:
+            yield f"without a label, these texts are for language models. {REPEATS_TEXTS}"
 
 
-def base_in_words(model: ModelConfig) -> str:
-    """Return the base and the revision that a job names."""
-    base, revision = model.parameters.get("base"), model.parameters.get("revision")
-    return f"{base}@{revision}" if revision else str(base)
+def _matching_entry(model: ModelConfig, terms: SiteTerms) -> str | None:
+    """Return the entry of the policy's ``bases`` that allows a model's base."""
+    return matching_base(terms.bases, model.parameters.get("base"), model.parameters.get("revision"))
 
 
-def listed_base(site: SitePolicy, model: ModelConfig) -> ListedBase:
-    """Return the entry that allows a job's base; raise `RefusedError` if there is none."""
-    base, revision = model.parameters.get("base"), model.parameters.get("revision")
-    entries = {each.stated: each for each in site.bases}
-    if (found := matching_base(entries, base, revision)) is None:
-        where = "the site's policy" if site.is_complete else "a policy, and start the client with --site"
-        raise RefusedError(f"bases: {quote(base_in_words(model))} is not allowed here; list it in {where}")
-    return entries[found]
+def _local_copy(model: ModelConfig, terms: SiteTerms) -> str | None:
+    """Return the folder with the site's own copy of a model's base."""
+    entry = _matching_entry(model, terms)
+    return None if entry is None else terms.bases[entry]
 
 
-def permitted_model(site: SitePolicy, model: ModelConfig) -> ModelConfig:
-    """Return a pretrained model with the site's revision or folder; raise `ClientError`."""
-    entry = listed_base(site, model)
-    settings = read_parameters(MODELS[model.name], model.parameters, where="model.parameters", error=SettingsError)
-    _check_sizes(site, settings.model_dump(by_alias=True))
-    given = dict(model.parameters)
-    if entry.revision is not None:
-        given["revision"] = entry.revision
-    if entry.folder is None:
-        return model.model_copy(update={"parameters": given})
-    if given.get("digest") is None:
-        found = f"the site has its own copy of {entry.name}, which only a digest can verify"
-        raise RefusedError(f"bases: {found}; set model.parameters.digest, as fedjob init does")
-    return model.model_copy(update={"parameters": given | {"base": entry.folder}})
-
-
-def _check_sizes(site: SitePolicy, settings: Mapping[str, Any]) -> None:
+def _memory_objections(settings: Mapping[str, Any], limits: Mapping[str, int]) -> Iterator[Objection]:
     """Bound the settings with which a job decides how much memory a training needs."""
-    asked = {**settings, "loraRank": (settings.get("lora") or {}).get("rank")}
-    for name in ("image_size", "max_length", "lora_rank"):
-        key, most = to_camel(name), getattr(site.limits, name)
-        if (asked.get(key) or 0) > most:
-            raise RefusedError(f"limits.{key}: {asked[key]} is more than {most}; lower it, or raise the site's limit")
+    lora = settings.get("lora") or {}
+    sizes = {
+        "imageSize": settings.get("imageSize"),
+        "maxLength": settings.get("maxLength"),
+        "loraRank": lora.get("rank"),
+    }
+    for name, size in sizes.items():
+        if size is not None and name in limits and size > limits[name]:
+            yield Objection(f"limits.{name}: {size} is more than {limits[name]}; lower it, or raise the site's limit")
+
+
+POLICY: Final = FineTuningPolicy()

@@ -1,75 +1,161 @@
-"""Read the study of a job, and decide by the policy alone whether a site accepts it."""
+"""A site's rules for studies, as far as they need no rows, and the description of a study for the site's people.
 
-from collections.abc import Collection
+A study is a job with a formula such as ``ill ~ age + arm``. A formula can single out a patient, so only a site with a
+strict policy accepts one. The site never parses a formula's text: it takes the syntax tree that the coordinator's
+program has built. Sites, the hub and the coordinator's forecast load this part; it reads no file.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
 
 from pydantic import ValidationError
+from typing_extensions import override
 
-from fedjob_client._policy.policy import BUILT_IN, SitePolicy
-from fedjob_client.errors import RefusedError, SettingsError
-from fedjob_protocol._registry.algorithm_traits import study_of
-from fedjob_protocol._registry.builtin import STRATEGIES
-from fedjob_protocol._schemas.study_parameters import COX, StudyParameters
+from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._policy.terms import Consents, DataTerms, Objection, SiteTerms
+from fedjob_protocol._policy.workload import AuditFields, ColumnUse, WorkloadPolicy
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._schemas.study_parameters import COX, ORDINAL, StudyParameters
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._studies.consent import rules
+from fedjob_workloads._studies.consent.outputs import OUTPUTS, StudyAtSite, in_words
 
 
-def study_in(config: ClientConfig) -> StudyParameters | None:
-    """Return the study of a job, if it is one; raise `SettingsError`."""
+class StudyPolicy(WorkloadPolicy):
+    """The policy for jobs with the algorithm Study."""
+
+    outputs = OUTPUTS
+    statistics = frozenset({Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON})
+    extra_models = (ORDINAL,)
+
+    @override
+    def objections(self, job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
+        if terms.is_strict is False:
+            remedy = f"to accept it, write `strict: true` in {terms.policy_in_words}"
+            yield Objection(f"strict: a formula can single out a patient; {remedy}")
+            return
+        study = _read_study(job)
+        if isinstance(study, Objection):
+            yield study
+            return
+        if job.trainer is not None or job.model.name != "none":
+            yield Objection("trainers: a study has the model none, and no trainer; correct the job")
+        if job.privacy and job.privacy.differential:
+            yield Objection("strict: the sums of a study are exact; remove privacy.differential from the job")
+        if model := _stated_model(study):
+            yield from rules.model_objections(terms.trainers, model)
+
+    @override
+    def foreseen_objections(self, job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
+        study = _valid_study(job)
+        data = terms.data.get(job.data.name)
+        if study is None or data is None or terms.consents is None:
+            return
+        if model := _model_by_outcome(study, data):
+            yield from rules.model_objections(terms.trainers, model)
+        yield from map(Objection, rules.event_time_refusals(study, terms.consents))
+        if not terms.consents.site_estimates:
+            # An offer does not tell whether the site also refuses a baseline of its own.
+            yield from map(Objection, rules.site_estimate_refusals(study.selection().formula, with_baseline=False))
+
+    @override
+    def column_use(self, job: ClientConfig, offered: Iterable[str] = ()) -> ColumnUse | None:
+        study = _valid_study(job)
+        if study is None:
+            return ColumnUse(frozenset(), takes_all=False)
+        selection = study.selection(offered)
+        return ColumnUse(selection.read | selection.grouping, takes_all=study.has_dot)
+
+    @override
+    def purpose(self, job: ClientConfig, aim: str, terms: SiteTerms | None) -> Iterator[str]:
+        if study := _valid_study(job):
+            yield f"A statistical study. It {in_words(study)}."
+            yield f"So it estimates how the outcome {_outcome_text(study)} depends on the terms after the ~."
+            yield "It also describes these columns, as in Table 1 of a paper."
+
+    @override
+    def sent(self, job: ClientConfig, consents: Consents) -> Iterator[str]:
+        if study := _valid_study(job):
+            yield from OUTPUTS.lines(StudyAtSite(study.selection(), consents))
+
+    @override
+    def risks(self, job: ClientConfig) -> Iterator[str]:
+        study = _valid_study(job)
+        if study is None or not secure_aggregation(job.privacy):
+            return
+        if any(node.is_constant(SITE) for node in study.formula.walk()):
+            yield f"With {SITE} in the formula, the totals can show this site's own sums of outcome and columns."
+
+    @override
+    def readable_parameters(self, job: ClientConfig) -> dict[str, str]:
+        study = _valid_study(job)
+        if study is None:
+            return {}
+        texts = {"formula": study.formula.text}
+        if study.subset:
+            texts["subset"] = study.subset.text
+        return texts
+
+    @override
+    def unexplained_parameters(self, job: ClientConfig) -> dict[str, Any] | None:
+        if study := _valid_study(job):
+            return study.model_dump(mode="json", by_alias=True, exclude_defaults=True, include={"robust"})
+        return None
+
+    @override
+    def log_line(self, job: ClientConfig) -> str | None:
+        study = _valid_study(job)
+        return f"the study {in_words(study)}" if study else None
+
+    @override
+    def audit_fields(self, job: ClientConfig) -> AuditFields:
+        if study := _valid_study(job):
+            return AuditFields(every_line={"outcome": _outcome_text(study)}, analysis={"study": in_words(study)})
+        return AuditFields()
+
+
+def _read_study(job: ClientConfig) -> StudyParameters | Objection:
+    """Return the study that a server has sent, without parsing any text, or the objection to it."""
+    parameters = job.site_algorithm.parameters
+    if any(isinstance(parameters.get(name), str) for name in ("formula", "subset")):
+        return Objection("strict: a member takes a formula or subset only as a tree; start the job with fedjob")
     try:
-        return study_of(config.site_algorithm.name, config.site_algorithm.parameters)
+        return StudyParameters.model_validate(parameters)
     except ValidationError as error:
-        raise SettingsError(field_errors(error, "strategy", "parameters")) from None
+        return Objection(field_errors(error, "strategy", "parameters"), is_invalid=True)
 
 
-def received_study(wanted: ClientConfig) -> StudyParameters | None:
-    """Return the study that a server has sent, without parsing any text; raise `ClientError`."""
-    settings = wanted.site_algorithm
-    has_text = any(isinstance(settings.parameters.get(name), str) for name in ("formula", "subset"))
-    if has_text and _is_study(wanted):
-        raise RefusedError("strict: a member takes a formula or subset only as a tree; start the job with fedjob")
-    return study_in(wanted)
+def _valid_study(job: ClientConfig) -> StudyParameters | None:
+    """Return a job's study; ``None`` if it cannot be read, which the site's refusal explains."""
+    study = _read_study(job)
+    return None if isinstance(study, Objection) else study
 
 
-def _is_study(wanted: ClientConfig) -> bool:
-    return issubclass(STRATEGIES.get(wanted.site_algorithm.name, object), StudyParameters)
+def _outcome_text(study: StudyParameters) -> str:
+    return study.formula.arguments[0].text
 
 
-def in_words(study: StudyParameters) -> str:
-    """Describe a study to the site's owner."""
-    rows = f"the complete rows with {study.subset.text}" if study.subset else "all complete rows"
-    parts = {
-        f"fits {f'the {study.model} model ' if study.model else ''}{study.formula.text} to {rows}": True,
-        f"counts {', '.join(map(str, study.positive))} as the event": study.positive,
-        f"compares the groups of {study.by}": study.by,
-        f"also describes {', '.join(study.describe)}": study.describe,
-        f"rounds times up to multiples of {study.time_grid or 0:g}": study.time_grid,
-        "asks for each site's own estimate": study.site_estimates,
-    }
-    return "; ".join(text for text, applies in parts.items() if applies)
+def _stated_model(study: StudyParameters) -> str | None:
+    """Return the kind of regression, if it does not depend on the values of the outcome."""
+    return COX if study.selection().formula.time else study.model
 
 
-def check_study(site: SitePolicy, wanted: ClientConfig) -> None:
-    """Raise `ClientError` if a job has a formula that the policy does not allow."""
-    if _is_study(wanted) and not site.strict:
-        where = "the site's policy" if site.is_complete else "a policy, and start the client with --site"
-        raise RefusedError(f"strict: a formula can single out a patient; to accept it, write `strict: true` in {where}")
-    if (study := received_study(wanted)) is None:
-        return
-    if wanted.trainer is not None or wanted.model.name != "none":
-        raise RefusedError("trainers: a study has the model none, and no trainer; correct the job")
-    if wanted.privacy and wanted.privacy.differential:
-        raise RefusedError("strict: the sums of a study are exact; remove privacy.differential from the job")
-    if model := COX if study.selection().formula.time else study.model:
-        check_model(site.trainers, model)
+def _model_by_outcome(study: StudyParameters, data: DataTerms) -> str | None:
+    """Return the regression that a site will choose for a study that states none, if its offer shows that."""
+    if _stated_model(study):
+        return None
+    if study.positive:
+        return "logistic"
+    outcome = study.selection().formula.outcome
+    if outcome.kind != "Column":
+        return None
+    if outcome.columns & data.class_columns:
+        return "logistic"
+    if outcome.columns & data.number_columns:
+        return "linear"
+    return None
 
 
-def check_model(trainers: Collection[str], model: str) -> None:
-    """Raise `RefusedError` if a policy lists trainers, but not the model of a study."""
-    if trainers and f"{BUILT_IN}{model}" not in trainers:
-        raise RefusedError(f"trainers: '{BUILT_IN}{model}' is not allowed here; list it in the site's policy")
-
-
-def allows_site_estimates(site: SitePolicy) -> bool:
-    """Return the consent, whose default follows from the demand for secure sums."""
-    stated = site.statistics.allow_site_estimates if site.statistics else False
-    return not (site.require.secure_aggregation or site.require.federation_rule) if stated is None else stated
+POLICY: Final = StudyPolicy()

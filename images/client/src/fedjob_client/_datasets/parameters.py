@@ -7,6 +7,9 @@ from pydantic import ValidationError
 
 from fedjob_client.errors import ClientError
 from fedjob_protocol.wire import Message
+from fedjob_protocol._codes.validation_errors import describe, first_error
+
+__all__ = ["describe", "first_error", "read_parameters"]
 
 Settings = TypeVar("Settings", bound=Message)
 
@@ -28,24 +31,5 @@ def read_parameters(
         raise error(f"{where}: {describe(problem, kind)}") from None
 
 
-def describe(problem: ValidationError, kind: type[Message]) -> str:
-    """Return the first error of a validation in one line, with the invalid value."""
-    errors = problem.errors()
-    text = first_error(errors, sorted(field.alias or name for name, field in kind.model_fields.items()))
-    if errors[0]["type"] == "extra_forbidden":
-        return text
-    seen = repr(errors[0]["input"])
-    return f"{text} (seen: {seen if len(seen) <= 80 else seen[:77] + '...'})"
 
 
-def first_error(errors: Sequence[Any], known: Iterable[str] = ()) -> str:
-    """Return the first of pydantic's errors in one line; ``known`` are the valid field names."""
-    first = errors[0]
-    name = ".".join(map(str, first["loc"])) or "value"
-    if first["type"] == "extra_forbidden" and len(first["loc"]) > 1:
-        return f"{name} is not known"
-    if first["type"] == "extra_forbidden":
-        return f"{name} is not known; known: {', '.join(known) or 'none'}"
-    if first["type"] == "tuple_type":
-        return f"{name}: expected a list in brackets, as in [a] or [a, b]"
-    return f"{name}: {first['msg']}"

@@ -16,7 +16,7 @@ from pydantic import BaseModel
 from fedjob_client._federation.trust import KeyRecord, KeyTrust
 from fedjob_client._policy.audit import AuditLog, Entry, TaskKind
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._policy.policy_file import _read_rules, check_record_rules
+from fedjob_client._policy.policy_file import read_rules, check_record_rules
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._federation.keys import HubIdentity
@@ -107,7 +107,7 @@ class AgentFolder:
         """Read the policy, by default that of the stored enrolment. Its files may be absent."""
         enrolment = enrolment or self.enrolment()
         file, federation = self.policy_file_of(enrolment), enrolment.hub.federation
-        policy = _read_rules(file)
+        policy = read_rules(file)
         check_record_rules(policy)
         if (rule := policy.require.federation_rule) and rule.federation != federation:
             raise SettingsError(f"{file}: require.secureAggregation names {rule.federation}; write {federation}")

@@ -21,7 +21,7 @@ from fedjob_client._federation.status_log import StatusLog
 from fedjob_client._federation.transport import HubError, parsed
 from fedjob_client._policy.data_files import file_version
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._policy.policy_file import _absent_paths
+from fedjob_client._policy.policy_file import absent_paths
 from fedjob_client.errors import ClientError
 from fedjob_protocol._codes.errors import ErrorCode, backoff_seconds, shortened
 from fedjob_protocol._codes.routes import __version__
@@ -250,7 +250,7 @@ class Agent:
 
     def _log_absent_files(self, policy: SitePolicy) -> None:
         with self._status.attempt("jobs that need an absent file are refused"):
-            if problems := _absent_paths(policy):
+            if problems := absent_paths(policy):
                 raise ClientError("; ".join(problems.values()))
 
     async def _publish(self) -> None:

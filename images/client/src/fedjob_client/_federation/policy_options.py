@@ -12,7 +12,7 @@ from fedjob_client._federation.offer.yaml_text import flow, is_offer
 from fedjob_client._federation.options import DraftOptions, named_path
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._policy.policy_file import _parsed, _site_of
+from fedjob_client._policy.policy_file import parse_policy, edited_policy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._storage.yaml_files import read_text
@@ -69,7 +69,7 @@ def _other_options(options: DraftOptions, policy: SitePolicy) -> Iterator[str]:
 
 
 def _other_settings(options: DraftOptions, policy: SitePolicy, file: Path) -> Iterator[str]:
-    stored, changes = _parsed(read_text(file)) or {}, [absolute(read_change(text)) for text in options.settings]
+    stored, changes = parse_policy(read_text(file)) or {}, [absolute(read_change(text)) for text in options.settings]
     for at, change in enumerate(changes):
         wanted = stored if change.value is None else changed(stored, [change])
         for later in changes[at:]:
@@ -77,7 +77,7 @@ def _other_settings(options: DraftOptions, policy: SitePolicy, file: Path) -> It
                 with suppress(SettingsError):  # it removes a key that is gone
                     wanted = changed(wanted, [later])
         is_met = stored == wanted or (change.value is not None and _completes(stored, wanted, ()))
-        if not is_met and _site_of(wanted, file) != policy:
+        if not is_met and edited_policy(wanted, file) != policy:
             yield f"--set {options.settings[at]}"
 
 

@@ -1,4 +1,7 @@
-"""The algorithms that a site runs. They are compared by name, before anything is imported."""
+"""The list of algorithms that a site runs: add the client's ``--algorithm`` options to it, and check a job by it.
+
+Algorithms are compared by name, so a site never imports one that it has not listed.
+"""
 
 from collections.abc import Iterable
 
@@ -9,6 +12,9 @@ from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol._registry.builtin import TRAITS
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._trees.policy import implied_algorithms
+from fedjob_client._policy.refusal import refuse
+from fedjob_client._policy.terms import site_terms
+from fedjob_protocol._policy.method_rules import algorithm_objections
 
 
 def with_algorithms(site: SitePolicy, names: Iterable[str]) -> SitePolicy:
@@ -20,16 +26,5 @@ def with_algorithms(site: SitePolicy, names: Iterable[str]) -> SitePolicy:
 
 
 def check_algorithm(site: SitePolicy, wanted: ClientConfig) -> None:
-    """Raise `RefusedError` unless the site runs a job's algorithm. Loading it later verifies the declared traits."""
-    name, traits = wanted.site_algorithm.name, wanted.traits
-    if name in TRAITS and not traits.has_site_code:
-        name = PLAIN_UPDATES
-    if name not in (*site.algorithms, *implied_algorithms(site)):
-        meaning = ", which stands for all strategies that take plain updates," if name == PLAIN_UPDATES else ""
-        hint = "list it in the site's policy" if site.is_complete else "start the client with --algorithm"
-        raise RefusedError(f"algorithms: {name!r}{meaning} is not allowed here; {hint}")
-    if traits.reads_each_site and secure_aggregation(wanted.privacy):
-        raise RefusedError(f"algorithms: {name} reads the answers of single sites, which secure aggregation hides")
-    if traits.keeps_memory and demands_secure_sums(site):
-        risk = "by resetting that of one site, a server could isolate it in the difference of two sums"
-        raise RefusedError(f"require.secureAggregation: {name} keeps memory at each site; {risk}; use another strategy")
+    """Raise `RefusedError` unless the site runs a job's algorithm, whatever the rest of the job is."""
+    refuse(algorithm_objections(wanted, site_terms(site)))

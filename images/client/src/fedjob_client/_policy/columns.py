@@ -9,13 +9,13 @@ from fedjob_client._datasets.reading.options import ColumnRule
 from fedjob_client._datasets.reading.terms import ColumnTerms
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.offers import OUTCOME, declared_format
-from fedjob_client._policy.policy import SiteData, SitePolicy, _StrictData
+from fedjob_client._policy.policy import SiteData, SitePolicy, StrictData
 from fedjob_protocol._tables.summary import TABLE, Kind
 
 
 def offered_columns(entry: SiteData) -> Mapping[str, ColumnOffer]:
     """Return the columns by the names that jobs use; none if the policy does not list them."""
-    return entry.offer if isinstance(entry, _StrictData) else {}
+    return entry.offer if isinstance(entry, StrictData) else {}
 
 
 def column_terms(site: SitePolicy, name: str) -> dict[str, ColumnTerms]:
@@ -41,7 +41,7 @@ def narrowed(site: SitePolicy, data_name: str, columns: Iterable[str] | None) ->
     data, names = dict(site.data), dict.fromkeys(columns, ColumnOffer())
     entry = data.pop(data_name)
     # An empty offer would stand for all columns, and only a strict table has one. So the data set goes instead.
-    if isinstance(entry, _StrictData) and declared_format(site, data_name) == TABLE:
+    if isinstance(entry, StrictData) and declared_format(site, data_name) == TABLE:
         entry = _limited(entry.model_copy(update={"offer": entry.offer or names}), {*map(name_key, names)})
         data |= {data_name: entry} if offered_columns(entry) else {}
     return site.model_copy(update={"data": data})

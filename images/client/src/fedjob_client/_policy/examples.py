@@ -1,4 +1,8 @@
-"""Decide which parameters of a site's pictures or texts a job may set. No file is read."""
+"""Decide which parameters of a site's images or texts, its *examples*, a job may set.
+
+The site decides how its files are read and which columns exist. A job may list the classes of all sites, and repeat
+what the site has stated. This runs when a job is admitted, and reads no file.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -13,6 +17,10 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import TEXTS
 from fedjob_protocol.config import ClientConfig
+from fedjob_client._policy.offers import set_parameters
+from fedjob_client._policy.refusal import refuse
+from fedjob_client._policy.terms import site_terms
+from fedjob_protocol._policy.rules import Stage, objections
 
 TEXT_COLUMNS: Final = ("text", "prompt", "answer", "messages")
 _REPEATABLE: Final = frozenset({*TEXT_COLUMNS, "label", "heldOut"})
@@ -20,7 +28,7 @@ _REPEATABLE: Final = frozenset({*TEXT_COLUMNS, "label", "heldOut"})
 
 
 class ExampleOffer(Offer):
-    """The terms of pictures or texts."""
+    """The conditions under which a job reads a site's images or texts."""
 
     classes: frozenset[str] = frozenset()
     """Keys of the classes that the policy lists."""
@@ -28,9 +36,6 @@ class ExampleOffer(Offer):
     """Why a site's own trainer may not have the built-in data set. It may still read the files itself."""
 
 
-def set_parameters(parameters: Mapping[str, Any] | None) -> dict[str, Any]:
-    """Return the parameters that have a value, by their names in a manifest."""
-    return {to_camel(key): value for key, value in (parameters or {}).items() if value is not None}
 
 
 def class_names(classes: object) -> tuple[str, ...] | None:
@@ -39,44 +44,45 @@ def class_names(classes: object) -> tuple[str, ...] | None:
         return tuple(map(str, range(classes)))
     if not isinstance(classes, list):
         return None
-    return tuple(("yes" if cell else "no") if isinstance(cell, bool) else str(cell) for cell in classes)
+    return tuple(map(_class_name, classes))
 
 
-def example_parameters(site: SitePolicy, wanted: ClientConfig, reader: str) -> dict[str, Any]:
-    """Return the parameters of pictures or texts: the site decides how they are read, and which columns exist.
+def _class_name(value: object) -> str:
+    if isinstance(value, bool):  # YAML reads an unquoted yes or no so
+        return "yes" if value else "no"
+    return str(value)
+
+
+def example_parameters(site: SitePolicy, wanted: ClientConfig) -> dict[str, Any]:
+    """Return the merged parameters of job and site.
 
     Raises:
-        RefusedError: The job sets what only the site may.
+        RefusedError: The job sets what only the site may, or uses the examples for another purpose.
     """
     name = wanted.data.name
     if site.statistics is None:
-        hint = "to allow that, add `statistics: {}` to the site's policy (--site)"
-        raise RefusedError(f"statistics: the job needs to count the examples of {name} by class; {hint}")
-    asked, own = set_parameters(wanted.data.parameters), set_parameters(site.data[name].model_extra)
-    allowed = {"classes", *(_REPEATABLE & own.keys())}
-    if asked.get("heldOut") in HELD_OUT and not site.strict:
+        remedy = "to allow that, add `statistics: {}` to the site's policy (--site)"
+        raise RefusedError(f"statistics: the job needs to count the examples of {name} by class; {remedy}")
+    by_job = set_parameters(wanted.data.parameters)
+    by_site = set_parameters(site.data[name].model_extra)
+    allowed = {"classes", *(_REPEATABLE & by_site.keys())}
+    if by_job.get("heldOut") in HELD_OUT and not site.strict:
         allowed.add("heldOut")
-    if others := sorted(asked.keys() - allowed):
-        hint = "move it from the job's parameters to the site's policy"
-        raise RefusedError(f"data: only the site may set {others[0]} of {name}; {hint}")
-    if reader == TEXTS and wanted.trainer is None:
-        _check_label(name, wanted.model.name, has_label="label" in own)
+    if forbidden := by_job.keys() - allowed:
+        remedy = "move it from the job's parameters to the site's policy"
+        raise RefusedError(f"data: only the site may set {min(forbidden)} of {name}; {remedy}")
+    refuse(objections(wanted, site_terms(site), Stage.LABEL))
     if name not in site.require.record_privacy:  # that rule fixes the classes
-        _check_classes(name, asked.get("classes"), own.pop("classes", None))
-    return merged_parameters(name, asked, own)
+        site_classes = by_site.pop("classes", None)
+        _check_classes(name, class_names(by_job.get("classes")), class_names(site_classes))
+    return merged_parameters(name, by_job, by_site)
 
 
-def _check_label(name: str, model: str, *, has_label: bool) -> None:
-    """Keep texts that are offered for a classifier from a language model, which can repeat them."""
-    if has_label and model_traits(model).generates_text:
-        hint = "for a language model, the site has to offer its texts without a label"
-        raise RefusedError(f"data: {name} is offered only to predict its label; {hint}")
-    if not has_label and not model_traits(model).generates_text:
-        raise RefusedError(f"data: {name} is offered without a label; name its column as label in the site's policy")
 
 
-def _check_classes(name: str, asked: object, own: object) -> None:
-    """Let a job list the classes of all sites, of which this one has stated its own."""
-    listed = class_names(asked)
-    if listed is not None and {*map(value_key, class_names(own) or ())} - {*map(value_key, listed)}:
+def _check_classes(name: str, of_job: tuple[str, ...] | None, of_site: tuple[str, ...] | None) -> None:
+    """Demand that a job which lists the classes of all sites includes those of this one."""
+    if of_job is None or of_site is None:
+        return
+    if set(map(value_key, of_site)) - set(map(value_key, of_job)):
         raise RefusedError(f"data: classes lacks one that the site lists for {name}; add it, or remove the parameter")

@@ -1,4 +1,8 @@
-"""The columns that a job names, and those that it may use. All are keys; no file is read."""
+"""Find the columns that a job names, and those that it may use, from its settings alone.
+
+A site compares them with the columns that it offers, shows them on the consent screen, and holds each later task to
+them. Columns are given as *keys*: their names without differences of spelling. No file is read.
+"""
 
 from collections.abc import Callable, Collection
 
@@ -8,6 +12,7 @@ from fedjob_client._policy.offers import OUTCOME
 from fedjob_client.errors import RefusedError
 from fedjob_protocol.config import ClientConfig, DataConfig
 from fedjob_workloads._studies.policy import received_study
+from fedjob_protocol._policy.workload import policy_of
 
 
 def visible_columns(data: DataConfig) -> tuple[str, ...] | None:
@@ -28,27 +33,47 @@ def check_named(wanted: ClientConfig, offered: Collection[str]) -> None:
 def named_columns(config: ClientConfig) -> frozenset[str]:
     """Return the columns that a job needs by name."""
     named = _declared(config) | _listed(config, *OUTCOME, "categorical", "numeric", "reference")
-    if study := received_study(config):
-        selection = study.selection()
-        named |= selection.read | selection.grouping
+    if use := policy_of(config).column_use(config):
+        named |= use.keys
     return named
+
+
+def names_outcome(config: ClientConfig) -> bool:
+    """Return whether a job gives its outcome by name, and not by its position in the file."""
+    if policy_of(config).column_use(config) is not None:
+        return True
+    parameters = config.data.parameters
+    return isinstance(parameters.get("label", parameters.get("event")), str)
 
 
 def column_filter(config: ClientConfig) -> Callable[[str], bool]:
     """Return a test for whether a job's own settings let it use a column."""
-    study, ignored = received_study(config), _listed(config, "ignore")
-    only = named_columns(config) if _declared(config) else None
-    if study and not study.has_dot:
-        only = study.selection().read | study.selection().grouping
+    ignored = _listed(config, "ignore")
+    only = fixed_columns(config)
     return lambda key: key not in ignored and (only is None or key in only)
 
 
+def fixed_columns(config: ClientConfig) -> frozenset[str] | None:
+    """Return the only columns that a job uses; ``None`` if it takes whatever a site offers."""
+    use = policy_of(config).column_use(config)
+    if use is not None and not use.takes_all:
+        return use.keys
+    if _declared(config):
+        return named_columns(config)
+    return None
+
+
 def _declared(config: ClientConfig) -> frozenset[str]:
-    return frozenset(name_key(column.name) for column in (config.privacy.columns if config.privacy else None) or ())
+    """Return the columns in the job's ``privacy.columns``."""
+    if config.privacy is None:
+        return frozenset()
+    return frozenset(name_key(column.name) for column in config.privacy.columns or ())
 
 
 def _listed(config: ClientConfig, *parameters: str) -> frozenset[str]:
     """Return the names in some parameters of the data. A number may be a position, which only the reader can tell."""
-    values = map(config.data.parameters.get, parameters)
-    cells = (cell for value in values for cell in (value if isinstance(value, list | dict) else [value]))
-    return frozenset(name_key(cell) for cell in cells if isinstance(cell, str))
+    names: list[object] = []
+    for parameter in parameters:
+        value = config.data.parameters.get(parameter)
+        names += value if isinstance(value, list | dict) else [value]
+    return frozenset(name_key(name) for name in names if isinstance(name, str))

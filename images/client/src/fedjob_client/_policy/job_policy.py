@@ -1,4 +1,10 @@
-"""A site's policy as it applies to one job of its federation."""
+"""Narrow a site's policy to one job of its federation.
+
+In a federation, the site's *agent* gets a person's approval for each job, and records it as a *mandate*. It then starts
+a *member*, a client process for that job alone. `under_mandate` gives that member's policy: only the approved columns,
+the keys that the site has confirmed, and the classes in the approved code. A policy that relies on an agent accepts no
+job without one.
+"""
 
 from typing import Any
 
@@ -8,10 +14,12 @@ from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import Required, SiteFile, SitePolicy
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.catalogue import ApprovalMode
+from fedjob_client._policy.refusal import refuse
+from fedjob_protocol._policy.method_rules import code_objections
 
 
 class JobPolicy(SiteFile):
-    """A policy whose approval and keys are taken care of. No file can have these fields."""
+    """A policy for which an agent has settled approval and keys. No file can have these fields."""
 
     mandate: Mandate | None = None
     """``None`` in a check, which sends nothing."""
@@ -35,17 +43,19 @@ def need_of_agent(site: SitePolicy) -> str | None:
 
 
 def demands_secure_sums(site: SitePolicy) -> bool:
-    """Return whether a policy refuses plain jobs."""
+    """Return whether a policy refuses jobs without secure aggregation."""
+    if site.require.secure_aggregation is not None:
+        return True
     is_waived = isinstance(site, JobPolicy) and site.waives_secure_sums
-    return bool(site.require.secure_aggregation or (site.require.federation_rule and not is_waived))
+    return site.require.federation_rule is not None and not is_waived
 
 
 def under_mandate(site: SitePolicy, mandate: Mandate) -> JobPolicy:
     """Give a policy the keys, code and columns of a job; raise `RefusedError` if it does not allow them."""
     site = narrowed(site, mandate.config.data.name, mandate.columns)
-    fields = dict(site) | _with_code(site, mandate) | {"require": _with_keys(site.require, mandate)}
-    has_demand = site.require.secure_aggregation or site.require.federation_rule
-    if site.statistics and site.statistics.allow_site_estimates is None and not has_demand:
+    fields = dict(site) | _with_code(site, mandate)
+    fields["require"] = _with_keys(site.require, mandate)
+    if site.statistics and site.statistics.allow_site_estimates is None and not site.require.has_secure_rule:
         # The default follows from the site's demand, and not from the keys of one job.
         fields["statistics"] = site.statistics.model_copy(update={"allow_site_estimates": True})
     return JobPolicy.model_construct(**fields, mandate=mandate, waives_secure_sums=mandate.waives_secure_sums)
@@ -53,13 +63,13 @@ def under_mandate(site: SitePolicy, mandate: Mandate) -> JobPolicy:
 
 def check_takes_code(site: SitePolicy) -> None:
     """Raise `RefusedError` unless jobs may bring code."""
-    if site.code != "Ask":
-        remedy = "use a built-in model, or ask the site to write `code: Ask` in its policy"
-        raise RefusedError(f"code: the job brings code, which the site does not accept; {remedy}")
+    refuse(code_objections(accepts_code=site.code == "Ask"))
 
 
 def _with_keys(required: Required, mandate: Mandate) -> Required:
-    if required.secure_aggregation or (rule := mandate.rule) is None:
+    """Add the confirmed keys of a job to the demands, unless the policy lists parties itself."""
+    rule = mandate.rule
+    if required.secure_aggregation or rule is None:
         return required
     if required.federation_rule:  # the policy may have changed since the mandate was written
         rule = rule.model_copy(update={"allow": required.federation_rule.allow})
@@ -67,6 +77,7 @@ def _with_keys(required: Required, mandate: Mandate) -> Required:
 
 
 def _with_code(site: SitePolicy, mandate: Mandate) -> dict[str, Any]:
+    """Return the policy's trainers and algorithms, with those that come from the job's approved code."""
     if (digest := mandate.analysis.code) is None:
         return {}
     check_takes_code(site)

@@ -1,4 +1,9 @@
-"""Decide which data set reads a file that a site offers, and which of its parameters a job may set."""
+"""Decide which built-in data set reads a file that a site offers, and which of its parameters a job may set.
+
+An *entry* is one item of ``data`` in the site's policy: a path, and parameters that the site fixes. Its *reader*, or
+format, is the built-in data set for it, such as ``table``. A job may choose the analysis. It may not choose how the
+file is read, because that could single out rows. These functions run when a job is admitted, and read no row.
+"""
 
 from collections.abc import Iterable, Mapping
 from pathlib import Path, PurePath
@@ -14,6 +19,9 @@ from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS
 from fedjob_protocol.config import ClientConfig
+from fedjob_client._policy.refusal import refuse
+from fedjob_protocol._policy.data_rules import format_objections, parameter_objections
+from fedjob_protocol._policy.terms import DataTerms
 
 CSV: Final = "csv"
 FORMATS: Final = MappingProxyType({".csv": CSV, ".npz": "npz"})
@@ -32,82 +40,114 @@ HELD_OUT: Final = (0, 0.2)
 
 
 def declared_format(site: SitePolicy, name: str) -> str:
-    """Return the data set that the policy alone gives an entry, or its own name for a trainer that reads it."""
+    """Return the reader that the policy alone gives an entry, or the entry's name if a custom trainer reads it."""
     entry = site.data[name]
     if site.strict and entry.name is None and getattr(entry, "offer", None):
         return TABLE
     reader = entry.name or FORMATS.get(PurePath(entry.path or "").suffix, name)
-    is_named = name == TABLE and site.statistics is not None
-    if entry.name is None and reader == CSV and (is_named or _only_of(TABLE, CSV, entry.model_extra or {})):
-        return TABLE
+    if entry.name is None and reader == CSV:
+        is_called_table = name == TABLE and site.statistics is not None
+        if is_called_table or _only_of(TABLE, CSV, entry.model_extra or {}):
+            return TABLE
     return reader
 
 
+def data_terms(site: SitePolicy, name: str) -> DataTerms:
+    """Return the facts of an entry that the site's rules read."""
+    entry = site.data[name]
+    label = set_parameters(entry.model_extra).get("label")
+    return DataTerms(
+        format=declared_format(site, name),
+        holds_examples=entry.name in EXAMPLES,
+        label=None if label is None else str(label),
+        is_file=entry.path is not None,
+    )
+
+
 def is_built_in(site: SitePolicy, name: str) -> bool:
-    """Return whether an entry is meant for a built-in data set, and not only has the name of one."""
-    entry, reader = site.data[name], declared_format(site, name)
+    """Return whether an entry is meant for a built-in data set, and does not merely have the name of one."""
+    reader = declared_format(site, name)
     if reader not in EXAMPLES:
         return reader in DATA_SETS
-    models = (each.removeprefix(BUILT_IN) for each in site.trainers if each.startswith(BUILT_IN))
-    return (site.strict and entry.name is not None) or any(model_traits(model).data_set == reader for model in models)
+    if site.strict and site.data[name].name is not None:
+        return True
+    models = (trainer.removeprefix(BUILT_IN) for trainer in site.trainers if trainer.startswith(BUILT_IN))
+    return any(model_traits(model).data_set == reader for model in models)
+
+
+def has_examples(site: SitePolicy, name: str) -> bool:
+    """Return whether a policy offers images or texts under this name."""
+    return name in site.data and declared_format(site, name) in EXAMPLES and is_built_in(site, name)
 
 
 def format_for(site: SitePolicy, wanted: ClientConfig) -> str:
-    """Return the data set that reads the entry of a job.
+    """Return the reader of a job's entry. Where the policy leaves it open, the job's needs decide.
 
     Raises:
         RefusedError: The job's model needs another kind of data than the site offers.
     """
     name = wanted.data.name
-    entry, reader = site.data[name], declared_format(site, name)
-    if wanted.trainer is not None:
+    entry = site.data[name]
+    reader = declared_format(site, name)
+    refuse(format_objections(wanted, data_terms(site, name)))
+    if wanted.trainer is not None or model_traits(wanted.model.name).data_set:
         return reader
-    if needed := model_traits(wanted.model.name).data_set:
-        if reader != needed:
-            hint = f"use other data, or set `name: {needed}` for it in the site's policy"
-            raise RefusedError(f"data: the model {wanted.model.name} needs {name} as {needed}; {hint}")
-        return reader
-    if entry.name in EXAMPLES:
-        raise RefusedError(f"data: the model {wanted.model.name} cannot read {name}, which has {reader}; use another")
-    given = [*wanted.data.parameters, *(entry.model_extra or {})]
-    if entry.name is None and entry.path is not None and (reader not in DATA_SETS or reader in EXAMPLES):
-        is_folder = entry.path.endswith("/") or Path(entry.path).is_dir()
-        # Without strict, the policy may be from a release in which only the site's own trainer could read a folder.
-        if is_folder and not (site.strict and site.statistics and _has_parquet(entry.path)):
-            raise RefusedError(f"data: {name} is a folder; in the site's policy, give a file or the data set's `name`")
-        other = CSV if site.statistics is None or _only_of(CSV, TABLE, given) else TABLE
-        reader = FORMATS.get(PurePath(entry.path).suffix.lower(), other)
-    if reader == CSV and (not wanted.traits.trains or _only_of(TABLE, CSV, given)):
+
+    parameters = [*wanted.data.parameters, *(entry.model_extra or {})]
+    is_undecided = reader not in DATA_SETS or reader in EXAMPLES
+    if entry.name is None and entry.path is not None and is_undecided:
+        reader = _format_by_path(site, name, entry.path, parameters)
+    if reader == CSV and (not wanted.traits.trains or _only_of(TABLE, CSV, parameters)):
         if entry.name is not None:
             raise RefusedError(f"data: the job needs {name} as a table; set `name: table` for it in the site's policy")
         reader = TABLE
     if reader == TABLE and site.statistics is None:
-        hint = "to allow them, add `statistics: {}` to the site's policy (--site)"
-        raise RefusedError(f"statistics: the job needs statistics of the table {name}; {hint}")
+        remedy = "to allow them, add `statistics: {}` to the site's policy (--site)"
+        raise RefusedError(f"statistics: the job needs statistics of the table {name}; {remedy}")
     return reader
 
 
-def _has_parquet(folder: str) -> bool:
+def _format_by_path(site: SitePolicy, name: str, path: str, parameters: Iterable[str]) -> str:
+    """Choose the reader of an entry that names none; raise `RefusedError` for a folder that no reader may open."""
+    is_folder = path.endswith("/") or Path(path).is_dir()
+    # Without strict, the policy may be from a release in which only the site's own trainer could read a folder.
+    if is_folder and not (site.strict and site.statistics and has_parquet(path)):
+        raise RefusedError(f"data: {name} is a folder; in the site's policy, give a file or the data set's `name`")
+    if by_extension := FORMATS.get(PurePath(path).suffix.lower()):
+        return by_extension
+    if site.statistics is None or _only_of(CSV, TABLE, parameters):
+        return CSV
+    return TABLE
+
+
+def has_parquet(folder: str) -> bool:
+    """Return whether a folder holds a table in Parquet files."""
     return Path(folder).suffix.lower() == ".parquet" or any(Path(folder).rglob("*.parquet"))
 
 
+def set_parameters(parameters: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Return the parameters that have a value, by their names in a manifest."""
+    return {to_camel(key): value for key, value in (parameters or {}).items() if value is not None}
+
+
 def merged_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the parameters of job and site; raise `RefusedError` if the job changes one of the site."""
-    for key, value in own.items():
-        if asked.get(key, value) != value:
-            raise RefusedError(f"data: {key} of {name} is set by the site; remove it from the job's parameters")
+    """Merge the parameters that a job has ``asked`` for with the site's ``own``; raise `RefusedError` on a conflict."""
+    refuse(parameter_objections(name, asked, own))
     return {**asked, **own}
 
 
 def check_csv_parameters(name: str, asked: Mapping[str, Any]) -> None:
     """Raise `RefusedError` if a job chooses the part of a file that ``csv`` reads."""
     if chosen := sorted(asked.keys() & {"header", "sheet", "group"}):
-        raise _reserved(chosen[0], name)
+        raise reserved_error(chosen[0], name)
 
 
-def _reserved(key: str, name: str) -> RefusedError:
-    hint = "move it from the job's parameters to the site's policy" + (", or use 0 or 0.2" if key == "heldOut" else "")
-    return RefusedError(f"data: only the site may set {key} of {name}; {hint}")
+def reserved_error(key: str, name: str) -> RefusedError:
+    """Return the refusal of a job that sets a parameter which only the site may set."""
+    remedy = "move it from the job's parameters to the site's policy"
+    if key == "heldOut":
+        remedy += ", or use 0 or 0.2"
+    return RefusedError(f"data: only the site may set {key} of {name}; {remedy}")
 
 
 def table_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
@@ -116,32 +156,40 @@ def table_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any]
     Raises:
         RefusedError: The job sets what only the site may, or predicts a column that the site withholds.
     """
-    parameters = _table_parameters(name, asked, own)
+    parameters = merged_table_parameters(name, asked, own)
     for key in OUTCOME:
         if asked.get(key) is not None and name_key(asked[key]) in map(name_key, own.get("ignore") or ()):
             raise RefusedError(f"data: the site does not offer the column that is the {key} of {name}; choose another")
     return parameters
 
 
-def _table_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
-    asked, own = ({to_camel(key): value for key, value in each.items() if value is not None} for each in (asked, own))
-    allowed = {*ANALYSIS, *own}
-    if asked.get("heldOut") in HELD_OUT:
+def merged_table_parameters(name: str, by_job: Mapping[str, Any], by_site: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge the parameters of a table, without checking its outcome; raise `RefusedError`."""
+    job_parameters = set_parameters(by_job)
+    site_parameters = set_parameters(by_site)
+    allowed = {*ANALYSIS, *site_parameters}
+    if job_parameters.get("heldOut") in HELD_OUT:
         allowed.add("heldOut")
-    if own.keys().isdisjoint({*OUTCOME, "ignore", *_SITE_ONLY}):  # new names would turn these rules to other columns
+    # Renaming the columns would turn the site's rules on some columns to others.
+    if site_parameters.keys().isdisjoint({*OUTCOME, "ignore", *_SITE_ONLY}):
         allowed.add("columns")
-    if others := sorted((asked.keys() & _fields(TABLE)) - allowed):
-        raise _reserved(others[0], name)
-    if reserved := sorted(asked.keys() & _SITE_ONLY):
-        raise _reserved(reserved[0], name)
-    withheld, ignored = own.pop("ignore", []), asked.get("ignore", [])
+    if forbidden := (job_parameters.keys() & _fields(TABLE)) - allowed:
+        raise reserved_error(min(forbidden), name)
+    if repeated := job_parameters.keys() & _SITE_ONLY:
+        raise reserved_error(min(repeated), name)
+
+    withheld = site_parameters.pop("ignore", [])
+    ignored = job_parameters.get("ignore", [])
     if not isinstance(withheld, list) or not isinstance(ignored, list):
         raise RefusedError(f"data: ignore of {name} must be a list of columns")
-    return merged_parameters(name, asked, own) | ({"ignore": [*withheld, *ignored]} if withheld else {})
+    merged = merged_parameters(name, job_parameters, site_parameters)
+    if withheld:
+        merged["ignore"] = [*withheld, *ignored]
+    return merged
 
 
 def _only_of(reader: str, other: str, parameters: Iterable[str]) -> bool:
-    """Return whether a data set has one of the parameters that another one lacks."""
+    """Return whether one of the parameters is known to ``reader``, but not to the ``other`` reader."""
     return not (_fields(reader) - _fields(other)).isdisjoint(map(to_camel, parameters))
 
 

@@ -1,4 +1,9 @@
-"""The policy of a site."""
+"""The schema of a site's policy, ``site.yaml``: what jobs from another organisation may do with the site's data.
+
+There are three levels. `SitePolicy` serves a client that was started without a file, and allows built-in models.
+`SiteFile` refuses whatever it does not list. `StrictFile` can also list the only columns that jobs see. The manual
+explains each field in ``docs/consortium/policy.md``.
+"""
 
 import re
 from collections.abc import Mapping
@@ -28,11 +33,12 @@ from fedjob_protocol._registry.builtin import TRAITS
 from fedjob_protocol._schemas.study_parameters import STUDY
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.wire import Identifier, Message, is_absent
+from fedjob_protocol._policy import sum_rules, terms
 
 DEFAULT_MAX_MODEL_BYTES: Final = 1 << 30
-BUILT_IN: Final = "builtin:"
+BUILT_IN: Final = terms.BUILT_IN
 """Start of the names of built-in models among the trainers."""
-PLAIN_UPDATES: Final = "FedAvg"
+PLAIN_UPDATES: Final = terms.PLAIN_UPDATES
 """Stands for all strategies without code for the sites, which a site cannot tell apart."""
 _UNITS: Final = {"": 1, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "k": 10**3, "M": 10**6, "G": 10**9}
 
@@ -71,7 +77,7 @@ class SiteData(BaseModel):
     path: str | None = None
 
 
-class _StrictData(SiteData):
+class StrictData(SiteData):
     """A data set of a strict policy. In any other, ``offer`` may be a parameter of the site's own trainer."""
 
     offer: ColumnOffers = Field(default={})
@@ -108,8 +114,8 @@ class Reported(Message):
 class Allowance(StrEnum):
     """A leak that a site accepts although it demands privacy; see docs/consortium/require-privacy.md."""
 
-    CHANGING_ROSTER = "ChangingRoster"
-    UNEQUAL_WEIGHTS = "UnequalWeights"
+    CHANGING_ROSTER = sum_rules.CHANGING_ROSTER
+    UNEQUAL_WEIGHTS = sum_rules.UNEQUAL_WEIGHTS
     EXACT_EVALUATION = "ExactEvaluation"
 
 
@@ -152,15 +158,22 @@ class Required(Message):
     federation_rule: _FederationRule | None = None
     """Set in place of `secure_aggregation` if that names a federation. Such a policy alone accepts no job."""
 
+    @property
+    def has_secure_rule(self) -> bool:
+        """True if the site demands secure aggregation, with listed parties or with those of a federation."""
+        return self.secure_aggregation is not None or self.federation_rule is not None
+
     @model_validator(mode="before")
     @classmethod
-    def _by_federation(cls, given: Any) -> Any:
-        rule = given.get("secureAggregation") if isinstance(given, dict) else None
+    def _by_federation(cls, fields: Any) -> Any:
+        """Move a ``secureAggregation`` that names a federation to `federation_rule`."""
+        rule = fields.get("secureAggregation") if isinstance(fields, dict) else None
         if not isinstance(rule, dict) or "federation" not in rule:
-            return given
+            return fields
         if "parties" in rule:
             raise ValueError("secureAggregation has both federation and parties; remove one")
-        return {key: value for key, value in given.items() if key != "secureAggregation"} | {"federationRule": rule}
+        other_fields = {key: value for key, value in fields.items() if key != "secureAggregation"}
+        return other_fields | {"federationRule": rule}
 
     @field_validator("secure_aggregation", mode="before")
     @classmethod
@@ -207,8 +220,11 @@ class SitePolicy(Message):
             return report
         epochs = tuple(self.shown(epoch) for epoch in report.epochs)
         tells_loss = self.report.metrics is None or any(map(is_loss, self.report.metrics))
-        notices = tuple(item for item in report.notices or () if tells_loss or item != Notice.NON_FINITE_LOSS) or None
-        return report.model_copy(update={"metrics": self.shown(report.metrics), "epochs": epochs, "notices": notices})
+        notices = report.notices or ()
+        if not tells_loss:
+            notices = tuple(notice for notice in notices if notice != Notice.NON_FINITE_LOSS)
+        metrics = self.shown(report.metrics)
+        return report.model_copy(update={"metrics": metrics, "epochs": epochs, "notices": notices or None})
 
 
 class SiteFile(SitePolicy):
@@ -220,10 +236,10 @@ class SiteFile(SitePolicy):
     is_complete: ClassVar[bool] = True
 
 
-class _StrictFile(SiteFile):
+class StrictFile(SiteFile):
     """A policy with ``strict: true``."""
 
-    data: Mapping[str, _StrictData] = Field(default={})
+    data: Mapping[str, StrictData] = Field(default={})
     algorithms: _Algorithms = (PLAIN_UPDATES, "Newton", STUDY)
 
 

@@ -1,4 +1,9 @@
-"""Read the file with a site's policy."""
+"""Read and check the file with a site's policy, ``site.yaml``.
+
+A mistake must never drop a rule silently, so unknown and repeated keys are errors. Paths become absolute, relative to
+the file. A client reads its policy once with `read_site`. A federation's agent reads it whenever it changes, with
+`read_rules`, and the commands that edit a policy check the result with `edited_policy`.
+"""
 
 import logging
 import os
@@ -16,7 +21,7 @@ from fedjob_client._policy.base_list import ListedBase
 from fedjob_client._policy.columns import offered_columns, settled
 from fedjob_client._policy.data_files import is_absent_path
 from fedjob_client._policy.offers import EXAMPLES, declared_format, is_built_in
-from fedjob_client._policy.policy import BUILT_IN, SiteData, SiteFile, SitePolicy, _StrictFile
+from fedjob_client._policy.policy import BUILT_IN, SiteData, SiteFile, SitePolicy, StrictFile
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
 from fedjob_protocol._schemas.study_parameters import ORDINAL
@@ -24,11 +29,13 @@ from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url, url_
 from fedjob_protocol._storage.yaml_files import BoundedLoader, fail_at, read_text, yaml_errors
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.wire import printable
+from fedjob_protocol._policy.workload import extra_models
+from fedjob_client._policy.offers import has_examples
 
 _log = logging.getLogger(__name__)
 
 
-class _Loader(BoundedLoader):
+class PolicyLoader(BoundedLoader):
     """Keeps PyYAML's scalars: by the rules of manifests, ``label: y`` would be a boolean."""
 
     @override
@@ -42,7 +49,8 @@ class _Loader(BoundedLoader):
             if key.value in lines:
                 fail_at(key, f'"{key.value}" is given twice; the first is in line {lines[key.value]}')
             lines[key.value] = key.start_mark.line + 1
-            if self._depth == 1 and (key.value, value.value, value.tag) == ("statistics", "", "tag:yaml.org,2002:null"):
+            is_bare = value.value == "" and value.tag == "tag:yaml.org,2002:null"
+            if self._depth == 1 and key.value == "statistics" and is_bare:
                 node.value[position] = key, yaml.MappingNode(self.DEFAULT_MAPPING_TAG, [])
         return node
 
@@ -53,50 +61,55 @@ def read_site(file: Path) -> SitePolicy:
     Raises:
         SettingsError: It cannot be read, has an unknown or repeated field, or names an absent file.
     """
-    site = _read_rules(file)
+    site = read_rules(file)
     _check_paths(site, file)
     return site
 
 
-def _read_rules(file: Path) -> SitePolicy:
-    """Read a policy whose files may be absent, as an agent does, which goes on with the others."""
-    return _rules_of(_read_document(file)[1], file)
+def read_rules(file: Path) -> SitePolicy:
+    """Read a policy whose data files may be absent, so that an agent can go on with the others."""
+    _, document = read_document(file)
+    return _rules_of(document, file)
 
 
-def _read_document(file: Path) -> tuple[str, Any]:
+def read_document(file: Path) -> tuple[str, Any]:
     """Return the text of a policy, and its content; raise `SettingsError`."""
     try:
         text = read_text(file)
-        return text, _parsed(text)
+        return text, parse_policy(text)
     except ValueError as error:  # also PyYAML's, for a date that does not exist
         raise SettingsError(f"{file} cannot be read: {str(error).removeprefix('cannot be read: ')}") from error
 
 
-def _parsed(text: str) -> Any:
+def parse_policy(text: str) -> Any:
+    """Parse the YAML of a policy; raise `ValueError`."""
     with yaml_errors(text):
-        return yaml.load(text, _Loader)  # noqa: S506 - a SafeLoader
+        return yaml.load(text, PolicyLoader)  # noqa: S506 - a SafeLoader
 
 
 def _validated(document: Any, file: Path) -> SitePolicy:
     try:
         site = SiteFile.model_validate(document or {})
-        if site.strict or (site.approval and "strict" not in site.model_fields_set):
-            site = _StrictFile.model_validate(document | {"strict": True})
+        is_strict_by_default = site.approval is not None and "strict" not in site.model_fields_set
+        if site.strict or is_strict_by_default:
+            site = StrictFile.model_validate(document | {"strict": True})
     except ValidationError as error:
         problem = describe(error, SiteFile).replace("require.federationRule", "require.secureAggregation", 1)
         raise SettingsError(f"{file}: {printable(problem)}") from None
-    for key in {"federationRule", "federation_rule"}.intersection((document or {}).get("require", ())):
-        raise SettingsError(f"{file}: require.{key} is not known")
+    demands = (document or {}).get("require", ())
+    for internal_key in ("federationRule", "federation_rule"):
+        if internal_key in demands:
+            raise SettingsError(f"{file}: require.{internal_key} is not known")
     return site
 
 
-def _site_of(document: Any, file: Path) -> SitePolicy:
+def edited_policy(document: Any, file: Path) -> SitePolicy:
     """Return the policy that a file with this content would have; raise `SettingsError`.
 
     A new path has to exist, since it may be mistyped. One that the file names already may be absent.
     """
     site = _rules_of(document, file)
-    if _absent_paths(site):
+    if absent_paths(site):
         _check_paths(site, file, tolerated=_stored_paths(file))
     return site
 
@@ -104,18 +117,18 @@ def _site_of(document: Any, file: Path) -> SitePolicy:
 def _stored_paths(file: Path) -> set[str]:
     """Return the absent paths of the policy in a file; none if there is no valid policy."""
     try:
-        return set(_absent_paths(_read_rules(file)))
+        return set(absent_paths(read_rules(file)))
     except SettingsError:
         return set()
 
 
 def _check_paths(site: SitePolicy, file: Path, tolerated: Collection[str] = ()) -> None:
-    for path, problem in _absent_paths(site).items():
+    for path, problem in absent_paths(site).items():
         if path not in tolerated:
             raise SettingsError(f"{file}: {problem}")
 
 
-def _absent_paths(site: SitePolicy) -> dict[str, str]:
+def absent_paths(site: SitePolicy) -> dict[str, str]:
     """Return a message for each path of a policy that does not exist."""
     problems = {}
     for entry in site.data.values():
@@ -128,15 +141,17 @@ def _absent_paths(site: SitePolicy) -> dict[str, str]:
 
 
 def _rules_of(document: Any, file: Path) -> SitePolicy:
+    """Return the policy in a parsed file, with absolute paths; raise `SettingsError`."""
     site = _validated(document, file)
     if not document:
         _log.warning("%s is empty: it offers no data and demands no privacy", file)
-    models = [*MODELS, ORDINAL]
-    unknown = [name for name in site.trainers if name.startswith(BUILT_IN) and name[len(BUILT_IN) :] not in models]
-    if unknown:
-        raise SettingsError(f"{file}: trainers: {unknown[0]} is not known; available: {', '.join(models)}")
+    models = [*MODELS, *extra_models()]
+    for trainer in site.trainers:
+        if trainer.startswith(BUILT_IN) and trainer.removeprefix(BUILT_IN) not in models:
+            raise SettingsError(f"{file}: trainers: {trainer} is not known; available: {', '.join(models)}")
     data = {name: _resolved(site, name, file) for name in site.data}
-    return site.model_copy(update={"data": data, "bases": tuple(_with_folder(base, file) for base in site.bases)})
+    bases = tuple(_with_folder(base, file) for base in site.bases)
+    return site.model_copy(update={"data": data, "bases": bases})
 
 
 def _with_folder(base: ListedBase, file: Path) -> ListedBase:
@@ -153,7 +168,7 @@ def check_record_rules(site: SitePolicy) -> None:
             known = ", ".join(site.data) or "none"
             raise SettingsError(f"require.recordPrivacy: {name!r} is not a data set of this site; it has: {known}")
         for other, entry in site.data.items():
-            if other != name and any(_overlap(*pair) for pair in product(_files(entry), _files(site.data[name]))):
+            if other != name and _share_files(entry, site.data[name]):
                 raise SettingsError(
                     f"require.recordPrivacy: {other} has a file of {name}, whose budget would not count its jobs; "
                     "offer the file under one name"
@@ -161,43 +176,71 @@ def check_record_rules(site: SitePolicy) -> None:
 
 
 def _files(entry: SiteData) -> list[Path]:
-    given = (entry.path, *map((entry.model_extra or {}).get, TEST_PATHS))
-    return [Path(path).resolve() for path in given if isinstance(path, str)]
+    paths = (entry.path, *map((entry.model_extra or {}).get, TEST_PATHS))
+    return [Path(path).resolve() for path in paths if isinstance(path, str)]
 
 
-def _overlap(first: Path, second: Path) -> bool:
-    return first.is_relative_to(second) or second.is_relative_to(first)
+def _share_files(first: SiteData, second: SiteData) -> bool:
+    """Return whether a path of one entry equals or contains a path of the other."""
+    pairs = product(_files(first), _files(second))
+    return any(one.is_relative_to(other) or other.is_relative_to(one) for one, other in pairs)
 
 
 def _resolved(site: SitePolicy, name: str, file: Path) -> SiteData:
-    """Check an entry, and make its paths absolute."""
-    entry, reader = site.data[name], declared_format(site, name)
-    own, is_ours = entry.model_extra or {}, is_built_in(site, name)
-    if is_ours and reader in EXAMPLES and (offered_columns(entry) or "offer" in own):
-        found = f"of {reader}, jobs see only the columns that the entry names, such as label"
-        raise SettingsError(f"{file}: data.{name}: {found}; remove offer")
-    if (offered_columns(entry) and reader != TABLE) if site.strict else ("offer" in own and is_ours):
-        raise SettingsError(f"{file}: data.{name}: offer needs `strict: true`, and `name: table` in this entry")
-    # A custom trainer may open any other URL in testPath itself.
-    for given in (entry.path, *(own[key] for key in TEST_PATHS if is_object_url(str(own.get(key))))):
-        if isinstance(given, str) and (problem := url_problem(given)):
-            raise SettingsError(f"{file}: data.{name}: {problem}")
+    """Check an entry of ``data``, and make its paths absolute."""
+    entry = site.data[name]
+    parameters = entry.model_extra or {}
+    reader = declared_format(site, name)
+    where = f"{file}: data.{name}"
+    _check_offer(site, name, where)
+    _check_urls(entry, where)
     # Without statistics, "table" may be a name that a custom trainer knows.
-    if is_ours and (reader != TABLE or site.statistics is not None or offered_columns(entry)):
-        read_parameters(DATA_SETS[reader], own, where=f"{file}: data.{name}", error=SettingsError)
-    paths = {key: _test_path(own[key], file) for key in TEST_PATHS if isinstance(own.get(key), str)}
+    may_be_custom = reader == TABLE and site.statistics is None and not offered_columns(entry)
+    if is_built_in(site, name) and not may_be_custom:
+        read_parameters(DATA_SETS[reader], parameters, where=where, error=SettingsError)
+
+    paths = {key: _test_path(parameters[key], file) for key in TEST_PATHS if isinstance(parameters.get(key), str)}
     if entry.path is not None and not is_object_url(entry.path):
         paths["path"] = str((file.parent / entry.path).resolve())
     try:
         return settled(entry).model_copy(update=paths)
     except ValueError as error:
-        raise SettingsError(f"{file}: data.{name}: {error}") from None
+        raise SettingsError(f"{where}: {error}") from None
 
 
-def _test_path(given: str, file: Path) -> str:
+def _check_offer(site: SitePolicy, name: str, where: str) -> None:
+    """Refuse a list of offered columns that would have no effect, while its owner believes that it hides the rest."""
+    entry = site.data[name]
+    reader = declared_format(site, name)
+    if site.strict:
+        has_offer = bool(offered_columns(entry))
+    else:  # a custom trainer may have a parameter of that name
+        has_offer = "offer" in (entry.model_extra or {}) and is_built_in(site, name)
+    if not has_offer:
+        return
+    if has_examples(site, name):
+        problem = f"of {reader}, jobs see only the columns that the entry names, such as label"
+        raise SettingsError(f"{where}: {problem}; remove offer")
+    if not site.strict or reader != TABLE:
+        raise SettingsError(f"{where}: offer needs `strict: true`, and `name: table` in this entry")
+
+
+def _check_urls(entry: SiteData, where: str) -> None:
+    parameters = entry.model_extra or {}
+    # A custom trainer may open any other URL in testPath itself.
+    test_urls = [parameters[key] for key in TEST_PATHS if is_object_url(str(parameters.get(key)))]
+    for path in (entry.path, *test_urls):
+        if isinstance(path, str) and (problem := url_problem(path)):
+            raise SettingsError(f"{where}: {problem}")
+
+
+def _test_path(path: str, file: Path) -> str:
     """Return the file beside the policy; if there is none, the path stays relative to the current folder."""
-    if url_parts(given) or is_absent_path(str(beside := (file.parent / given).resolve())):
-        return given
-    if not is_absent_path(given) and not beside.samefile(given):
+    if url_parts(path):
+        return path
+    beside = (file.parent / path).resolve()
+    if is_absent_path(str(beside)):
+        return path
+    if not is_absent_path(path) and not beside.samefile(path):
         _log.warning("%s: testPath is %s, not the file of that name in the current folder", file, beside)
     return str(beside)

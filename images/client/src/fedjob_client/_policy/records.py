@@ -1,4 +1,9 @@
-"""Hold a job to a site's ``require.recordPrivacy``."""
+"""Hold a job to ``require.recordPrivacy``, with which a site demands differential privacy for each row of a data set.
+
+Noise hides the rows in the updates, but an error message or a count of rows has no noise. So the site has to fix the
+outcome and the kinds of the columns, and the job may choose almost nothing. This is the last step of a job's admission.
+It attaches the site's budget to the job as a `RecordDemand`, which each training then charges.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -14,8 +19,13 @@ from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._tables.summary import TABLE, Kind
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import Message
+from fedjob_client._policy.offers import set_parameters
+from fedjob_client._policy.refusal import refuse
+from fedjob_client._policy.terms import site_terms
+from fedjob_protocol._policy.data_rules import RECORD_RULE
+from fedjob_protocol._policy.rules import Stage, objections
 
-RULE: Final = "require.recordPrivacy"
+RULE: Final = RECORD_RULE
 FREE_PARAMETERS: Final = frozenset({"classWeights"})
 """Parameters that a job may choose. With any other, an error or a count of rows could answer a guess about the data."""
 
@@ -27,7 +37,7 @@ class RecordDemand(Message):
     """The name of the data set in the policy."""
     rule: RecordRule
     numeric: frozenset[str] = frozenset()
-    """With `categorical`: keys of the columns of a table that a job may use."""
+    """Keys of the columns of numbers that a job may use; `categorical` has those of categories."""
     categorical: frozenset[str] = frozenset()
 
     def check_column(self, key: str, *, is_category: bool) -> None:
@@ -49,7 +59,7 @@ def record_demand(config: ClientConfig) -> RecordDemand | None:
 
 
 def with_record_demand(site: SitePolicy, wanted: ClientConfig, allowed: ClientConfig) -> ClientConfig:
-    """Add the rule to a job that the rest of the policy allows.
+    """Check the job that a server has ``wanted``, and add the rule to the form that the rest of the policy ``allowed``.
 
     Raises:
         RefusedError: The job breaks the rule.
@@ -58,33 +68,37 @@ def with_record_demand(site: SitePolicy, wanted: ClientConfig, allowed: ClientCo
     rule = site.require.record_privacy.get(name)
     if rule is None:
         return allowed
-    if wanted.privacy is None or differential(wanted.privacy, PrivacyUnit.RECORD) is None:
-        raise RefusedError(f"{RULE}: a job on {name} needs privacy.differential with unit Record; add it")
-    own = _given(site.data[name].model_extra or {}) if name in site.data else {}
-    for key, value in _given(wanted.data.parameters).items():
-        if key not in FREE_PARAMETERS and own.get(key) != value:
-            hint = "remove it from the job's parameters, or put it into the site's policy"
-            raise RefusedError(f"{RULE}: only the site may set {key} of {name}; {hint}")
+    refuse(objections(wanted, site_terms(site), Stage.RECORDS))
+    assert wanted.privacy is not None
+
+    by_site = set_parameters(site.data[name].model_extra) if name in site.data else {}
+    for key, value in set_parameters(wanted.data.parameters).items():
+        if key not in FREE_PARAMETERS and by_site.get(key) != value:
+            remedy = "remove it from the job's parameters, or put it into the site's policy"
+            raise RefusedError(f"{RULE}: only the site may set {key} of {name}; {remedy}")
+
     demand = RecordDemand(data=name, rule=rule)
     if allowed.data.name == TABLE:
-        demand = _for_table(demand, own, column_terms(site, name) if name in site.data else {})
+        offered = column_terms(site, name) if name in site.data else {}
+        demand = _with_columns(demand, by_site, offered)
         for column in wanted.privacy.columns or ():
             demand.check_column(name_key(column.name), is_category=column.categories is not None)
     return DemandingConfig.model_construct(**dict(allowed), record_demand=demand)
 
 
-def _given(parameters: Mapping[str, Any]) -> dict[str, Any]:
-    return {to_camel(key): value for key, value in parameters.items() if value is not None}
 
 
-def _for_table(demand: RecordDemand, own: Mapping[str, Any], offered: Mapping[str, ColumnTerms]) -> RecordDemand:
-    numeric, categorical = (frozenset(map(name_key, own.get(kind, ()))) for kind in ("numeric", "categorical"))
-    if "label" not in own or not (own.get("classes") or own.get("positive") or name_key(own["label"]) in numeric):
-        hint = "its policy needs label, and classes, positive or the label in numeric"
-        raise RefusedError(f"{RULE}: the site has not fixed the outcome of {demand.data}; {hint}")
+def _with_columns(demand: RecordDemand, by_site: Mapping[str, Any], offered: Mapping[str, ColumnTerms]) -> RecordDemand:
+    """Add the columns of a table whose kinds the policy states; raise `RefusedError` if it leaves too much open."""
+    numeric = frozenset(map(name_key, by_site.get("numeric", ())))
+    categorical = frozenset(map(name_key, by_site.get("categorical", ())))
+    has_fixed_classes = by_site.get("classes") or by_site.get("positive")
+    if "label" not in by_site or not (has_fixed_classes or name_key(by_site["label"]) in numeric):
+        remedy = "its policy needs label, and classes, positive or the label in numeric"
+        raise RefusedError(f"{RULE}: the site has not fixed the outcome of {demand.data}; {remedy}")
+    if by_site.get("missing") == "Drop":
+        problem = "with missing: Drop, the number of rows would tell the gaps in each column"
+        raise RefusedError(f"{RULE}: {problem}; use Fill in the site's policy")
     numeric |= {key for key, terms in offered.items() if terms.kind is Kind.NUMBER}
     categorical |= {key for key, terms in offered.items() if terms.kind is Kind.CATEGORY}
-    if own.get("missing") == "Drop":
-        hint = "use Fill in the site's policy"
-        raise RefusedError(f"{RULE}: with missing: Drop, the number of rows would tell the gaps in each column; {hint}")
     return demand.model_copy(update={"numeric": numeric, "categorical": categorical})

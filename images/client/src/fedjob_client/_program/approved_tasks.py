@@ -1,6 +1,8 @@
-"""Compare what a server asks of a member with the analysis that its site has approved. Pure.
+"""Compare each task that a server sends with the analysis that the site's people have approved.
 
-Each function yields the differences. They name only what the server has sent, so it may read them.
+The *analysis* is all that a job may ask of a site, and the *mandate* is the site's record of its approval. The job's
+client process calls these functions before it works on a task. Each yields the differences that it finds. They name
+only what the server has sent, so the server may read them. No file is read.
 """
 
 from collections.abc import Iterable, Iterator
@@ -19,10 +21,11 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Design
 from fedjob_protocol.wire import Message
 from fedjob_workloads._studies.policy import study_in
+from fedjob_protocol._policy.workload import policy_of
 
 _ROUNDING: Final = 1 + 1e-11
 """A schedule rounds its learning rates to 12 digits."""
-_COMMON: Final = frozenset({"job_uid", "purpose", "round", "clients", "origin", "columns", "masked_attempt"})
+_FIELDS_OF_ALL_TASKS: Final = frozenset({"job_uid", "purpose", "round", "clients", "origin", "columns", "masked_attempt"})
 
 
 def setting_problems(approved: Message, asked: Message, prefix: str = "") -> Iterator[str]:
@@ -36,22 +39,24 @@ def task_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
     if task.round > mandate.analysis.rounds:
         yield f"round {task.round} is beyond the last one, {mandate.analysis.rounds}"
     if task.purpose is not Purpose.UPDATE:
-        fields = {"question"}
+        compared_fields = {"question"}
         yield from _statistic_problems(mandate, task)
     elif task.round:
-        fields = {"destination", "config", "seeds", "sum_rule", "sum_url", "queries"}
+        compared_fields = {"destination", "config", "seeds", "sum_rule", "sum_url", "queries"}
         yield from _round_problems(mandate, task)
     else:
-        fields = {"destination", "seed", "preparation"}
+        compared_fields = {"destination", "seed", "preparation"}
         yield from _initial_problems(mandate, task)
     for name, field in StepTask.model_fields.items():  # so a new field is refused until it is compared
-        if name not in _COMMON | fields and getattr(task, name) != field.default:
+        if name not in _FIELDS_OF_ALL_TASKS | compared_fields and getattr(task, name) != field.default:
             yield f"{field.alias} has no place in this task"
 
 
 def _round_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
+    """Compare the seeds, the training and the weighting of a round."""
     assert task.config is not None
-    analysis, config = mandate.analysis, mandate.config
+    analysis = mandate.analysis
+    config = mandate.config
     seed = training_seed(seed=config.seed, round_number=task.round, index=config.index)
     if task.seeds != {config.index: seed}:
         yield "the seeds do not follow from the job's"
@@ -69,6 +74,7 @@ def _round_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
 
 
 def _initial_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
+    """Compare the request for the initial model."""
     if task.seed != init_seed(seed=mandate.config.seed):
         yield "the seed of the initial model does not follow from the job's"
     if (task.origin is None) != (mandate.analysis.init_from is None):
@@ -76,6 +82,7 @@ def _initial_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
 
 
 def _statistic_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
+    """Compare a step between rounds, such as the survey of the tables or an evaluation."""
     analysis = mandate.analysis
     if task.purpose is Purpose.SURVEY:
         # The question may name columns that only other sites offer. Those do not exist here, and change no answer.
@@ -84,7 +91,7 @@ def _statistic_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
         approved = EvaluationSettings(batch_size=analysis.training.batch_size)
         yield from setting_problems(approved, task.question, "evaluation.")
     elif task.purpose in (Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON):
-        if study_in(analysis.config) is None:  # a site describes only the inputs of the approved study
+        if task.purpose not in policy_of(analysis.config).statistics:
             yield "the analysis has no formula whose inputs could be compared"
     elif task.purpose is not Purpose.COMPARISON or not secure_aggregation(analysis.config.privacy):
         yield f"the analysis has no {task.purpose.lower()} at the sites"
@@ -109,14 +116,18 @@ def _column_problems(
 
 def roster_problems(mandate: Mandate, task: RosterTask) -> Iterator[str]:
     """Compare the parties of a secure sum. The site's rule verifies their signatures afterwards."""
-    analysis, keys = mandate.analysis, mandate.rule.parties if mandate.rule else {}
-    places = dict(enumerate(analysis.sites, analysis.config.index))
-    names = {key: name for name, key in keys.items()}
-    for each in task.roster if keys else ():  # written parties need not have the names of the federation
-        if names.get(each.identity) != places.get(each.party):
-            yield f"party {each.party} has the key of {names.get(each.identity, 'no confirmed site')}"
-    clients = {client for each in task.roster for client in each.examples}
-    if (others := len(clients - places.keys())) > analysis.other_clients:
-        yield f"the sum has {others} clients besides the sites, instead of {analysis.other_clients}"
-    if task.sum.purpose is Purpose.UPDATE and not analysis.is_sampled and analysis.min_sites >= len(places):
-        yield from (f"the sum lacks {name}" for index, name in places.items() if index not in clients)
+    analysis = mandate.analysis
+    site_by_index = dict(enumerate(analysis.sites, analysis.config.index))
+    if mandate.rule is not None:  # parties that a policy lists itself need not have the names of the federation
+        site_by_key = {key: name for name, key in mandate.rule.parties.items()}
+        for entry in task.roster:
+            if site_by_key.get(entry.identity) != site_by_index.get(entry.party):
+                yield f"party {entry.party} has the key of {site_by_key.get(entry.identity, 'no confirmed site')}"
+
+    clients = {client for entry in task.roster for client in entry.examples}
+    other_clients = len(clients - site_by_index.keys())
+    if other_clients > analysis.other_clients:
+        yield f"the sum has {other_clients} clients besides the sites, instead of {analysis.other_clients}"
+    needs_all_sites = not analysis.is_sampled and analysis.min_sites >= len(site_by_index)
+    if task.sum.purpose is Purpose.UPDATE and needs_all_sites:
+        yield from (f"the sum lacks {name}" for index, name in site_by_index.items() if index not in clients)

@@ -1,4 +1,8 @@
-"""Keep a member's audit log: name the job of each message, and write its line."""
+"""Write a line to the site's audit log before each message leaves the client.
+
+A line joins the description of the message with the *subject*: the fields that name the job, its data, columns and
+model. The line ``join`` also has the job's settings. If a line cannot be written, its message is not sent.
+"""
 
 import logging
 import threading
@@ -26,84 +30,99 @@ from fedjob_workloads._finetuning.policy import base_in_words, tuned_data_set
 from fedjob_workloads._studies.policy import in_words, received_study
 from fedjob_workloads._studies.site.description import sent_in_rounds
 from fedjob_workloads._studies.site.table import StudyTable
+from fedjob_client._tables.workload import trainer_part_of
+from fedjob_client._training.wrappers import current_preparation
+from fedjob_protocol._policy.workload import policies_of, policy_of
 
 NO_JOB: Final = "-"
 MAX_REPEATED_COLUMNS: Final = 100
 """Columns that every line names. A longer list is complete in ``join``, and whenever it changes."""
-MAX_BASE: Final = 300
-"""Characters of a base that every line repeats; a refused job may name anything."""
 
 _log = logging.getLogger(__name__)
 
 
 def asked_subject(asked: ClientConfig) -> dict[str, Any]:
     """Return the fields that name a job, as the server sent it: a site's own parameters may hold passwords."""
-    parameters, declared = asked.data.parameters, asked.privacy.columns if asked.privacy else None
+    parameters = asked.data.parameters
     outcome = parameters.get("label", parameters.get("event"))
+    declared_columns = asked.privacy.columns if asked.privacy else None
     settings = {"data", "model", "newton", "algorithm", "epochs", "local_steps", "privacy", "seed", "baseline"}
+    analysis: dict[str, Any] = {
+        "trainer": asked.trainer or f"{BUILT_IN}{asked.model.name}",
+        **asked.model_dump(mode="json", by_alias=True, exclude_none=True, include=settings),
+    }
     subject: dict[str, Any] = {
         "job": asked.job_name,
         "job_uid": asked.job_uid,
         "data": asked.data.name,
-        "columns": [column.name for column in declared] if declared else None,
+        "columns": [column.name for column in declared_columns] if declared_columns else None,
         "outcome": None if outcome is None else str(outcome),
         "model": asked.model.name,
-        "base": base_in_words(asked.model)[:MAX_BASE] if tuned_data_set(asked) else None,
-        "analysis": {
-            "trainer": asked.trainer or f"{BUILT_IN}{asked.model.name}",
-            **asked.model_dump(mode="json", by_alias=True, exclude_none=True, include=settings),
-        },
+        "analysis": analysis,
     }
-    with suppress(ClientError):  # the refusal says why it is no study
-        if study := received_study(asked):
-            texts = {"formula": study.formula.text} | ({"subset": study.subset.text} if study.subset else {})
-            subject["analysis"]["algorithm"]["parameters"] |= texts
-            subject["analysis"]["study"] = in_words(study)
-            subject["outcome"] = study.formula.arguments[0].text
+    for workload in policies_of(asked):
+        if texts := workload.readable_parameters(asked):
+            analysis["algorithm"]["parameters"].update(texts)
+        additions = workload.audit_fields(asked)
+        analysis.update(additions.analysis)
+        subject.update(additions.every_line)
     return subject
 
 
 def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
     """Return the fields that name a job, with the columns and the outcome that it has at this site."""
-    subject, trainer, data = asked_subject(asked), loaded.trainer, loaded.config.data
+    subject = asked_subject(asked)
+    analysis = subject["analysis"]
+    data = loaded.config.data
     if data.path is not None:
-        subject["analysis"]["file"] = data.path
-    if tuned_data_set(asked) and (folder := loaded.config.model.parameters["base"]) != asked.model.parameters["base"]:
-        subject["analysis"]["baseFolder"] = folder
-    if loaded.provenance and (code := loaded.provenance.told.code):
-        subject["analysis"]["code"] = code
-    if isinstance(trainer, TableTrainer) and isinstance(trainer.site, StudyTable):
-        selection = trainer.site.frame.selection
-        subject["analysis"]["namedOnly"] = [column.key for column in trainer.site.features if column.kind in UNUSABLE]
-        subject["analysis"]["sends"] = [*sent_in_rounds(trainer.site.frame, asked.privacy)]
-        return subject | {"columns": sorted(selection.read | selection.grouping)}
+        analysis["file"] = data.path
+    analysis.update(policy_of(asked).audited_choices(asked.model, loaded.config.model))
+    if loaded.provenance and loaded.provenance.told.code:
+        analysis["code"] = loaded.provenance.told.code
+
+    if of_workload := trainer_part_of(asked).audit_rows(asked, loaded.trainer):
+        columns, sends = of_workload
+        subject["columns"] = columns
+        analysis["namedOnly"] = _named_only(loaded)
+        analysis["sends"] = sends
+        return subject
+
     if (label := data.parameters.get("label")) is not None:
         subject["outcome"] = str(label)
-    if isinstance(trainer, ExampleTrainer):
-        subject["columns"] = [str(data.parameters[key]) for key in TEXT_COLUMNS if key in data.parameters] or None
-    elif isinstance(trainer, TableTrainer):
-        table = trainer.site
+    if loaded.examples is not None:
+        text_columns = [str(data.parameters[key]) for key in TEXT_COLUMNS if key in data.parameters]
+        subject["columns"] = text_columns or None
+    elif loaded.table is not None:
+        table = loaded.table.site
         subject["columns"] = [column.key for column in table.features if column.kind not in UNUSABLE]
         subject["outcome"] = table.design.label
-        subject["analysis"]["design"] = table.design.model_dump(mode="json", by_alias=True, exclude_defaults=True)
-        subject["analysis"]["namedOnly"] = [column.key for column in table.features if column.kind in UNUSABLE]
+        analysis["design"] = table.design.model_dump(mode="json", by_alias=True, exclude_defaults=True)
+        analysis["namedOnly"] = _named_only(loaded)
     return subject
+
+
+def _named_only(loaded: Loaded) -> list[str]:
+    """Return the columns of which the survey tells only the name and the kind, such as dates and identifiers."""
+    if loaded.table is None:
+        return []
+    return [column.key for column in loaded.table.site.features if column.kind in UNUSABLE]
 
 
 def _refreshed(subject: dict[str, Any], loaded: Loaded) -> dict[str, Any]:
     """Add the columns that a job has used since it was accepted, and return a copy of its fields."""
-    order, trainer = loaded.context.column_order, loaded.current_trainer
+    order = loaded.context.column_order
     if order is not None and order.found.names:  # a trainer may read its file only when it trains
         subject.update(columns=list(order.found.names), outcome=order.found.label)
-    if isinstance(trainer, TableTrainer) and trainer.preparation and trainer.preparation.features:
-        # The preparation comes from the server, and may name others.
-        used = (feature.key for feature in trainer.preparation.features)
+    preparation = current_preparation(loaded.current_trainer)
+    if preparation and preparation.features:
+        # The preparation comes from the server, and may name other columns.
+        used = (feature.key for feature in preparation.features)
         subject["columns"] = list(dict.fromkeys([*subject["columns"], *used]))
     return dict(subject)
 
 
 class Auditor:
-    """Writes the lines of a member; without a file, none."""
+    """The writer of a client's audit log. Without a file, it writes nothing."""
 
     def __init__(self, file: Path | None, approved: JobScope | None = None) -> None:
         self._approval = {"approved": approved.digest, "code": approved.code} if approved else {}
@@ -129,8 +148,9 @@ class Auditor:
         with self._writing:
             if about.task != "join":
                 fields["analysis"] = None
-                if columns and columns == self._last_columns and (more := len(columns[MAX_REPEATED_COLUMNS:])):
-                    fields |= {"columns": columns[:MAX_REPEATED_COLUMNS], "more_columns": more}
+                if columns and columns == self._last_columns and len(columns) > MAX_REPEATED_COLUMNS:
+                    fields["columns"] = columns[:MAX_REPEATED_COLUMNS]
+                    fields["more_columns"] = len(columns) - MAX_REPEATED_COLUMNS
             try:
                 self._audit_log.write(Entry(at=utc_now(), server=server, message_bytes=size, digest=digest, **fields))
             except OSError as error:

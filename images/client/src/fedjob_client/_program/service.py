@@ -44,6 +44,7 @@ from fedjob_protocol._tables.summary import SURVEYED
 from fedjob_protocol.config import TERMINATION_LOG_VARIABLE, ClientConfig
 from fedjob_protocol.wire import printable
 from fedjob_workloads._studies.policy import in_words, study_in
+from fedjob_protocol._policy.workload import policy_of
 
 _log = logging.getLogger(__name__)
 
@@ -215,8 +216,8 @@ class Service:
             self._begin(loaded, asked, party)
             if self._reporter is not None:
                 self._reporter.job_accepted()
-        if study := study_in(config):
-            _log.info("job %s: the study %s", config.job_name, in_words(study))
+        if description := policy_of(config).log_line(config):
+            _log.info("job %s: %s", config.job_name, description)
         examples = announced_examples(loaded.trainer)
         _log.info(
             "job %s: this is %s, client %d, with model %s, data %s, %s training examples",

@@ -17,7 +17,7 @@ from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_protocol._federation.jobs import JobState
 from fedjob_protocol._federation.site_api import Notice
-from fedjob_workloads._studies.policy import allows_site_estimates
+from fedjob_client._policy.terms import allows_site_estimates
 from tests.unit.aggregator.harness import JOB
 from tests.unit.client.federation.approval.hospital import (
     COLUMNS,

@@ -12,7 +12,7 @@ from fedjob_client._federation.folder import AgentFolder, Enrolment, write_recor
 from fedjob_client._federation.offer.changes import changed, read_change
 from fedjob_client._federation.offer.commands import add_commands
 from fedjob_client._federation.offer.yaml_text import comments, rewritten
-from fedjob_client._policy.policy_file import _parsed
+from fedjob_client._policy.policy_file import parse_policy
 from fedjob_protocol._runtime.options import program
 from tests.unit.client.federation.offer.test_draft import AT, OFFER, Drafted
 from tests.unit.client.policy.strict_member import ACCEPTED
@@ -135,4 +135,4 @@ def test_a_further_data_set_needs_consent(site, monkeypatch):
     ],
 )
 def test_only_the_changed_value_is_written_anew(before, setting, after):
-    assert rewritten(before, changed(_parsed(before), [read_change(setting)])) == after
+    assert rewritten(before, changed(parse_policy(before), [read_change(setting)])) == after

@@ -1,4 +1,10 @@
-"""Find a site's verdict on a job, from its policy, keys, approvals and member. It reads no row, and stores nothing."""
+"""Find a site's verdict on a job of its federation: approved, waiting, refused by a rule, or rejected by a person.
+
+The agent asks after each poll of the hub, and so do the commands that list and approve jobs. The verdict follows from
+the policy, the confirmed keys, the stored approvals, and any refusal by the job's *member*, the process that reads the
+rows. The *analysis* is all that the job may ask for; the *mandate* holds the member to it. Nothing here reads a row or
+stores anything, so an answer before the approval cannot depend on a patient.
+"""
 
 from dataclasses import dataclass, replace
 
@@ -19,6 +25,8 @@ from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_workloads._finetuning.policy import base_in_words, listed_base, tuned_data_set
+from fedjob_client._policy.terms import site_terms
+from fedjob_protocol._policy.workload import policy_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +36,7 @@ class Assessment:
     verdict: Verdict
     message: str = ""
     terms: Mandate | None = None
-    """Set if the policy allows the job. Only with the verdict ``Approved`` may a member get them."""
+    """Set if the policy allows the job. Only with the verdict ``Approved`` may a member get it."""
 
 
 def subject_of(analysis: JobScope) -> str:
@@ -64,23 +72,24 @@ def final_verdict(store: JobStore, record: JobRecord) -> Assessment:
     return Assessment(Verdict.APPROVED if record.approval else Verdict.AWAITING_APPROVAL)
 
 
-def _absent_file(policy: SitePolicy, terms: Mandate) -> str | None:
+def _absent_file(policy: SitePolicy, mandate: Mandate) -> str | None:
     """Return which of a job's files is absent, without its path."""
-    config = terms.config
+    config = mandate.config
     remedy = "the site has to restore it, or correct the path in its policy"
     entry = policy.data.get(config.data.name)
     if entry and is_absent_path(entry.path):
         return f"data: {config.data.name} is unavailable, since its file is absent; {remedy}"
-    if tuned_data_set(config) and is_absent_path(listed_base(policy, config.model).folder):
-        return f"bases: the site's copy of {base_in_words(config.model)} is absent; {remedy}"
+    for folder, problem in policy_of(config).needed_folders(config, site_terms(policy)).items():
+        if is_absent_path(folder):
+            return f"{problem}; {remedy}"
     return None
 
 
-def _member_refusal(policy: SitePolicy, terms: Mandate) -> str | None:
+def _member_refusal(policy: SitePolicy, mandate: Mandate) -> str | None:
     """Return why a job's member has refused it, unless it is to be tried again."""
-    if (refusal := read_refusal(terms.folder)) is None:
+    if (refusal := read_refusal(mandate.folder)) is None:
         return None
-    basis = refusal_basis(terms, data_version(policy, terms.config.data.name))
+    basis = refusal_basis(mandate, data_version(policy, mandate.config.data.name))
     return refusal.message if refusal.holds(basis, utc_now()) else None
 
 
@@ -88,27 +97,31 @@ def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyT
     """Return the answer of the policy and the site's people to an open job."""
     approval = record.approval
     by_person = approval is not None and approval.by_person
-    found = if_approved(store, record, policy, trust, approval if by_person or record.start else None)
-    if found.terms is None or by_person:
-        return found
-    if found.terms.analysis.code is None and policy.approval is ApprovalMode.POLICY:
-        return found
+    # An approval by the policy follows the offered columns until the job starts.
+    binding_approval = approval if by_person or record.start else None
+    assessment = if_approved(store, record, policy, trust, binding_approval)
+    if assessment.terms is None or by_person:
+        return assessment
+    if assessment.terms.analysis.code is None and policy.approval is ApprovalMode.POLICY:
+        return assessment
     if record.approvals and not approval:
-        why = "the analysis has changed since its approval"
+        reason = "the analysis has changed since its approval"
     elif record.expired:
-        why = "the job has ended at this site before, and its approval with it"
-    elif found.terms.analysis.code:
-        why = "a person has to approve its code"
+        reason = "the job has ended at this site before, and its approval with it"
+    elif assessment.terms.analysis.code:
+        reason = "a person has to approve its code"
     else:
-        why = ""
-    return replace(found, verdict=Verdict.AWAITING_APPROVAL, message=why)
+        reason = ""
+    return replace(assessment, verdict=Verdict.AWAITING_APPROVAL, message=reason)
 
 
 def if_approved(
     store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyTrust, scope: Scope | None = None
 ) -> Assessment:
     """Return the answer under an approval; by default under a new one, for the columns that are offered now."""
-    notice, start, site = record.notice, record.start, store.folder.site
+    notice = record.notice
+    start = record.start
+    site = store.folder.site
     try:
         analysis = _verified(store, record, policy)
         pinned = start.keys if start and start.subject == subject_of(analysis) else None
@@ -117,7 +130,7 @@ def if_approved(
         return Assessment(Verdict.REFUSED, str(error))
     if analysis.code and not store.has_code(notice.uid, analysis.code):
         return Assessment(Verdict.AWAITING_APPROVAL, "the site has not received the code with the job's digest")
-    terms = Mandate(
+    mandate = Mandate(
         site=site,
         analysis=analysis,
         folder=store.folder.job_folder(notice.uid),
@@ -129,30 +142,36 @@ def if_approved(
     try:
         check_epochs(policy, analysis.training.epochs)
         check_steps(policy, analysis.training.local_steps)
-        data = permitted(under_mandate(policy, terms), terms.config).data
+        data = permitted(under_mandate(policy, mandate), mandate.config).data
     except ClientError as error:
         return Assessment(Verdict.REFUSED, str(error))
-    terms = terms if scope else terms.model_copy(update={"columns": visible_columns(data)})
-    return Assessment(Verdict.AWAITING_KEYS if keys.awaited else Verdict.APPROVED, keys.awaited or "", terms)
+    if scope is None:
+        mandate = mandate.model_copy(update={"columns": visible_columns(data)})
+    if keys.awaited:
+        return Assessment(Verdict.AWAITING_KEYS, keys.awaited, mandate)
+    return Assessment(Verdict.APPROVED, terms=mandate)
 
 
 def _verified(store: JobStore, record: JobRecord, policy: SitePolicy) -> JobScope:
-    notice, enrolment = record.notice, store.folder.enrolment()
+    """Return a job's analysis; raise `RefusedError` if it contradicts itself or the hub's notice."""
+    notice = record.notice
+    enrolment = store.folder.enrolment()
     if record.clash:
         raise RefusedError(f"job: it would replace the files of the job {record.clash} at the site; create it anew")
     if (analysis := store.analysis(notice.uid, notice.analysis)) is None:
-        found = "the site has received none with the announced digest"
-        raise RefusedError(f"analysis: {found}; if that lasts, use the same version at hub and site")
+        problem = "the site has received none with the announced digest"
+        raise RefusedError(f"analysis: {problem}; if that lasts, use the same version at hub and site")
     if enrolment.site not in analysis.sites or len({*analysis.sites}) < len(analysis.sites):
         raise RefusedError(f"analysis: it must list {enrolment.site}, and no site twice; correct external.members")
     if analysis.config.job_name != notice.name:  # the audit log must name the job as the person has seen it
         raise RefusedError("analysis: it belongs to a job with another name; create the job anew")
-    tried, rate = analysis.config.training, {"learning_rate": analysis.training.learning_rate}
-    if tried and tried.model_copy(update=rate) != analysis.training:  # the person sees only the latter
-        raise RefusedError("analysis: it has two different settings of the training; create the job anew")
+    if training_at_start := analysis.config.training:
+        comparable = training_at_start.model_copy(update={"learning_rate": analysis.training.learning_rate})
+        if comparable != analysis.training:  # the person sees only the latter
+            raise RefusedError("analysis: it has two different settings of the training; create the job anew")
     if (rule := policy.require.federation_rule) and rule.federation != enrolment.hub.federation:
-        found = f"it names another federation than {enrolment.hub.federation}"
-        raise RefusedError(f"require.secureAggregation: {found}; correct the site's policy")
+        problem = f"it names another federation than {enrolment.hub.federation}"
+        raise RefusedError(f"require.secureAggregation: {problem}; correct the site's policy")
     if analysis.code:
         check_takes_code(policy)
     return analysis

@@ -1,4 +1,9 @@
-"""Decide with which keys a job may run, or whether it may run without secure sums. Pure."""
+"""Decide with which keys a job's secure sums may run, or whether the job may run without them.
+
+The hub publishes a list of the public keys of all sites, and each site's people *confirm* it by comparing a code with
+the others. A job runs only with a confirmed list, since a hub that could slip in its own keys could unmask the sums.
+Once a job has started, its list is *pinned*. The agent calls `protection` whenever it assesses a job. No file is read.
+"""
 
 from collections.abc import Collection
 from dataclasses import dataclass
@@ -12,13 +17,15 @@ from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.keys import KeyList
 from fedjob_protocol._privacy.settings import MAX_PARTIES, MIN_PARTIES, secure_aggregation
 from fedjob_protocol.aggregator_api import Weighting
+from fedjob_client._policy.refusal import refuse
+from fedjob_protocol._policy.sum_rules import SUM_RULE, leak_objections, roster_leak, state_objections, weight_leak
 
 _UNCONFIRMED: Final = "the site has yet to compare the code of `fedjob-client keys`, and run `fedjob-client confirm`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Protection:
-    """The fields of a mandate that follow from the keys."""
+    """The keys of a job, or the site's consent to do without them."""
 
     rule: SecureRule | None = None
     waives_secure_sums: bool = False
@@ -29,26 +36,35 @@ class Protection:
 def protection(
     analysis: JobScope, required: Required, trust: KeyTrust, announced: str, pinned: str | None
 ) -> Protection:
-    """Return a job's protection, given the digests of the hub's list for it and of the one that it has started with.
+    """Return a job's protection.
+
+    Args:
+        analysis: The job.
+        required: The demands of the site's policy.
+        trust: The lists of keys that the site has received and confirmed.
+        announced: The digest of the list that the hub names for the job.
+        pinned: The digest of the list with which the job has started here, if it has.
 
     Raises:
         RefusedError: No confirmation would let it run.
     """
     is_secure = secure_aggregation(analysis.config.privacy) is not None
-    if is_secure and (analysis.config.model.exclude or analysis.config.traits.keeps_memory):
-        found = "a server could spoil the layers or the memory that a site's peers keep, and so know their updates"
-        raise _refused(f"{found}; remove model.exclude, and use a strategy without memory")
-    if (written := required.secure_aggregation) and is_secure:
-        lacking = ["some of the listed parties"] if len(analysis.sites) < len(written.parties) else []
-        _allowances(analysis, lacking, written.allow)
-    if written or not (is_secure or required.federation_rule):
+    if is_secure:
+        refuse(state_objections(analysis.config))
+    if written := required.secure_aggregation:  # the policy lists the keys itself
+        if is_secure:
+            left_out = ["some of the listed parties"] if len(analysis.sites) < len(written.parties) else []
+            _allowances(analysis, left_out, written.allow)
         return Protection()
-    keys = _list_of(trust, announced, pinned)
-    return _secure(analysis, required, trust, keys) if is_secure else _plain(analysis, trust, keys)
+    if is_secure:
+        return _secure(analysis, required, trust, _list_of(trust, announced, pinned))
+    if required.federation_rule:
+        return _plain(analysis, trust, _list_of(trust, announced, pinned))
+    return Protection()
 
 
 def _list_of(trust: KeyTrust, announced: str, pinned: str | None) -> KeyList | None:
-    """Return the list of a job; ``None`` if the site has yet to get it."""
+    """Return a job's list of keys; ``None`` if the site has yet to receive it."""
     if pinned not in (None, announced):
         raise _refused("the job has started here with another list of keys, and keeps that; start a new job")
     if trust.newest and trust.newest.digest == announced:
@@ -61,45 +77,45 @@ def _list_of(trust: KeyTrust, announced: str, pinned: str | None) -> KeyList | N
 
 
 def _secure(analysis: JobScope, required: Required, trust: KeyTrust, keys: KeyList | None) -> Protection:
+    """Return the keys of a job with secure sums, once enough sites have joined and this one has confirmed them."""
     parties = keys.parties if keys else {}
     if len(analysis.sites) < MIN_PARTIES or len(parties) > MAX_PARTIES:
-        found = f"secure aggregation needs {MIN_PARTIES} to {MAX_PARTIES} sites"
-        raise _refused(f"{found}; change their number, or remove spec.privacy.secureAggregation")
-    lacking, demand = [name for name in parties if name not in analysis.sites], required.federation_rule
-    allow = _allowances(analysis, lacking, demand.allow if demand else None)
-    absent = [name for name in analysis.sites if name not in parties]
-    if keys and absent and len(analysis.sites) - len(absent) < max(analysis.min_sites, MIN_PARTIES):
-        return Protection(awaited=f"the list of keys lacks {shortened(absent, 5)}, who must join first")
+        problem = f"secure aggregation needs {MIN_PARTIES} to {MAX_PARTIES} sites"
+        raise _refused(f"{problem}; change their number, or remove spec.privacy.secureAggregation")
+    left_out = [name for name in parties if name not in analysis.sites]
+    demand = required.federation_rule
+    allow = _allowances(analysis, left_out, demand.allow if demand else None)
+
+    without_key = [name for name in analysis.sites if name not in parties]
+    joined = len(analysis.sites) - len(without_key)
+    if keys and without_key and joined < max(analysis.min_sites, MIN_PARTIES):
+        return Protection(awaited=f"the list of keys lacks {shortened(without_key, 5)}, who must join first")
     if keys is None or keys.digest not in trust.accepted:
         return Protection(awaited=_UNCONFIRMED)
     return Protection(rule=SecureRule.model_validate({"parties": parties, "allow": allow}))
 
 
-def _allowances(analysis: JobScope, lacking: list[str], allowed: Collection[Allowance] | None) -> tuple[Allowance, ...]:
-    """Return ``allow`` for a job's rule. A site without a demand allows what the job needs."""
-    needs: dict[Allowance, str] = {}
-    if lacking:
-        found = f"the job leaves out {shortened(lacking, 5)}, whose sums a second job with all sites would show"
-        needs[Allowance.CHANGING_ROSTER] = f"{found}; let all sites take part"
-    elif analysis.is_sampled or analysis.min_sites < len(analysis.sites):
-        found = "a round may do without some sites, whose sums the difference of two totals would show"
-        needs[Allowance.CHANGING_ROSTER] = f"{found}; let every round wait for all sites"
-    if analysis.weighting is not Weighting.UNIFORM and analysis.config.traits.trains:
-        needs[Allowance.UNEQUAL_WEIGHTS] = "the sites would have different weights; set strategy.weighting: Uniform"
-    for allowance, problem in needs.items():
-        if allowed is not None and allowance not in allowed:
-            raise _refused(f"{problem}, or add `allow: [{allowance}]` to this rule at all sites")
-    return tuple(needs if allowed is None else allowed)
+def _allowances(analysis: JobScope, left_out: list[str], allowed: Collection[Allowance] | None) -> tuple[Allowance, ...]:
+    """Return ``allow`` for a job's rule, or raise `RefusedError`. A site without a demand allows what the job needs."""
+    may_skip_sites = analysis.is_sampled or analysis.min_sites < len(analysis.sites)
+    leaks = roster_leak(left_out, may_skip_sites=may_skip_sites) | weight_leak(analysis.config, analysis.weighting)
+    refuse(leak_objections(leaks, allowed))
+    if allowed is None:
+        return tuple(map(Allowance, leaks))
+    return tuple(allowed)
 
 
 def _plain(analysis: JobScope, trust: KeyTrust, keys: KeyList | None) -> Protection:
-    sites = {*analysis.sites, *(keys.parties if keys else ())}
+    """Waive the demand for secure sums only between two sites, and only after a person has agreed."""
+    parties = set(keys.parties) if keys else set()
+    sites = parties.union(analysis.sites)
     if len(sites) >= MIN_PARTIES:
         raise _refused("the job has no secure aggregation; add spec.privacy.secureAggregation")
-    is_agreed = keys and keys.digest in trust.without_secure_sums and sites == {*keys.parties}
-    consent = f"secure aggregation cannot hide two sites; {_UNCONFIRMED} with --without-secure-aggregation"
-    return Protection(waives_secure_sums=True, awaited=None if is_agreed else consent)
+    if keys and keys.digest in trust.without_secure_sums and sites == parties:
+        return Protection(waives_secure_sums=True)
+    awaited = f"secure aggregation cannot hide two sites; {_UNCONFIRMED} with --without-secure-aggregation"
+    return Protection(waives_secure_sums=True, awaited=awaited)
 
 
 def _refused(problem: str) -> RefusedError:
-    return RefusedError(f"require.secureAggregation: {problem}")
+    return RefusedError(f"{SUM_RULE}: {problem}")

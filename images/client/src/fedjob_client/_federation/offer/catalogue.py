@@ -1,4 +1,9 @@
-"""The site's part of the catalogue."""
+"""Build a site's *offer*: its entry in the federation's catalogue, from which a coordinator drafts and checks jobs.
+
+The offer repeats what the policy states, without paths and recoding rules. The site's files add only a rounded number
+of rows, and whether they can be read; a *profile* is the result of reading one. The agent sends the offer to the hub
+whenever the policy or a file changes.
+"""
 
 import logging
 import re
@@ -20,8 +25,9 @@ from fedjob_client._policy.policy import BUILT_IN, SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
 from fedjob_protocol.wire import WORD_PATTERN
-from fedjob_workloads._studies.policy import allows_site_estimates
-from fedjob_workloads._trees.policy import implied_algorithms
+from fedjob_client._policy.offers import has_examples
+from fedjob_client._policy.terms import allows_site_estimates
+from fedjob_protocol._policy.method_rules import implied_algorithms
 
 MAX_OFFER_BYTES: Final = 1_000_000
 """A hub, like nginx, takes requests of up to 1 MiB."""
@@ -65,8 +71,7 @@ def unavailable_data(policy: SitePolicy, profiles: Mapping[str, FileProfile]) ->
 def stated_offer(policy: SitePolicy, rows: Mapping[str, int], *, unavailable: Collection[str] = ()) -> SiteOffer:
     """Return the offer of a policy with these numbers of rows; raise `SettingsError` if it is too large."""
     rule = policy.require.federation_rule or policy.require.secure_aggregation
-    limits = policy.statistics.model_dump(by_alias=True) if policy.statistics else {}
-    limits["allowSiteEstimates"] = allows_site_estimates(policy)
+    implied = [name for name in implied_algorithms(policy.trainers) if name not in policy.algorithms]
     try:
         offer = SiteOffer(
             data={
@@ -76,19 +81,17 @@ def stated_offer(policy: SitePolicy, rows: Mapping[str, int], *, unavailable: Co
             },
             trainers=policy.trainers,
             bases=tuple(base.stated for base in policy.bases) or None,
-            algorithms=(
-                *policy.algorithms,
-                *(name for name in implied_algorithms(policy) if name not in policy.algorithms),
-            ),
+            algorithms=(*policy.algorithms, *implied),
             approval=policy.approval or ApprovalMode.ASK,
             accepts_code=policy.code == "Ask",
             requires_secure_aggregation=rule is not None,
             allow=tuple(map(str, rule.allow)) if rule else (),
-            consents=tuple(key for key, value in limits.items() if value is True),
+            consents=_consents(policy),
         )
     except ValidationError as error:
         raise SettingsError(f"the policy does not fit into a catalogue: {first_error(error.errors())}") from None
-    if (size := len(offer.model_dump_json(by_alias=True).encode())) > MAX_OFFER_BYTES:
+    size = len(offer.model_dump_json(by_alias=True).encode())
+    if size > MAX_OFFER_BYTES:
         raise SettingsError(f"the offer has {size:,} bytes, the limit is {MAX_OFFER_BYTES:,}; offer fewer categories")
     return offer
 
@@ -98,18 +101,31 @@ def is_data_name(name: str) -> bool:
     return len(name) < 64 and bool(re.fullmatch(WORD_PATTERN, name))
 
 
+def _consents(policy: SitePolicy) -> tuple[str, ...]:
+    """Return the fields of ``statistics`` that are true, also by default."""
+    if policy.statistics is None:
+        return ()
+    fields = policy.statistics.model_dump(by_alias=True)
+    fields["allowSiteEstimates"] = allows_site_estimates(policy)
+    return tuple(key for key, value in fields.items() if value is True)
+
+
 def _data_set(policy: SitePolicy, name: str, rows: int | None, *, is_unavailable: bool) -> OfferedDataSet:
-    reader = declared_format(policy, name)
+    entry = policy.data[name]
     columns = tuple(
         OfferedColumn(name=column, kind=terms.kind, unit=terms.unit, categories=terms.categories)
-        for column, terms in zip(offered_columns(policy.data[name]), column_terms(policy, name).values(), strict=True)
+        for column, terms in zip(offered_columns(entry), column_terms(policy, name).values(), strict=True)
     )
-    is_ours = is_built_in(policy, name)
-    own = (policy.data[name].model_extra or {}) if is_ours and reader in EXAMPLES else {}
+    label = None
+    classes = None
+    if has_examples(policy, name):
+        parameters = entry.model_extra or {}
+        label = parameters.get("label")
+        classes = class_names(parameters.get("classes"))
     return OfferedDataSet(
-        format=reader if is_ours else None,
-        label=None if own.get("label") is None else str(own["label"]),
-        classes=class_names(own.get("classes")),
+        format=declared_format(policy, name) if is_built_in(policy, name) else None,
+        label=None if label is None else str(label),
+        classes=classes,
         rows=None if is_unavailable else rows,
         is_unavailable=is_unavailable,
         columns=columns or None,

@@ -9,7 +9,7 @@ from typing import Any, Final
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._federation.offer.yaml_text import Document, comments, is_offer
 from fedjob_client._policy.column_offer import by_name
-from fedjob_client._policy.policy_file import _parsed
+from fedjob_client._policy.policy_file import parse_policy
 from fedjob_client.errors import SettingsError
 
 _PART: Final = r'"(?:[^"\\]|\\.)*"|[^."=]+'
@@ -36,7 +36,7 @@ def read_change(text: str) -> Change:
         raise SettingsError(f"{text!r}: expected KEY=VALUE, such as statistics.minCell=10")
     try:
         path = tuple(json.loads(part) if part[0] == '"' else part.strip() for part in re.findall(_PART, found[1]))
-        value = _parsed(found[2])
+        value = parse_policy(found[2])
         if comments(found[2]):
             raise SettingsError(f"{text!r}: # begins a comment; put the value in quotes")
         return Change(path, value)

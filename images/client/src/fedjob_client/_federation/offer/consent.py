@@ -1,4 +1,9 @@
-"""Tell a site's owner what the coordinator sees, what stays at the site, and what to check."""
+"""Tell a site's owner what the coordinator sees of the site's policy, which columns stay hidden, and what to check.
+
+``fedjob-client join`` prints this before the owner agrees to a policy, and ``fedjob-client offer`` at any time. The
+first section is built from the very *offer* that goes into the catalogue. The others come from *profiles*, which
+summarise the site's files and never leave it.
+"""
 
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -19,6 +24,8 @@ from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, S
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.wire import printable
+from fedjob_protocol._federation.catalogue import OfferedDataSet
+from fedjob_protocol._policy.workload import all_policies
 
 _CONSENTS: Final = {
     "allowSmallGroups": "use groups so small that single rows can show",
@@ -32,7 +39,7 @@ _CONSENTS: Final = {
 def described(
     policy: SitePolicy, profiles: Mapping[str, FileProfile], state_dir: Path | None, command: Callable[[str], str]
 ) -> list[str]:
-    """Return the lines. ``command`` turns a quoted ``KEY=VALUE`` into the words that apply it."""
+    """Return the lines for the owner. ``command`` turns a quoted ``KEY=VALUE`` into the words that apply it."""
     rows = published_rows(policy, profiles, state_dir)
     offer = stated_offer(policy, rows, unavailable=unavailable_data(policy, profiles))
     sections = {
@@ -44,35 +51,52 @@ def described(
     }
     lines = []
     for title, section in sections.items():
-        if found := [printable(f"  {line}") for line in section]:
-            lines += [title, *found]
+        if indented := [printable(f"  {line}") for line in section]:
+            lines += [title, *indented]
     return lines
 
 
 def _seen(offer: SiteOffer) -> Iterator[str]:
     for name, data in offer.data.items():
-        unit = "examples" if data.format in EXAMPLES else "rows"
-        rows = f"no number of {unit}" if data.rows is None else f"about {data.rows:,} {unit}"
-        if data.is_unavailable:
-            rows = "unavailable"
-        demand = ", only with differential privacy for records" if data.requires_record_privacy else ""
-        yield f"data {name}: {data.format or 'no stated format'}, {rows}{demand}"
-        width = min(30, max((len(column.name) for column in data.columns or ()), default=0))
-        yield from (f"  {column.name:{width}}  {_content(column)}" for column in data.columns or ())
-        yield from [f"  label: the column {data.label}"] if data.label else ()
-        yield from [f"  classes: {_listed(data.classes)}"] if data.classes else ()
+        yield from _data_lines(name, data)
     yield f"trainers: {', '.join(offer.trainers) or 'none'}"
-    yield from [f"bases: {', '.join(offer.bases)}"] if offer.bases else ()
+    if offer.bases:
+        yield f"bases: {', '.join(offer.bases)}"
     yield f"algorithms: {', '.join(offer.algorithms) or 'none'}"
-    is_asked = offer.approval is ApprovalMode.ASK
-    yield f"approval: {'a person approves each job' if is_asked else 'all jobs that the policy allows run at once'}"
-    yield f"code from the coordinator: {'runs after a person has approved it' if offer.accepts_code else 'never runs'}"
+    if offer.approval is ApprovalMode.ASK:
+        yield "approval: a person approves each job"
+    else:
+        yield "approval: all jobs that the policy allows run at once"
+    code = "runs after a person has approved it" if offer.accepts_code else "never runs"
+    yield f"code from the coordinator: {code}"
+    demand = "required" if offer.requires_secure_aggregation else "not required"
     exceptions = f", but with {' and '.join(offer.allow)}" if offer.allow else ""
-    yield f"secure aggregation: {'required' if offer.requires_secure_aggregation else 'not required'}{exceptions}"
-    for name in offer.trainers:
-        if name.startswith(BUILT_IN) and model_traits(name.removeprefix(BUILT_IN)).is_forest:
-            yield f"jobs may get histograms for trees, which can show single rows ({name} in trainers)"
-    yield from (f"jobs may {_CONSENTS[consent]} (statistics.{consent})" for consent in offer.consents)
+    yield f"secure aggregation: {demand}{exceptions}"
+    for workload in all_policies():
+        yield from workload.trainer_warnings(offer.trainers)
+    for consent in offer.consents:
+        yield f"jobs may {_CONSENTS[consent]} (statistics.{consent})"
+
+
+def _data_lines(name: str, data: OfferedDataSet) -> Iterator[str]:
+    unit = "examples" if data.format in EXAMPLES else "rows"
+    if data.is_unavailable:
+        size = "unavailable"
+    elif data.rows is None:
+        size = f"no number of {unit}"
+    else:
+        size = f"about {data.rows:,} {unit}"
+    demand = ", only with differential privacy for records" if data.requires_record_privacy else ""
+    yield f"data {name}: {data.format or 'no stated format'}, {size}{demand}"
+    if data.columns:
+        longest_name = max(len(column.name) for column in data.columns)
+        width = min(30, longest_name)
+        for column in data.columns:
+            yield f"  {column.name:{width}}  {_content(column)}"
+    if data.label:
+        yield f"  label: the column {data.label}"
+    if data.classes:
+        yield f"  classes: {_listed(data.classes)}"
 
 
 def _listed(values: Iterable[str]) -> str:
@@ -80,15 +104,21 @@ def _listed(values: Iterable[str]) -> str:
 
 
 def _content(column: OfferedColumn) -> str:
-    values = _listed(column.categories or ())
-    kind = CONTENTS[column.kind] if column.kind else "no stated kind"
-    return kind + (f" in {column.unit}" if column.unit else "") + (f": {values}" if values else "")
+    text = CONTENTS[column.kind] if column.kind else "no stated kind"
+    if column.unit:
+        text += f" in {column.unit}"
+    if column.categories:
+        text += f": {_listed(column.categories)}"
+    return text
 
 
 def _left_out(policy: SitePolicy, profiles: Mapping[str, FileProfile], command: Callable[[str], str]) -> Iterator[str]:
     for name, profile in profiles.items():
         offered = column_terms(policy, name)
-        for column in (column for key, column in profile.columns.items() if offered and key not in offered):
+        if not offered:  # the policy lists no columns, so jobs see all
+            continue
+        hidden = [column for key, column in profile.columns.items() if key not in offered]
+        for column in hidden:
             if column.kind is None:
                 reason = f"cannot be read: {in_policy_terms(column.problem or '', name)}"
             elif column.caution:

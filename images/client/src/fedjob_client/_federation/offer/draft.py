@@ -18,9 +18,10 @@ from fedjob_client._federation.offer.yaml_text import Document, is_offer, rewrit
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client._policy.columns import offered_columns
 from fedjob_client._policy.examples import set_parameters
-from fedjob_client._policy.offers import EXAMPLES, OUTCOME, _has_parquet, declared_format, is_built_in
+from fedjob_client._policy.offers import set_parameters
+from fedjob_client._policy.offers import EXAMPLES, OUTCOME, has_parquet, declared_format, is_built_in
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
-from fedjob_client._policy.policy_file import _parsed, _site_of, check_record_rules
+from fedjob_client._policy.policy_file import parse_policy, edited_policy, check_record_rules
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
@@ -104,7 +105,7 @@ def draft_policy(
         and not traits.is_forest  # only the site's owner may list it
     ]
     models = [] if formats and formats <= {*EXAMPLES} else [*models, ORDINAL]
-    document = _parsed(_TEMPLATE) | {
+    document = parse_policy(_TEMPLATE) | {
         "trainers": [BUILT_IN + name for name in sorted(models)],
         "approval": str(approval),
         "code": "Ask" if code else "Never",
@@ -128,12 +129,12 @@ def with_data(
     # A column, or a part of its description, can only be removed once it has been drafted.
     removals = [each for each in changes if each.value is None and is_offer(each.path[:3]) and each.path[3:]]
     document = changed(
-        _parsed(text) or {}, [*_entries(data, changes), *(each for each in changes if each not in removals)]
+        parse_policy(text) or {}, [*_entries(data, changes), *(each for each in changes if each not in removals)]
     )
     whole = {each.path[1] for each in changes if is_offer(each.path) or (len(each.path), each.path[0]) == (2, "data")}
     document = changed(document, [*_named_columns(document, data.keys() - whole)])
-    policy = _site_of(document, file)
-    check_data_names(policy, _parsed(text), changes)
+    policy = edited_policy(document, file)
+    check_data_names(policy, parse_policy(text), changes)
     added = [name for name in policy.data if name in data]
     examples = [name for name in added if declared_format(policy, name) in EXAMPLES and is_built_in(policy, name)]
     for name in examples:
@@ -143,7 +144,7 @@ def with_data(
     proposals += [change for name in added if name in profiles for change in _requested(policy, name, profiles[name])]
     if proposals := [change for change in proposals if Change(change.path, None) not in declined]:
         document = changed(document, proposals)
-        policy = _site_of(document, file)
+        policy = edited_policy(document, file)
         profiles |= read_profiles(policy, {change.path[1] for change in proposals})
     for name in added:
         is_offered = declared_format(policy, name) == TABLE or policy.data[name].name in EXAMPLES
@@ -170,7 +171,7 @@ def checked(text: str, file: Path, federation: str) -> SitePolicy:
     """Return the policy of a text; raise `SettingsError` if an agent could not use it."""
     if len(text.encode()) > MAX_BYTES:
         raise SettingsError(f"the policy would be larger than {MAX_BYTES:,} bytes; offer fewer columns with categories")
-    policy = _site_of(_parsed(text), file)
+    policy = edited_policy(parse_policy(text), file)
     check_record_rules(policy)
     if (rule := policy.require.federation_rule) and rule.federation != federation:
         raise SettingsError(f"require.secureAggregation names {rule.federation}; write {federation}")
@@ -207,7 +208,7 @@ def _with_folders(value: Any, *, is_folder: bool) -> Any:
 
 def _format(path: str) -> str | None:
     if path.endswith("/") or Path(path).is_dir():
-        return TABLE if _has_parquet(path) else None
+        return TABLE if has_parquet(path) else None
     return NPZ if PurePath(path).suffix.lower() == ".npz" else TABLE
 
 

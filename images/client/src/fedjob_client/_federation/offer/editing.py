@@ -19,7 +19,7 @@ from fedjob_client._federation.offer.yaml_text import comments, is_offer, rewrit
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.columns import offered_columns
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._policy.policy_file import _read_document
+from fedjob_client._policy.policy_file import read_document
 from fedjob_client.errors import ClientError, DataError, SettingsError
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.wire import printable
@@ -30,7 +30,7 @@ class PolicyEditor:
 
     def __init__(self, folder: AgentFolder) -> None:
         self._folder, self._file, self._federation = folder, folder.policy_file, folder.hub.federation
-        self._text, self._document = _read_document(self._file)
+        self._text, self._document = read_document(self._file)
 
     def draft(self, data: Mapping[str, str], settings: Sequence[str]) -> Draft:
         """Return the policy with further data sets."""
@@ -86,7 +86,7 @@ class PolicyEditor:
         lines, backup = [f"changed {self._file}; the agent needs no restart"], self._folder.path / "site.yaml.old"
         file = self._file.resolve()
         with self._folder.locked():
-            if _read_document(file)[0] != self._text:
+            if read_document(file)[0] != self._text:
                 raise SettingsError(f"{self._file} has changed meanwhile; run the command again")
             try:
                 if Counter(comments(self._text)) - Counter(comments(text)):

@@ -8,8 +8,9 @@ from typing import Final
 from fedjob_client._federation.offer.changes import Change
 from fedjob_client._federation.offer.profiles import FileProfile
 from fedjob_client._federation.offer.yaml_text import Document
-from fedjob_client._policy.examples import TEXT_COLUMNS, set_parameters
-from fedjob_client._policy.offers import EXAMPLES, _has_parquet, declared_format
+from fedjob_client._policy.examples import TEXT_COLUMNS
+from fedjob_client._policy.offers import set_parameters
+from fedjob_client._policy.offers import EXAMPLES, has_parquet, declared_format
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
@@ -31,7 +32,7 @@ def example_format(name: str, path: str, changes: Sequence[Change]) -> str | Non
         return IMAGES
     files = (file for _, _, names in os.walk(path) for file in names if not file.startswith("."))
     has_pictures = Path(path).is_dir() and any(file.lower().endswith(_PICTURES) for file in files)
-    return IMAGES if has_pictures and not _has_parquet(path) else None
+    return IMAGES if has_pictures and not has_parquet(path) else None
 
 
 def check_named_texts(policy: SitePolicy, name: str) -> None:

@@ -12,12 +12,14 @@ from fedjob_client._federation.offer.withholding import patient_warnings
 from fedjob_client._federation.offer.yaml_text import flow
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.columns import offered_columns
-from fedjob_client._policy.examples import TEXT_COLUMNS, class_names, set_parameters
+from fedjob_client._policy.examples import TEXT_COLUMNS, class_names
+from fedjob_client._policy.offers import set_parameters
 from fedjob_client._policy.offers import CSV, EXAMPLES, declared_format, is_built_in
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS, UNUSABLE, Kind
 from fedjob_workloads._finetuning.description import REPEATS_TEXTS
+from fedjob_protocol._policy.workload import all_policies
 
 
 def in_policy_terms(message: str, name: str) -> str:
@@ -92,8 +94,8 @@ class Doubts:
             yield f"no pretrained model may be loaded; list those that you agreed on: {self._set(['NAME'], 'bases')}"
         if columns := [repr(own[key]) for key in TEXT_COLUMNS if key in own]:
             yield f"jobs train on the whole texts in {' and '.join(columns)}, and see no other column of text"
-        if reader == TEXTS and "label" not in own:
-            yield f"without a label, these texts are for language models. {REPEATS_TEXTS}"
+        for workload in all_policies():
+            yield from workload.data_warnings(reader, has_label="label" in own)
         if reader == IMAGES and "label" not in own:
             yield "the names of the folders are the classes, which jobs see; make sure that they name no patient"
         if own.keys().isdisjoint({"group", "groupPattern", "testPath"}):

@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 import yaml
 from typing_extensions import override
 
-from fedjob_client._policy.policy_file import _Loader, _parsed
+from fedjob_client._policy.policy_file import PolicyLoader, parse_policy
 
 Document: TypeAlias = dict[Any, Any]
 """The content of a policy's file."""
@@ -48,7 +48,7 @@ def is_offer(path: Sequence[Any]) -> bool:
 def comments(text: str) -> list[str]:
     """Return the comments of valid YAML."""
     gaps = (
-        text[first.end_mark.index : second.start_mark.index] for first, second in pairwise(yaml.scan(text, _Loader))
+        text[first.end_mark.index : second.start_mark.index] for first, second in pairwise(yaml.scan(text, PolicyLoader))
     )
     return [comment.strip() for gap in gaps for comment in re.findall("#[^\r\n]*", gap)]
 
@@ -57,10 +57,10 @@ def rewritten(text: str, document: Document) -> str:
     """Return a text with this content. It keeps the comments, unless aliases or the like need a new layout."""
     newline, text = "\r\n" if "\r\n" in text else "\n", re.sub("\r\n?", "\n", text).removesuffix("\n") + "\n"
     with suppress(ValueError):
-        if (root := yaml.compose(text, _Loader)) and _is_block(root):
-            for start, end, new in reversed([*_edits(text, root, _parsed(text), document, ())]):
+        if (root := yaml.compose(text, PolicyLoader)) and _is_block(root):
+            for start, end, new in reversed([*_edits(text, root, parse_policy(text), document, ())]):
                 text = text[:start] + new + text[end:]
-        if _is_same(_parsed(text), document):
+        if _is_same(parse_policy(text), document):
             return text.replace("\n", newline)
     return "".join(_lines(document, (), 0)).replace("\n", newline)
 
@@ -91,7 +91,7 @@ def _pair_end(key: yaml.Node, value: yaml.Node) -> int:
 def _edits(text: str, node: yaml.Node, old: Document, new: Document, path: tuple[Any, ...]) -> Iterator[_Edit]:
     indent = node.value[0][0].start_mark.column
     for key_node, value_node in node.value:
-        key = "<<" if key_node.value == "<<" else _parsed(text[key_node.start_mark.index : _end(key_node)])
+        key = "<<" if key_node.value == "<<" else parse_policy(text[key_node.start_mark.index : _end(key_node)])
         if key not in old or (key in new and _is_same(old[key], new[key])):
             continue
         start, end = key_node.start_mark.index - indent, _pair_end(key_node, value_node)

@@ -1,0 +1,166 @@
+"""Write the first section of the consent screen, "What it computes": a job's purpose, data, columns and settings.
+
+The *analysis* is all that the job may ask of the site. A *mandate* exists only if the site's policy allows the job, and
+adds the columns that it would get here. A setting that no sentence explains is printed as JSON, so that a person
+approves nothing unseen. No file is read.
+"""
+
+import json
+from collections.abc import Iterator, Mapping
+
+from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._policy.examples import TEXT_COLUMNS
+from fedjob_client._policy.job_columns import column_filter, fixed_columns, named_columns
+from fedjob_client._policy.mandate import Mandate
+from fedjob_client._policy.offers import OUTCOME
+from fedjob_client._policy.policy import SiteData, SitePolicy
+from fedjob_client._policy.terms import site_terms
+from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._policy.terms import SiteTerms
+from fedjob_protocol._policy.workload import policy_of
+from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._tables.summary import Outcome
+from fedjob_protocol.aggregator_api import Weighting
+from fedjob_protocol.config import ClientConfig
+
+
+def computation_lines(analysis: JobScope, policy: SitePolicy, mandate: Mandate | None) -> Iterator[str]:
+    """Yield the lines of the section."""
+    config = analysis.config
+    entry = policy.data.get(config.data.name, SiteData())
+    data_parameters = {**config.data.parameters, **(entry.model_extra or {})}
+    yield from _purpose(analysis, data_parameters, site_terms(policy) if mandate else None)
+    if config.baseline:
+        yield from _local_baseline(config)
+    origin = f", from {entry.path}" if entry.path else ""
+    yield f"Data: {config.data.name}{origin}"
+    if mandate is not None:
+        yield from _columns(mandate, data_parameters)
+    yield f"Rounds of questions to this site: at most {analysis.rounds}"
+    for title, value in _settings(analysis).items():
+        if value:
+            yield f"{title}: {literal(value)}"
+
+
+def literal(value: object) -> str:
+    """Quote a value that comes from a job, so that it cannot pass for our own words."""
+    return "none" if value is None else json.dumps(value, ensure_ascii=False)
+
+
+def _purpose(analysis: JobScope, data_parameters: Mapping[str, object], terms: SiteTerms | None) -> Iterator[str]:
+    config = analysis.config
+    outcome = data_parameters.get("label", data_parameters.get("event"))
+    aim = "" if outcome is None else f" to predict the column {literal(outcome)}"
+    if config.traits.fits_regression:
+        yield f"It fits a {config.model.name} regression{aim}, with the algorithm {config.site_algorithm.name}."
+        return
+    if of_workload := list(policy_of(config).purpose(config, aim, terms)):
+        yield from of_workload
+    elif config.traits.trains:
+        yield f"It trains the model {config.model.name}{aim}."
+    else:
+        yield f"It adds up figures over the rows, with the algorithm {config.site_algorithm.name}."
+    if config.traits.trains:
+        yield from _training(analysis)
+
+
+def _training(analysis: JobScope) -> Iterator[str]:
+    training = analysis.training
+    config = analysis.config
+    if training.local_steps:
+        length = f"Steps in each round, which may use only some rows, or each many times: {training.local_steps}"
+    else:
+        length = f"Passes over the rows in each round: {training.epochs}"
+    rate = f"{training.learning_rate:g}"
+    if analysis.lowers_learning_rate:
+        rate = f"at most {rate}"
+    yield f"{length}, in batches of {training.batch_size}, with {training.optimizer.name} and a learning rate of {rate}"
+
+    further = {
+        "optimizer": training.optimizer.parameters,
+        "mu": training.proximal_mu,
+        "trainer": training.parameters,
+        "mixedPrecision": training.mixed_precision,
+        "gradientAccumulation": training.gradient_accumulation,
+        "updateType": training.update_type,
+        "localBaseline": training.local_baseline,
+    }
+    if in_use := {name: value for name, value in further.items() if value}:
+        yield f"Further settings of the training: {literal(in_use)}"
+    if training.vectorize:
+        yield "The training is vectorized, which changes only its rounding. It uses no rows of other sites."
+
+    weights = "equally" if analysis.weighting is Weighting.UNIFORM else "by their numbers of rows"
+    strategy = config.site_algorithm.name if config.traits.has_site_code else analysis.strategy
+    yield f"The coordinator says that it combines the sites {weights}, with {literal(strategy)}."
+
+
+def _local_baseline(config: ClientConfig) -> Iterator[str]:
+    effort = "which doubles the time of training" if config.traits.trains else "from its own rows"
+    yield f"This site also makes such a model alone, {effort}."
+    audience = "Only this site sees how the two compare" if config.keeps_comparison else "The report compares the two"
+    yield f"{audience}. Each evaluation takes twice as long."
+
+
+def _columns(mandate: Mandate, data_parameters: Mapping[str, object]) -> Iterator[str]:
+    config = mandate.config
+    reads_examples = config.trainer is None and model_traits(config.model.name).data_set is not None
+    if reads_examples:
+        names = [str(data_parameters[key]) for key in (*TEXT_COLUMNS, "label") if data_parameters.get(key)]
+        if names:  # a folder of images has no columns
+            yield f"Columns: {', '.join(names)}"
+    elif fixed_columns(config) is not None:
+        yield f"Columns: {_fixed_columns_in_words(config, data_parameters)}"
+    elif mandate.columns is None:
+        yield "Columns: all that neither the site's policy nor the job ignores"
+    else:
+        yield f"Columns: {', '.join(filter(column_filter(config), mandate.columns))}"
+
+
+def _fixed_columns_in_words(config: ClientConfig, data_parameters: Mapping[str, object]) -> str:
+    """Name the columns that a job lists, and its outcome, which may be a name, a position or the default."""
+    outcomes = []
+    if policy_of(config).column_use(config) is None:  # otherwise the named columns include the outcome
+        outcomes = [data_parameters[role] for role in OUTCOME if data_parameters.get(role) is not None]
+    names = set(named_columns(config))
+    by_position = []
+    for outcome in outcomes:
+        if type(outcome) is int:
+            by_position.append(f"the offered column with the name or position {outcome}, counted from 0")
+        else:
+            names.add(name_key(str(outcome)))
+    needs_outcome = config.trainer is not None or model_traits(config.model.name).outcome is not Outcome.NONE
+    if needs_outcome and not outcomes:
+        by_position.append("the last offered column of the file")
+    return ", and ".join([", ".join(sorted(names)), *by_position])
+
+
+def _settings(analysis: JobScope) -> dict[str, object]:
+    """Return the settings that no sentence explains, by their titles."""
+    config = analysis.config
+    unexplained = policy_of(config).unexplained_parameters(config)
+    general = {"seed", "device", "max_model_bytes"}
+    other_settings = {
+        **config.model_dump(mode="json", by_alias=True, exclude_defaults=True, include=general),
+        **config.data.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name", "parameters"}),
+        **(unexplained or {}),
+    }
+    return {
+        "Trainer": config.trainer,
+        "Settings for the data": config.data.parameters,
+        "Settings of the model": config.model.parameters,
+        "Settings of the algorithm": config.site_algorithm.parameters if unexplained is None else None,
+        "Values that it expects in the columns": _expected_values(config.privacy or Privacy()),
+        "Layers that stay at this site": config.model.exclude,
+        "It begins with the existing model": analysis.init_from,
+        "Other settings": other_settings,
+    }
+
+
+def _expected_values(privacy: Privacy) -> dict[str, object]:
+    expected: dict[str, object] = {}
+    for column in privacy.columns or ():
+        if stated := column.model_dump(exclude={"name"}, exclude_none=True):
+            expected[column.name] = stated
+    return expected

@@ -1,0 +1,166 @@
+"""Replace the name of a job's data set by the site's file, and merge the parameters of job and site.
+
+This is the part of a job's admission that only the site can do, since the catalogue has neither paths nor the site's
+parameters. The *reader* is the built-in data set that reads the file, such as ``table``. The result carries an `Offer`,
+which tells the reader which parameters come from the site and which from the job. A job's parameters may be guesses
+about the rows, so the reader must not confirm them.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
+from fedjob_client._datasets.parameters import read_parameters
+from fedjob_client._datasets.reading.keys import name_key, value_key
+from fedjob_client._datasets.reading.options import Cell
+from fedjob_client._policy.columns import column_terms
+from fedjob_client._policy.examples import ExampleOffer, class_names, example_parameters
+from fedjob_client._policy.job_columns import check_named
+from fedjob_client._policy.job_policy import JobPolicy
+from fedjob_client._policy.offers import CSV, EXAMPLES, OUTCOME, check_csv_parameters, format_for, is_built_in, merged_parameters, merged_table_parameters, reserved_error, set_parameters, table_parameters
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._policy.terms import allows_site_estimates
+from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_protocol._policy.workload import MAX_GENERATED_BYTES
+from fedjob_protocol._registry.builtin import DATA_SETS
+from fedjob_protocol._tables.summary import TABLE
+from fedjob_protocol.config import ClientConfig, DataConfig
+
+_FILE_LAYOUT: Final = frozenset({"columns", "delimiter", "decimal", "encoding"})
+"""Parameters that a strict site keeps to itself: it compares the rows of all jobs, so it reads them in one way."""
+
+
+def check_named_columns(site: SitePolicy, wanted: ClientConfig) -> None:
+    """In a federation, refuse a guess at a withheld column before any rule compares it with the policy."""
+    name = wanted.data.name
+    if not isinstance(site, JobPolicy) or name not in site.data:
+        return
+    offered = column_terms(site, name)
+    if not offered:
+        return
+    check_named(wanted, offered)
+    parameters = wanted.data.parameters
+    if parameters.get("columns") is not None:
+        raise reserved_error("columns", name)
+    if name in site.require.record_privacy and parameters.get("ignore") is not None:
+        raise reserved_error("ignore", name)
+
+
+def site_data(site: SitePolicy, wanted: ClientConfig) -> DataConfig:
+    """Return the data that a job gets at this site, once the rules on their name have passed; raise `ClientError`."""
+    entry = site.data.get(wanted.data.name)
+    if entry is None:  # the data are generated, or a custom trainer finds them itself
+        _check_generated_size(wanted.data)
+        return wanted.data
+    reader = format_for(site, wanted)
+    if reader in EXAMPLES:
+        return _example_data(site, wanted, reader)
+
+    fields = {"name": reader, "path": entry.path, "parameters": _file_parameters(site, wanted, reader)}
+    is_strict_file = site.strict and reader in DATA_SETS and entry.path is not None
+    if reader in (CSV, TABLE) or is_strict_file:
+        return OfferedData.model_construct(**dict(wanted.data) | fields, offer=_offer(site, wanted))
+    data = wanted.data.model_copy(update=fields)
+    _check_generated_size(data)
+    return data
+
+
+def _file_parameters(site: SitePolicy, wanted: ClientConfig, reader: str) -> dict[str, Any]:
+    """Merge the parameters of anything but images and texts."""
+    name = wanted.data.name
+    by_job = wanted.data.parameters
+    by_site = site.data[name].model_extra or {}
+    if reader == CSV:
+        check_csv_parameters(name, by_job)
+    if site.strict and reader in (CSV, TABLE):
+        chosen_layout = _offer(site, wanted).chosen & _FILE_LAYOUT
+        if chosen_layout:
+            raise reserved_error(min(chosen_layout), name)
+    if reader != TABLE or site.statistics is None:
+        return merged_parameters(name, by_job, by_site)
+    if site.strict and wanted.trainer is None:
+        # The reader refuses a withheld label like an absent one, so the job cannot tell that the column exists.
+        return merged_table_parameters(name, by_job, by_site)
+    return table_parameters(name, by_job, by_site)
+
+
+def _example_data(site: SitePolicy, wanted: ClientConfig, reader: str) -> DataConfig:
+    """Return images or texts. For the site's own trainer, they may also be any files with such a name."""
+    name = wanted.data.name
+    entry = site.data[name]
+    by_site = entry.model_extra or {}
+    objection = None
+    if wanted.trainer is None or is_built_in(site, name):
+        parameters = example_parameters(site, wanted)
+    else:
+        parameters = merged_parameters(name, wanted.data.parameters, by_site)
+        try:
+            example_parameters(site, wanted)
+        except RefusedError as error:
+            objection = str(error)  # it applies only if the trainer asks for the built-in data set
+    classes = class_names(by_site.get("classes")) or ()
+    offer = ExampleOffer(**dict(_offer(site, wanted)), classes=frozenset(map(value_key, classes)), objection=objection)
+    fields = {"name": reader, "path": entry.path, "parameters": parameters}
+    return OfferedData.model_construct(**dict(wanted.data) | fields, offer=offer)
+
+
+def _offer(site: SitePolicy, wanted: ClientConfig) -> Offer:
+    name = wanted.data.name
+    by_site = set_parameters(site.data[name].model_extra)
+    by_job = set_parameters(wanted.data.parameters)
+    label = by_site.get("event", by_site.get("label"))
+    strict_terms = None
+    if site.strict:
+        strict_terms = _strict_terms(site, name, by_site.get("ignore", ()), by_job.get("ignore"))
+    return Offer(
+        own=frozenset(by_site),
+        chosen=frozenset(by_job.keys() - by_site.keys()),
+        columns=_columns_named_by_site(by_site),
+        label_place=label if type(label) is int else None,
+        min_cell=_min_cell(site, name),
+        has_custom_trainer=wanted.trainer is not None,
+        strict=strict_terms,
+    )
+
+
+def _columns_named_by_site(by_site: Mapping[str, Any]) -> frozenset[str]:
+    names = []
+    for parameter in (*OUTCOME, "categorical", "numeric", "features"):
+        value = by_site.get(parameter, [])
+        names += value if isinstance(value, list) else [value]
+    return frozenset(map(name_key, names))
+
+
+def _strict_terms(site: SitePolicy, name: str, withheld: Iterable[Cell], ignored_by_job: object) -> StrictTerms:
+    ignored = ignored_by_job if isinstance(ignored_by_job, list) else []
+    return StrictTerms(
+        data=name,
+        withheld=frozenset(map(name_key, withheld)),
+        ignored_by_job=frozenset(map(name_key, ignored)),
+        offered=column_terms(site, name) or None,
+        trainers=site.trainers,
+        allows_site_estimates=allows_site_estimates(site),
+    )
+
+
+def _min_cell(site: SitePolicy, name: str) -> int:
+    """Return the fewest patients that a class or category of a data set must have; 1 is no limit."""
+    if name in site.require.record_privacy:  # the noise hides small groups, and a refusal would tell of them
+        return 1
+    if site.statistics is not None:
+        return 1 if site.statistics.allow_small_groups else site.statistics.min_cell
+    if site.strict or site.require.has_secure_rule:
+        return Disclosure().min_cell
+    return 1
+
+
+def _check_generated_size(data: DataConfig) -> None:
+    """Raise `ClientError` if a job would fill the site's memory with synthetic examples."""
+    if data.path is not None or data.name not in DATA_SETS or data.name in EXAMPLES:
+        return
+    settings = read_parameters(DATA_SETS[data.name], data.parameters, where="data.parameters", error=SettingsError)
+    size = getattr(settings, "generated_bytes", 0)
+    if size > MAX_GENERATED_BYTES:
+        problem = f"the examples have {size} bytes, a member creates at most {MAX_GENERATED_BYTES}"
+        raise RefusedError(f"data: {problem}; use fewer samples or features")

@@ -1,0 +1,53 @@
+"""Read the facts of a site's policy from its offer in the catalogue, so that a coordinator can apply the site's rules.
+
+An offer tells less than the policy: it has no limits and no paths. Such facts stay unknown, and refuse nothing.
+"""
+
+from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
+from fedjob_protocol._federation.offered_values import has_words, spellings
+from fedjob_protocol._policy.terms import Consents, DataTerms, SiteTerms
+from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol._tables.summary import IMAGES, NO, TEXTS, YES, Kind
+
+
+def offered_terms(offer: SiteOffer) -> SiteTerms:
+    """Return the terms of a site as far as its offer shows them."""
+    lists_columns = any(data.columns for data in offer.data.values())  # only a strict policy can
+    return SiteTerms(
+        has_policy_file=True,
+        trainers=offer.trainers,
+        algorithms=offer.algorithms,
+        bases=dict.fromkeys(offer.bases or ()),
+        data={name: _data_terms(data) for name, data in offer.data.items()},
+        record_privacy=frozenset(name for name, data in offer.data.items() if data.requires_record_privacy),
+        demands_secure_sums=offer.requires_secure_aggregation,
+        consents=offered_consents(offer),
+        is_strict=True if lists_columns else None,
+    )
+
+
+def offered_consents(offer: SiteOffer) -> Consents:
+    """Return the statistics that a site allows. Its offer lists every consent that it gives."""
+    return Consents(
+        small_groups="allowSmallGroups" in offer.consents,
+        event_times="allowEventTimes" in offer.consents,
+        site_estimates="allowSiteEstimates" in offer.consents,
+        quantiles="allowQuantiles" in offer.consents,
+    )
+
+
+def _data_terms(data: OfferedDataSet) -> DataTerms:
+    class_columns = set()
+    number_columns = set()
+    for column in data.columns or ():
+        if has_words(column) or spellings(column.categories).keys() == {NO, YES}:
+            class_columns.add(name_key(column.name))
+        elif column.kind is Kind.NUMBER and data.rows and not column.categories:
+            number_columns.add(name_key(column.name))
+    return DataTerms(
+        format=data.format,
+        holds_examples=data.format in (IMAGES, TEXTS),
+        label=data.label,
+        class_columns=frozenset(class_columns),
+        number_columns=frozenset(number_columns),
+    )

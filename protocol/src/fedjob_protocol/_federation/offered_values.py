@@ -1,0 +1,22 @@
+"""Interpret the values that a site lists for a column in the catalogue, as the site's own reader would.
+
+The coordinator uses this to draft a job and to forecast refusals. A *key* is a value without differences of spelling.
+"""
+
+from collections.abc import Iterable
+
+from fedjob_protocol._federation.catalogue import OfferedColumn
+from fedjob_protocol._tables.keys import is_number, short_answers, value_key
+from fedjob_protocol._tables.summary import Kind
+
+
+def spellings(values: Iterable[str] | None) -> dict[str, str]:
+    """Return some values by the keys under which a site compares them."""
+    names = {value_key(value): value for value in values or ()}
+    answers = short_answers(names)
+    return {answers.get(key, key): name for key, name in names.items()}
+
+
+def has_words(column: OfferedColumn) -> bool:
+    """Return whether a site reads a column as categories by itself."""
+    return column.kind is Kind.CATEGORY or not all(map(is_number, spellings(column.categories)))

@@ -1,0 +1,42 @@
+"""The form in which the engine and each workload declare what leaves a site.
+
+An *output* is one kind of figure that a site sends. Its declaration has its row in the manual's page "What leaves a
+site", and a function that words it for one job. The consent screen, ``fedjob-client check`` and the audit log print
+the lines of that function.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+Facts = TypeVar("Facts")
+"""The facts of a job and a site that decide whether an output is sent."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Output(Generic[Facts]):
+    """One kind of figure that a site sends. The texts are Markdown, with links relative to ``docs/consortium``."""
+
+    name: str
+    content: str
+    limits: str
+    """The settings of the policy that limit it, and what it never contains."""
+    lines: Callable[[Facts], Iterable[str]] | None = None
+    """Words it for one job, with no line if the job does not get it. Absent for details that only the manual lists."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class OutputGroup(Generic[Facts]):
+    """Outputs that share a section of the manual."""
+
+    title: str
+    introduction: str = ""
+    name_heading: str
+    """The heading of the table's first column."""
+    outputs: tuple[Output[Facts], ...]
+
+    def lines(self, facts: Facts) -> Iterator[str]:
+        """Yield the lines of the outputs that one job gets."""
+        for output in self.outputs:
+            if output.lines is not None:
+                yield from output.lines(facts)

@@ -1,0 +1,45 @@
+"""Try a fine-tuning job on a site's files for ``fedjob-client check``, without loading the job.
+
+Loading would download its base, the pretrained model, before anybody has approved that. So the check reads only the
+site's examples, and verifies the base only if the site has its own copy.
+"""
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import cast
+
+from fedjob_client._checks.member import example_lines, surveyed_examples
+from fedjob_client._differential.support import check_settings
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_protocol._registry.builtin import MODELS
+from fedjob_protocol.config import ClientConfig, ModelConfig
+from fedjob_workloads._finetuning.consent.description import OUTPUTS, tuning_in_words
+from fedjob_workloads._finetuning.declaration import PretrainedParameters
+from fedjob_workloads._finetuning.trainers import libraries
+from fedjob_workloads._finetuning.trainers.bases import verified
+
+
+def check_lines(site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> list[str]:
+    """Describe what a permitted job would send; raise `ClientError`. ``state`` finds the site's state directory."""
+    libraries.require(libraries.TRAINING, f"model {config.model.name}")
+    if config.privacy and config.privacy.differential:
+        check_settings(config, config.privacy.differential.unit)
+    trainer = surveyed_examples(site, config, state)
+    return [
+        *_base_lines(site, config.model),
+        "sent of the base model: a hash of its digest",
+        *(f"sent {line}" for line in OUTPUTS.lines(config)),
+        *example_lines(site, config, trainer),
+    ]
+
+
+def _base_lines(site: SitePolicy, model: ModelConfig) -> Iterator[str]:
+    """Describe the model. In a permitted job, the folder of a local copy has replaced the name of the base."""
+    local_copy = next((base for base in site.bases if base.folder == model.parameters["base"]), None)
+    if local_copy is None:
+        yield from tuning_in_words(model)
+        yield "The base was not downloaded, so it is not verified."
+        return
+    verified(cast("PretrainedParameters", MODELS[model.name].model_validate(model.parameters)))
+    yield from tuning_in_words(ModelConfig(name=model.name, parameters={**model.parameters, "base": local_copy.name}))
+    yield f"The folder {local_copy.folder} has that digest."

@@ -1,0 +1,70 @@
+"""The consents that a study needs from a site, as far as they follow from its formula.
+
+A site applies these rules together with its checks on rows, since a site without rows for the study reveals nothing.
+The coordinator's forecast applies them to the site's offer in the catalogue.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._federation.offered_terms import offered_consents
+from fedjob_protocol._formula.terms import Formula, label
+from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._policy.method_rules import alternatives
+from fedjob_protocol._policy.terms import BUILT_IN, Consents, Objection
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+
+ALLOW: Final = "set statistics.allowEventTimes in the site's policy"
+USE_GRID: Final = "round the times with strategy.parameters.timeGrid"
+STRATIFY: Final = "add strata(.site) to the formula"
+NO_CONSENT: Final = (
+    "a Cox model across sites needs sums by the time of each event, which can reveal single rows; "
+    f"{ALLOW}, {USE_GRID}, or {STRATIFY}"
+)
+
+
+def model_objections(trainers: Sequence[str], model: str) -> Iterator[Objection]:
+    """Refuse a study if a policy lists trainers, but not the study's model."""
+    trainer = BUILT_IN + model
+    if trainers and trainer not in trainers:
+        message = f"trainers: '{trainer}' is not allowed here; list it in the site's policy"
+        yield Objection(message, alternatives(trainer, trainers))
+
+
+def event_time_refusals(study: StudyParameters, consents: Consents) -> Iterator[str]:
+    """Refuse a Cox model that compares the patients of different sites at exact times, unless the site consents."""
+    is_within_sites = any(node.is_constant(SITE) for node in study.selection().formula.strata)
+    if _has_exact_times(study) and not is_within_sites and not consents.event_times:
+        yield NO_CONSENT
+
+
+def withholds_curves(study: StudyParameters, offer: SiteOffer) -> bool:
+    """Return whether a site keeps a study of times from having survival curves."""
+    return _has_exact_times(study) and not offered_consents(offer).event_times
+
+
+def _has_exact_times(study: StudyParameters) -> bool:
+    return study.selection().formula.time is not None and study.time_grid is None
+
+
+def site_estimate_refusals(formula: Formula, *, with_baseline: bool) -> Iterator[str]:
+    """Refuse the terms that give an estimate of one site, for a site without ``allowSiteEstimates``.
+
+    An interaction such as ``arm:.site`` always does. A site's own baseline, from ``.site`` or ``(1 | .site)``, counts
+    only ``with_baseline``, since most studies need one.
+    """
+    site_terms = [term for term in formula.terms if any(variable.key == SITE for variable in term)]
+    names = [label(term) for term in site_terms if len(term) > 1 or with_baseline]
+    if formula.has_random_intercept and with_baseline:
+        names.append(f"(1 | {SITE})")
+    if names:
+        remedy = "remove the term, or write `statistics: {allowSiteEstimates: true}` in the site's policy"
+        yield f"statistics.allowSiteEstimates: {short_names(names)} gives this site's own estimate; {remedy}"
+
+
+def short_names(texts: Iterable[str]) -> str:
+    """List some terms so briefly that the remedy still fits into a refusal."""
+    names = [text if len(text) <= 50 else f"{text[:47]}..." for text in dict.fromkeys(texts)]
+    return shortened(names, 3)
