@@ -1,4 +1,8 @@
-"""Command line of ``fedjob-client``."""
+"""The command line of ``fedjob-client``: run a client, check a manifest against a site's policy, and manage ledgers.
+
+The commands of a federation are added from `_federation`. NumPy reads its number of threads when it is imported, so
+each command first prepares the environment, and only then imports its work.
+"""
 
 import logging
 import os
@@ -22,7 +26,7 @@ from fedjob_client._policy.job_policy import mandate_of, need_of_agent
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
 from fedjob_client._policy.manifest import decisions
 from fedjob_client._policy.policy import NO_SITE, SiteData, SitePolicy
-from fedjob_client._policy.policy_file import read_rules, check_record_rules, read_site
+from fedjob_client._policy.policy_file import check_record_rules, read_rules, read_site
 from fedjob_client._policy.proxies import proxies_for
 from fedjob_client._program.code import with_code, with_dockerfile
 from fedjob_client._program.mandated import with_mandate
@@ -63,7 +67,7 @@ FEDJOB_AGGREGATOR_TOKEN to the job's aggregator, and FEDJOB_REGISTRATION_TOKEN w
 HTTPS_PROXY and NO_PROXY apply to --server-url."""
 
 LOGGERS_OF_STATISTICS = ("fedjob_client.builtin", "fedjob_client._tables.trainer")
-"""They tell scales, gaps and rare values. The job's owner reads the log of a pod, but not that of a member."""
+"""The loggers that tell scales, missing values and rare values of a client's data."""
 
 main = program("fedjob-client", epilogue=EPILOGUE)
 
@@ -131,7 +135,9 @@ def start(*, port: Port | None = None, options: Settings = Settings(), policy: S
         policy: The policy of the site.
     """
     log_to_stderr(options.log_level)
-    servers = options.server_urls or ((SERVER_URL,) if options.client_url else ())
+    servers = options.server_urls
+    if not servers and options.client_url:
+        servers = (SERVER_URL,)
     if port is None:
         port = MEMBER_PORT if servers else CLIENT_PORT
     try:
@@ -270,14 +276,16 @@ approval_commands.add_commands(main)
 offer_commands.add_commands(main)
 
 
-def _policy(given: SiteOptions, where: LedgerOptions) -> SitePolicy:
+def _policy(options: SiteOptions, where: LedgerOptions) -> SitePolicy:
     """Return the policy of the options; without any, that of the folder's agent, if it has one."""
     from fedjob_client._federation.folder import AgentFolder  # noqa: PLC0415 - not needed to start
 
     state = where.state_dir or state_folder(os.environ, where.port)
-    if given == SiteOptions() and state and os.path.isfile((folder := AgentFolder(state)).enrolment_file):  # noqa: PTH113 - never raises
-        return folder.policy()
-    return given.read()
+    if options == SiteOptions() and state:
+        folder = AgentFolder(state)
+        if os.path.isfile(folder.enrolment_file):  # noqa: PTH113 - never raises
+            return folder.policy()
+    return options.read()
 
 
 def _only_member(job_folder: Path) -> AbstractContextManager[object]:
@@ -313,9 +321,7 @@ def _run(settings: Settings) -> NoReturn:
         else:
             set_identity(os.environ, settings.config)
             config = with_code(settings.config, os.environ)
-            if differential(config.privacy, PrivacyUnit.RECORD):
-                for name in LOGGERS_OF_STATISTICS:
-                    logging.getLogger(name).setLevel(logging.ERROR)
+            _silence_statistics(config)
             loaded = LoadedHost(config, settings) if config.hosts else load_job(config, settings)
             check_privacy = partial(admit, may_create_ledger=os.environ.get(NEW_LEDGER_VARIABLE) == "1")
             if not isinstance(loaded, LoadedHost):
@@ -333,6 +339,13 @@ def _run(settings: Settings) -> NoReturn:
     except Exception:  # noqa: BLE001 - logged
         _log.exception("the server failed")
     exit_now(settings.stopped_exit_code if has_served else EXIT_FATAL)  # without waiting for a running training
+
+
+def _silence_statistics(config: ClientConfig) -> None:
+    """Keep exact figures out of a pod's log, which the job's owner reads, if noise is meant to hide the rows."""
+    if differential(config.privacy, PrivacyUnit.RECORD):
+        for name in LOGGERS_OF_STATISTICS:
+            logging.getLogger(name).setLevel(logging.ERROR)
 
 
 def _told(error: ClientError, config: ClientConfig | None) -> ClientError:

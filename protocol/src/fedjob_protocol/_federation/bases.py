@@ -1,4 +1,7 @@
-"""Compare a job's base with those that a site lists. The site and its coordinator use the same rule."""
+"""Compare a job's *base*, the pretrained model that it names, with the entries of ``bases`` in a site's policy.
+
+An entry is ``NAME``, which allows any revision, or ``NAME@REVISION``. A site and its coordinator use the same rule.
+"""
 
 from collections.abc import Iterable
 
@@ -11,6 +14,13 @@ def split_base(listed: str) -> tuple[str, str | None]:
 
 def matching_base(listed: Iterable[str], base: object, revision: object) -> str | None:
     """Return the entry that allows a job's base. A job without a revision gets the first that is listed."""
-    revisions = {text: own for text in listed for name, own in [split_base(text)] if name == base}
-    exact = (text for text, own in revisions.items() if own == revision)
-    return next(exact, None) or next((text for text, own in revisions.items() if None in (own, revision)), None)
+    compatible = []
+    for entry in listed:
+        name, listed_revision = split_base(entry)
+        if name != base:
+            continue
+        if listed_revision == revision:
+            return entry
+        if listed_revision is None or revision is None:
+            compatible.append(entry)
+    return compatible[0] if compatible else None

@@ -1,4 +1,7 @@
-"""What the sites offer. It comes from their policies; the files give only their availability and a rounded size."""
+"""The catalogue of a federation: each site's *offer*, from which a coordinator drafts and checks jobs.
+
+An offer comes from the site's policy. Its files add only their availability and a rounded size.
+"""
 
 from enum import StrEnum
 from typing import Annotated, TypeAlias

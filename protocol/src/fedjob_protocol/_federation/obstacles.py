@@ -17,13 +17,16 @@ _WAITS: Final[Mapping[Verdict, tuple[str, str]]] = {
 
 def obstacle_of(site: Participation) -> str:
     """Return why a site does not take part; nothing if it is ready."""
-    words, step = _WAITS.get(site.verdict, (site.verdict.lower(), ""))
-    words += f" ({site.message or step})" if site.message or step else ""
+    verdict, next_step = _WAITS.get(site.verdict, (site.verdict.lower(), ""))
+    if explanation := site.message or next_step:
+        verdict += f" ({explanation})"
     if site.verdict in (Verdict.NOT_JOINED, Verdict.REFUSED, Verdict.REJECTED, Verdict.REMOVED):
-        return words
-    holds = {
-        words: site.verdict is not Verdict.APPROVED,
-        "not connected": not site.is_connected,
-        "busy with other jobs (limits.jobs)": site.is_busy,
-    }
-    return " and ".join(part for part, applies in holds.items() if applies)
+        return verdict
+    obstacles = []
+    if site.verdict is not Verdict.APPROVED:
+        obstacles.append(verdict)
+    if not site.is_connected:
+        obstacles.append("not connected")
+    if site.is_busy:
+        obstacles.append("busy with other jobs (limits.jobs)")
+    return " and ".join(obstacles)

@@ -15,12 +15,11 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import OfferedColumn, SiteOffer
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._registry.algorithm_traits import study_of
+from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_MESSAGE
-from fedjob_protocol._policy.workload import policy_of
 
 OUTCOME: Final = ("label", "time", "event")
 Columns: TypeAlias = Mapping[str, Mapping[str, OfferedColumn]]

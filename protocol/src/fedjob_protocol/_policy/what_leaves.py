@@ -78,23 +78,46 @@ def _column_names(facts: JobAtSite) -> Iterator[str]:
         yield f"{COLUMN_NAMES}, if there are any"
 
 
-_JOINING: Final = OutputGroup[JobAtSite](title='When the site joins',name_heading='`task`',outputs=(Output(name='`federation`, `catalogue`, `decision`',content=(
-'In a federation, these carry your public key, the list of keys that you confirm, [what you '
-'offer](agent.md#changing-your-policy), and your answer to each job.'
-),limits=(
-'Apart from the offer in your policy, only a rounded number of rows comes from your file. They '
-'also tell whether your file can be read and, after your approval, the rule that refuses a job.'
-),),
-Output(name='`join`',content=(
-'The client sends the number of training rows, whether they are a table, whether it has a CPU or '
-'a GPU, and under secure aggregation your public key.'
-),limits='`minRows`',lines=_registration,),
-Output(name='`join`, with the dataset `csv`',content=(
-'The client sends the numbers of columns and classes, and the names of the columns, so that their '
-'order can be matched.'
-),limits='Without `statistics`, it sends only hashes of the names. A server can still guess a name.',lines=_column_names,),
-Output(name='`init`, from one site only',content='The client sends the initial model, which of its tensors are statistics, and their types.',limits='No constant or excluded tensor is sent.',),
-),)
+_JOINING: Final = OutputGroup[JobAtSite](
+    title="When the site joins",
+    name_heading="`task`",
+    outputs=(
+        Output(
+            name="`federation`, `catalogue`, `decision`",
+            content=(
+                "In a federation, these carry your public key, the list of keys that you confirm, [what you "
+                "offer](agent.md#changing-your-policy), and your answer to each job."
+            ),
+            limits=(
+                "Apart from the offer in your policy, only a rounded number of rows comes from your file. They "
+                "also tell whether your file can be read and, after your approval, the rule that refuses a job."
+            ),
+        ),
+        Output(
+            name="`join`",
+            content=(
+                "The client sends the number of training rows, whether they are a table, whether it has a CPU or "
+                "a GPU, and under secure aggregation your public key."
+            ),
+            limits="`minRows`",
+            lines=_registration,
+        ),
+        Output(
+            name="`join`, with the dataset `csv`",
+            content=(
+                "The client sends the numbers of columns and classes, and the names of the columns, so that their "
+                "order can be matched."
+            ),
+            limits="Without `statistics`, it sends only hashes of the names. A server can still guess a name.",
+            lines=_column_names,
+        ),
+        Output(
+            name="`init`, from one site only",
+            content="The client sends the initial model, which of its tensors are statistics, and their types.",
+            limits="No constant or excluded tensor is sent.",
+        ),
+    ),
+)
 
 
 def _column_summaries(facts: JobAtSite) -> Iterator[str]:
@@ -112,47 +135,86 @@ def _example_counts(facts: JobAtSite) -> Iterator[str]:
     yield "the numbers of files or rows that cannot be used, but no name of a file"
 
 
-_SURVEY: Final = OutputGroup[JobAtSite](title='The survey before round 1',introduction=(
-'A job on tables first [surveys them](../studies/survey.md), to match the columns and to find '
-"mistakes. These messages have the task `survey`. The server stores the survey under your site's "
-'name. Under secure aggregation, it can read only the totals and your number of rows.'
-),name_heading='about',outputs=(Output(name='the file',content=(
-'The client sends the numbers of rows, your settings for the label, the names in `ignore` that '
-"the file lacks, and its guesses about the file's format."
-),limits='No row is sent.',),
-Output(name='each column',content=(
-'The client sends the name, the kind, the number of missing values, and whether the column gives '
-'the label away.'
-),limits='For dates, identifiers and free text, it sends only the name and the kind.',lines=_column_summaries,),
-Output(name='a column of numbers',content='The client sends the count, the sum, and the sum of squares.',limits='No minimum or maximum is sent.',),
-Output(name='a column of categories',content=(
-'The client sends the common values with their counts, whether there are rare values, and whether '
-'all rare values are in a list from the server.'
-),limits='No value that fewer than `minCell` rows have is sent.',),
-Output(name='patients, with [`group`](disclosure.md#patients-with-several-rows)',content=(
-'The client sends that it counts patients, and whether some have several rows. It also sends the '
-'most rows per patient in any small group, such as those with a gap, rounded up to a power of '
-'two.'
-),limits='No id is sent. Wherever this page speaks of `minCell` rows, the client counts patients.',),
-Output(name='[titles and flags](../studies/survey.md#what-is-disclosed)',content=(
-'For each column, the client sends its label or unit in the file, whether it seems to have codes '
-'such as 999 for a missing value, and the first and last of a few codes such as 1 and 2. It also '
-'names the identifiers by which patients have several rows, and the columns in use that seem to '
-'have names, postcodes or dates.'
-),limits='`minCell` applies, and no withheld column is included.',),
-Output(name=(
-'[your comparison with the totals](secure-tables.md#comparing-the-sites), only under secure '
-'aggregation'
-),content=(
-'The client sends masked flags: for each column, whether it is mostly empty, constant, spelt '
-'differently or far from the other sites; the flags under "titles and flags"; the classes that '
-'you lack; and one byte of the hash of each common label that counts as "no".'
-),limits='The flags follow from the figures above. The client answers once in each job.',),
-Output(name='pictures or texts',content=(
-'The client sends the names of the classes with their numbers of examples, and the numbers of '
-'files or rows that cannot be used.'
-),limits='`minCell` applies to the classes. No name of a file is sent.',lines=_example_counts,),
-),)
+_SURVEY: Final = OutputGroup[JobAtSite](
+    title="The survey before round 1",
+    introduction=(
+        "A job on tables first [surveys them](../studies/survey.md), to match the columns and to find "
+        "mistakes. These messages have the task `survey`. The server stores the survey under your site's "
+        "name. Under secure aggregation, it can read only the totals and your number of rows."
+    ),
+    name_heading="about",
+    outputs=(
+        Output(
+            name="the file",
+            content=(
+                "The client sends the numbers of rows, your settings for the label, the names in `ignore` that "
+                "the file lacks, and its guesses about the file's format."
+            ),
+            limits="No row is sent.",
+        ),
+        Output(
+            name="each column",
+            content=(
+                "The client sends the name, the kind, the number of missing values, and whether the column gives "
+                "the label away."
+            ),
+            limits="For dates, identifiers and free text, it sends only the name and the kind.",
+            lines=_column_summaries,
+        ),
+        Output(
+            name="a column of numbers",
+            content="The client sends the count, the sum, and the sum of squares.",
+            limits="No minimum or maximum is sent.",
+        ),
+        Output(
+            name="a column of categories",
+            content=(
+                "The client sends the common values with their counts, whether there are rare values, and whether "
+                "all rare values are in a list from the server."
+            ),
+            limits="No value that fewer than `minCell` rows have is sent.",
+        ),
+        Output(
+            name="patients, with [`group`](disclosure.md#patients-with-several-rows)",
+            content=(
+                "The client sends that it counts patients, and whether some have several rows. It also sends the "
+                "most rows per patient in any small group, such as those with a gap, rounded up to a power of "
+                "two."
+            ),
+            limits="No id is sent. Wherever this page speaks of `minCell` rows, the client counts patients.",
+        ),
+        Output(
+            name="[titles and flags](../studies/survey.md#what-is-disclosed)",
+            content=(
+                "For each column, the client sends its label or unit in the file, whether it seems to have codes "
+                "such as 999 for a missing value, and the first and last of a few codes such as 1 and 2. It also "
+                "names the identifiers by which patients have several rows, and the columns in use that seem to "
+                "have names, postcodes or dates."
+            ),
+            limits="`minCell` applies, and no withheld column is included.",
+        ),
+        Output(
+            name=(
+                "[your comparison with the totals](secure-tables.md#comparing-the-sites), only under secure aggregation"
+            ),
+            content=(
+                "The client sends masked flags: for each column, whether it is mostly empty, constant, spelt "
+                'differently or far from the other sites; the flags under "titles and flags"; the classes that '
+                'you lack; and one byte of the hash of each common label that counts as "no".'
+            ),
+            limits="The flags follow from the figures above. The client answers once in each job.",
+        ),
+        Output(
+            name="pictures or texts",
+            content=(
+                "The client sends the names of the classes with their numbers of examples, and the numbers of "
+                "files or rows that cannot be used."
+            ),
+            limits="`minCell` applies to the classes. No name of a file is sent.",
+            lines=_example_counts,
+        ),
+    ),
+)
 
 
 def _algorithm_sums(job: ClientConfig) -> Iterator[str]:
@@ -186,25 +248,45 @@ def _baseline(facts: JobAtSite) -> Iterator[str]:
         yield f"with two classes: both ROC curves, in steps of at least {facts.min_cell} examples"
 
 
-_TRAINING: Final = OutputGroup[JobAtSite](title='Training and evaluation',name_heading='`task`',outputs=(Output(name='`train`, in each round',content=(
-'The client sends the update, the number of examples, and metrics. With a listed algorithm, it '
-'sends the values that `fedjob-client check` names. It also sends the round in which your [stored '
-'state](../training/state.md) began, the names of settings that the trainer did not read, and '
-'fixed words for [warnings](../training/warnings.md) or for a loss that is not finite.'
-),limits='`report.metrics`, `allowSmallGroups`',lines=_update,),
-Output(name='`evaluate`',content=(
-'The client sends metrics. For built-in models, it also sends the sums behind them: right and '
-'wrong answers, ordered pairs, and a histogram of predictions and outcomes.'
-),limits=(
-'Rows enter the histogram in groups of at least `minCell`. Sums are not sent if they would tell a '
-'metric that `report.metrics` lacks.'
-),lines=_metrics,),
-Output(name='`evaluate`, with `training.localBaseline` and without secure aggregation',content=(
-'The client sends [the metrics of a model trained on your data '
-'alone](../studies/local-baseline.md#what-is-disclosed), with intervals, and the confusion '
-'matrices and ROC curves of both that model and the shared one.'
-),limits='A policy file must have `report.localBaseline: true`. `report.metrics` and `minCell` apply.',lines=_baseline,),
-),)
+_TRAINING: Final = OutputGroup[JobAtSite](
+    title="Training and evaluation",
+    name_heading="`task`",
+    outputs=(
+        Output(
+            name="`train`, in each round",
+            content=(
+                "The client sends the update, the number of examples, and metrics. With a listed algorithm, it "
+                "sends the values that `fedjob-client check` names. It also sends the round in which your [stored "
+                "state](../training/state.md) began, the names of settings that the trainer did not read, and "
+                "fixed words for [warnings](../training/warnings.md) or for a loss that is not finite."
+            ),
+            limits="`report.metrics`, `allowSmallGroups`",
+            lines=_update,
+        ),
+        Output(
+            name="`evaluate`",
+            content=(
+                "The client sends metrics. For built-in models, it also sends the sums behind them: right and "
+                "wrong answers, ordered pairs, and a histogram of predictions and outcomes."
+            ),
+            limits=(
+                "Rows enter the histogram in groups of at least `minCell`. Sums are not sent if they would tell a "
+                "metric that `report.metrics` lacks."
+            ),
+            lines=_metrics,
+        ),
+        Output(
+            name="`evaluate`, with `training.localBaseline` and without secure aggregation",
+            content=(
+                "The client sends [the metrics of a model trained on your data "
+                "alone](../studies/local-baseline.md#what-is-disclosed), with intervals, and the confusion "
+                "matrices and ROC curves of both that model and the shared one."
+            ),
+            limits="A policy file must have `report.localBaseline: true`. `report.metrics` and `minCell` apply.",
+            lines=_baseline,
+        ),
+    ),
+)
 
 
 def _sums_without_training(facts: JobAtSite) -> Iterator[str]:
@@ -212,42 +294,85 @@ def _sums_without_training(facts: JobAtSite) -> Iterator[str]:
         yield from _algorithm_sums(facts.job)
 
 
-_OTHER_ALGORITHMS: Final = OutputGroup[JobAtSite](title='Other algorithms',name_heading='`task`',outputs=(Output(name='`newton`, in each round',content=(
-'The client sends sums over the training rows: their number, the loss, one sum for each '
-'coefficient, and one sum for each pair of coefficients (two with class weights).'
-),limits='`minRows`, `maxParameterRatio`, `allowSmallGroups`',),
-Output(name='`analyse`, in each round',content=(
-'For any other algorithm that does not train, the client sends the values that the algorithm asks '
-'for. `fedjob-client check` lists them.'
-),limits="`algorithms`, `minRows`, and the algorithm's checks",lines=_sums_without_training,),
-Output(name='`query`, several times in a round',content=(
-'For an algorithm with [queries](../contribute/algorithms.md#queries-within-a-round), the client '
-'sends integers that the algorithm computes from your rows. The server chooses each query. The '
-"audit log has the query's number, its size and the server's description in `told`, and "
-'`fedjob-client check` lists the queries of round 1.'
-),limits=(
-"`algorithms`, `minRows`, `maxModelBytes` for each answer, and the algorithm's checks before the "
-'first answer'
-),),
-),)
+_OTHER_ALGORITHMS: Final = OutputGroup[JobAtSite](
+    title="Other algorithms",
+    name_heading="`task`",
+    outputs=(
+        Output(
+            name="`newton`, in each round",
+            content=(
+                "The client sends sums over the training rows: their number, the loss, one sum for each "
+                "coefficient, and one sum for each pair of coefficients (two with class weights)."
+            ),
+            limits="`minRows`, `maxParameterRatio`, `allowSmallGroups`",
+        ),
+        Output(
+            name="`analyse`, in each round",
+            content=(
+                "For any other algorithm that does not train, the client sends the values that the algorithm asks "
+                "for. `fedjob-client check` lists them."
+            ),
+            limits="`algorithms`, `minRows`, and the algorithm's checks",
+            lines=_sums_without_training,
+        ),
+        Output(
+            name="`query`, several times in a round",
+            content=(
+                "For an algorithm with [queries](../contribute/algorithms.md#queries-within-a-round), the client "
+                "sends integers that the algorithm computes from your rows. The server chooses each query. The "
+                "audit log has the query's number, its size and the server's description in `told`, and "
+                "`fedjob-client check` lists the queries of round 1."
+            ),
+            limits=(
+                "`algorithms`, `minRows`, `maxModelBytes` for each answer, and the algorithm's checks before the "
+                "first answer"
+            ),
+        ),
+    ),
+)
 
-_ANY_TIME: Final = OutputGroup[JobAtSite](title='At any time',name_heading='`task`',outputs=(Output(name='`status`',content=(
-'The client repeats what it sent in `join`, or reports the progress of a task, with the metrics '
-'so far if the training has no privacy protection. Before a masked sum, it sends its number of '
-'rows, keys, a signature, and the report of the training without metrics. Before queries, it '
-'sends your index, and under secure aggregation also keys, a signature and whether you have rows.'
-),limits='`report.metrics`',),
-Output(name='`reveal`',content=(
-'Under secure aggregation, the client sends the seed that removes its [self '
-'mask](secure-aggregation.md#the-protocol) from the total.'
-),limits='It does so under only one seal for each sum.',),
-Output(name='`survey`, and each round',content=(
-'The client sends [fingerprints](fingerprints.md#changed-data-or-code) of your files and of any '
-'trainer or algorithm that is not built in, and whether the files have changed.'
-),limits='With differential privacy, it sends nothing about the files.',),
-Output(name='`join`, each round, and `evaluate`',content=(
-'The client sends [the number of classes, checksums of their list, and a sketch or hash of the '
-'base model](fingerprints.md#classes-and-base-model), if the trainer has any.'
-),limits='It sends no names, and no hash of a single name among several.',),
-Output(name='`join`, or any task that fails',content='The client sends the rule that refuses the job, or the name of a column that does not fit.',limits='No cell is sent, unless you set `report.errors: message`.',),
-),)
+_ANY_TIME: Final = OutputGroup[JobAtSite](
+    title="At any time",
+    name_heading="`task`",
+    outputs=(
+        Output(
+            name="`status`",
+            content=(
+                "The client repeats what it sent in `join`, or reports the progress of a task, with the metrics "
+                "so far if the training has no privacy protection. Before a masked sum, it sends its number of "
+                "rows, keys, a signature, and the report of the training without metrics. Before queries, it "
+                "sends your index, and under secure aggregation also keys, a signature and whether you have rows."
+            ),
+            limits="`report.metrics`",
+        ),
+        Output(
+            name="`reveal`",
+            content=(
+                "Under secure aggregation, the client sends the seed that removes its [self "
+                "mask](secure-aggregation.md#the-protocol) from the total."
+            ),
+            limits="It does so under only one seal for each sum.",
+        ),
+        Output(
+            name="`survey`, and each round",
+            content=(
+                "The client sends [fingerprints](fingerprints.md#changed-data-or-code) of your files and of any "
+                "trainer or algorithm that is not built in, and whether the files have changed."
+            ),
+            limits="With differential privacy, it sends nothing about the files.",
+        ),
+        Output(
+            name="`join`, each round, and `evaluate`",
+            content=(
+                "The client sends [the number of classes, checksums of their list, and a sketch or hash of the "
+                "base model](fingerprints.md#classes-and-base-model), if the trainer has any."
+            ),
+            limits="It sends no names, and no hash of a single name among several.",
+        ),
+        Output(
+            name="`join`, or any task that fails",
+            content="The client sends the rule that refuses the job, or the name of a column that does not fit.",
+            limits="No cell is sent, unless you set `report.errors: message`.",
+        ),
+    ),
+)

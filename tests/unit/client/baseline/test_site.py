@@ -2,13 +2,13 @@
 
 import pytest
 
+from fedjob_client._federation.approval.computation import computation_lines
 from fedjob_client._federation.approval.description import _sent
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import NO_SITE, SiteFile
 from fedjob_client.errors import RefusedError
 from tests.unit.client.builders import a_config
 from tests.unit.client.federation.approval.hospital import an_analysis
-from fedjob_client._federation.approval.computation import computation_lines
 
 POLICY = {"trainers": ["builtin:softmax"], "data": {"digits": {}}}
 JOB = a_config(baseline={})

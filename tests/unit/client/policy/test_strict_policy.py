@@ -15,6 +15,7 @@ from fedjob_client._command import SiteOptions
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.policy import NO_SITE
+from fedjob_client._policy.terms import allows_site_estimates
 from fedjob_client._program.auditor import Auditor
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.settings import Settings
@@ -24,7 +25,6 @@ from fedjob_protocol._tables.preparation import Feature, Preparation
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_workloads._studies.design.model_frame import Consent
-from fedjob_client._policy.terms import allows_site_estimates
 from tests.unit.client.policy.strict_member import ACCEPTED, Member, patients, study, training
 
 

@@ -1,4 +1,8 @@
-"""Describe to a site's owner what an algorithm asks for."""
+"""List what an algorithm asks a site for in round 1, for ``fedjob-client check``.
+
+The list comes from the algorithm itself, run on this site's rows alone. A *channel* is one named array of the site's
+answer, and a *query* is a further question within a round.
+"""
 
 import math
 from collections.abc import Iterator
@@ -19,15 +23,18 @@ from fedjob_protocol._steps.step import RoundStep
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import AlgorithmError, Channel, Each, Query, State
 from fedjob_protocol.config import ClientConfig
+from fedjob_client._training.wrappers import table_of
 
 
 def channel_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:
     """Yield the algorithm's name and the channels of its first round. Raises `ClientError` if it cannot ask."""
     name, preparation = config.site_algorithm.name, None
     title = f"{name}'s {'values' if config.traits.trains else 'sums over the rows'}"
-    if isinstance(trainer, TableTrainer) and (preparation := survey_here({"this site": trainer})[1]) is None:
-        yield f"{title}; their list depends on the tables of the other sites"
-        return
+    if (table := table_of(trainer)) is not None:
+        _, preparation = survey_here({"this site": table})
+        if preparation is None:
+            yield f"{title}; their list depends on the tables of the other sites"
+            return
     state = State(model=Tensors.of(checked_params(trainer.init(config.seed))), preparation=preparation)
     try:
         channels = RoundStep(as_algorithm(load(config.site_algorithm)), state, {}).layout.channels
@@ -61,5 +68,11 @@ def _query_lines(config: ClientConfig, trainer: Trainer, preparation: Preparatio
 def _described(channel: Channel) -> str:
     shape = channel.shape
     count = math.prod(shape) if isinstance(shape, tuple | list) else shape
-    size = "the size of the model" if count is None else "1 number" if count == 1 else f"{count} numbers"
-    return f"{channel.about or 'not described'} ({size}{'; read site by site' if isinstance(channel, Each) else ''})"
+    if count is None:
+        size = "the size of the model"
+    elif count == 1:
+        size = "1 number"
+    else:
+        size = f"{count} numbers"
+    reading = "; read site by site" if isinstance(channel, Each) else ""
+    return f"{channel.about or 'not described'} ({size}{reading})"

@@ -5,52 +5,39 @@ a real job, but the site's history of used rows does not change. Where it can, t
 summary that the survey would send before round 1, and the sums that the algorithm asks for in a round.
 """
 
-import math
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Final, cast
+from typing import Final
 
 from fedjob_client._checks.channels import channel_lines
 from fedjob_client._checks.rehearsal import rehearse
 from fedjob_client._checks.spending import Plan, read_plan, spending
+from fedjob_client._checks.survey_lines import summary_lines
 from fedjob_client._datasets.downloads import local_data
 from fedjob_client._differential.evaluation import check_evaluation
-from fedjob_client._differential.support import check_settings
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.records import record_demand
+from fedjob_client._policy.terms import site_consents
 from fedjob_client._program.service import load_job
 from fedjob_client._program.strict import guard_rows
 from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.statistics import summarise
 from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client._tasks.training import check_support
 from fedjob_client._training.training import announced_examples
+from fedjob_client._training.wrappers import examples_of, table_of
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, EvalConfig, Trainer
 from fedjob_protocol._codes.routes import SERVER_URL
-from fedjob_protocol._numerics.sums import centred
-from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
-from fedjob_protocol._registry.builtin import MODELS
-from fedjob_protocol._survey.reader_warnings import reader_warnings
-from fedjob_protocol._tables.summary import UNUSABLE, ColumnSummary, Leak, Outcome, Question, Sign, SiteSummary
-from fedjob_protocol.config import ClientConfig, ModelConfig
-from fedjob_workloads._finetuning.declaration import PretrainedParameters
-from fedjob_workloads._finetuning.description import tuning_in_words
-from fedjob_workloads._finetuning.policy import tuned_data_set
-from fedjob_workloads._finetuning.trainers import libraries
-from fedjob_workloads._finetuning.trainers.bases import verified
-from fedjob_workloads._studies.site.description import study_lines
-from fedjob_workloads._studies.site.table import StudyTable
-from fedjob_workloads._trees.policy import grows_trees, risks_of_trees, sent_for_trees
-from fedjob_client._checks.survey_lines import summary_lines
-from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._policy.terms import site_consents
-from fedjob_client._tables.workload import trainer_part_of
-from fedjob_client._training.wrappers import examples_of, table_of
 from fedjob_protocol._policy.what_leaves import COLUMN_NAMES, UPDATE, metric_names
 from fedjob_protocol._policy.workload import policy_of
+from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
+from fedjob_protocol._tables.summary import Question, SiteSummary
+from fedjob_protocol.config import ClientConfig
 
 CSV_COLUMNS: Final = f"sent before round 1: {COLUMN_NAMES}"
 
@@ -146,7 +133,9 @@ def _workload_lines(site: SitePolicy, config: ClientConfig) -> Iterator[str]:
     yield from workload.risks(config)
 
 
-def _plain_lines(site: SitePolicy, config: ClientConfig, trainer: Trainer, summary: SiteSummary | None) -> Iterator[str]:
+def _plain_lines(
+    site: SitePolicy, config: ClientConfig, trainer: Trainer, summary: SiteSummary | None
+) -> Iterator[str]:
     """Describe a job without masks or noise; ``summary`` is its answer to the survey, if it has one."""
     if summary is not None:
         yield "sent before round 1:"
@@ -217,19 +206,3 @@ def _private_update(privacy: Privacy) -> str:
     if noise.unit is PrivacyUnit.RECORD:
         return f"{UPDATE}, with noise that this site adds"
     return f"{UPDATE}, clipped to {noise.clip_norm:g}, without noise: the site has to trust the server to add it"
-
-
-
-
-
-
-
-
-
-
-
-
-
-
-
-

@@ -1,13 +1,13 @@
 """Validate free-form maps of a manifest, such as ``data.parameters``."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, TypeVar
 
 from pydantic import ValidationError
 
 from fedjob_client.errors import ClientError
-from fedjob_protocol.wire import Message
 from fedjob_protocol._codes.validation_errors import describe, first_error
+from fedjob_protocol.wire import Message
 
 __all__ = ["describe", "first_error", "read_parameters"]
 
@@ -29,7 +29,3 @@ def read_parameters(
         return kind.model_validate(dict(values))
     except ValidationError as problem:
         raise error(f"{where}: {describe(problem, kind)}") from None
-
-
-
-

@@ -16,7 +16,7 @@ from pydantic import BaseModel
 from fedjob_client._federation.trust import KeyRecord, KeyTrust
 from fedjob_client._policy.audit import AuditLog, Entry, TaskKind
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._policy.policy_file import read_rules, check_record_rules
+from fedjob_client._policy.policy_file import check_record_rules, read_rules
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._federation.keys import HubIdentity

@@ -1,4 +1,9 @@
-"""Turn the hub's notices into decisions and members, and keep the folders of jobs. All of it blocks."""
+"""Turn the hub's notices of jobs into the site's decisions, and into the client processes that should run.
+
+The site's agent calls `SiteJobs.review` after each poll. A new decision goes into the audit log before the hub gets
+it. An approved, active job gets a *launch*: the options and the *mandate* for its *member*, the client process that
+serves only that job. `SiteJobs.tidy` deletes what ended jobs have left. Everything here blocks on files.
+"""
 
 import logging
 import shutil
@@ -31,7 +36,7 @@ INVALID_POLICY: Final = "the site's policy is not valid; the log of its agent ha
 
 @dataclass(frozen=True, slots=True)
 class JobsReview:
-    """What a site does about the jobs of a notice."""
+    """The site's decisions and launches after one poll, by the id of the job."""
 
     decisions: dict[str, Decision] = field(default_factory=dict)
     launches: dict[str, Launch] = field(default_factory=dict)
@@ -60,30 +65,41 @@ class SiteJobs:
 
     def tidy(self, jobs: Sequence[JobNotice], running: Collection[str]) -> None:
         """Delete the unmasked updates of complete jobs, and the folders of old jobs that were neither read nor run."""
-        listed, unused = {job.uid: job.state for job in jobs}, []
-        for path in self._folder.jobs.glob("*/"):
-            if path.name in running or listed.get(path.name, JobState.FAILED) not in ENDED:
+        states = {job.uid: job.state for job in jobs}
+        never_run = []
+        for folder in self._folder.jobs.glob("*/"):
+            if folder.name in running:
                 continue
-            if path.name in listed or path.stat().st_mtime < (utc_now() - UNLISTED_TIME).timestamp():
-                self._close(path, keeps_update=listed.get(path.name) is JobState.FAILED)
-            if path.name not in listed and not any(path.glob(f"{LOG_FILE}*")):
-                unused.append(path)
-        for path in sorted(unused, key=lambda path: path.stat().st_mtime)[:-MAX_JOBS]:
-            if not self._desk.was_read(path.name):
-                shutil.rmtree(path)
+            state = states.get(folder.name)
+            if state in ENDED:
+                # A job that continues the volume of a failed one has to repeat the update of a sealed sum.
+                self._close(folder, keeps_update=state is JobState.FAILED)
+            elif state is None:  # the hub does not list it
+                if folder.stat().st_mtime < (utc_now() - UNLISTED_TIME).timestamp():
+                    self._close(folder, keeps_update=False)
+                if not any(folder.glob(f"{LOG_FILE}*")):
+                    never_run.append(folder)
+        never_run.sort(key=lambda path: path.stat().st_mtime)
+        for folder in never_run[:-MAX_JOBS]:
+            if not self._desk.was_read(folder.name):
+                shutil.rmtree(folder)
 
     def _close(self, job: Path, *, keeps_update: bool) -> None:
-        """A job that continues the volume of a failed one has to repeat the update of a sealed sum."""
+        """Delete the mandate in a job's folder, and unless it is kept, the job's last unmasked update."""
         if not keeps_update and (mandate := read_record(job / MANDATE_FILE, Mandate)):
             for file in self._folder.state_dir.glob(f"{state_name(mandate.analysis.config)}/{UPDATE_FILE}*"):
                 file.unlink(missing_ok=True)
         (job / MANDATE_FILE).unlink(missing_ok=True)
 
     def _review_open(self, job: JobNotice, policy: SitePolicy | None, trust: KeyTrust, review: JobsReview) -> None:
-        decision, mandate = self._desk.decide(job, policy, trust) if policy else (_refusal(job, INVALID_POLICY), None)
+        if policy is not None:
+            decision, mandate = self._desk.decide(job, policy, trust)
+        else:
+            decision = _refusal(job, INVALID_POLICY)
+            mandate = None
         review.decisions[job.uid] = self._audited(job, decision)
         level = logging.WARNING if decision.verdict is Verdict.REFUSED else logging.INFO
-        self._status.tell(job.uid, f"job {job.name} {self._standing(job, decision)}", level)
+        self._status.tell(job.uid, f"job {job.name} {self._status_in_words(job, decision)}", level)
         if policy and mandate and job.member_pass and job.state is JobState.ACTIVE:
             self._folder.check_room()  # each request to a member adds to the audit log
             self._desk.started(job)
@@ -92,7 +108,8 @@ class SiteJobs:
     def _review_ended(self, job: JobNotice, review: JobsReview) -> None:
         if job.uid in self._status:  # not for all old jobs at each start
             end = "is complete" if job.state is JobState.COMPLETE else "has failed"
-            end += f"; the hub says: {job.message}" if job.state is JobState.FAILED and job.message else ""
+            if job.state is JobState.FAILED and job.message:
+                end += f"; the hub says: {job.message}"
             self._status.tell(job.uid, f"job {job.name} {end}")
         if (decision := self._desk.conclude(job)) is None:
             return
@@ -102,6 +119,7 @@ class SiteJobs:
             review.uncollected.append((job, self._desk.results_folder(job)))
 
     def _audited(self, job: JobNotice, decision: Decision) -> Decision:
+        """Write a decision to the audit log unless it repeats the last one, and return it."""
         file = self._folder.job_folder(job.uid) / DECISION_FILE
         if not file.exists() or file.read_bytes().strip() != decision.model_dump_json(by_alias=True).encode():
             self._folder.check_room()
@@ -111,7 +129,7 @@ class SiteJobs:
             write_record(file, decision)
         return decision
 
-    def _standing(self, job: JobNotice, decision: Decision) -> str:
+    def _status_in_words(self, job: JobNotice, decision: Decision) -> str:
         show = self._folder.command(f"show {job.uid[:8]}")  # the name could be anything, and people paste commands
         match decision.verdict:
             case Verdict.AWAITING_APPROVAL:
@@ -128,17 +146,22 @@ class SiteJobs:
     def _launch(self, job: JobNotice, member_pass: str, mandate: Mandate, policy: SitePolicy) -> Launch:
         folder, enrolment = self._folder, self._folder.enrolment()
         route = route_of(enrolment)
-        given = {
+        values = {
             "--server-url": route.url + MEMBERS_ROOT.format(job=job.uid),
             "--site": folder.policy_file,
             "--state-dir": folder.state_dir,
             "--device": enrolment.device,
             "--threads": enrolment.threads,
         }
-        options = [str(word) for pair in given.items() if pair[1] for word in pair]
+        options = []
+        for option, value in values.items():
+            if value:
+                options += [option, str(value)]
+        if enrolment.insecure:
+            options.append("--insecure")
         return Launch(
             name=job.name,
-            options=(*options, *(["--insecure"] if enrolment.insecure else [])),
+            options=tuple(options),
             authorities=route.authorities,
             member_pass=member_pass,
             mandate=mandate,

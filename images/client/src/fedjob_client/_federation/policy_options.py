@@ -12,7 +12,7 @@ from fedjob_client._federation.offer.yaml_text import flow, is_offer
 from fedjob_client._federation.options import DraftOptions, named_path
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._policy.policy_file import parse_policy, edited_policy
+from fedjob_client._policy.policy_file import edited_policy, parse_policy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._storage.yaml_files import read_text

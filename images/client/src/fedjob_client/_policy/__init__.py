@@ -1,5 +1,7 @@
-"""The policy of a site, which limits what jobs of a server may do with its data, and the audit log of their requests.
+"""A site's policy, which limits what another organisation's jobs may do with its data, and the site's audit log.
 
-The server chooses models, data sets and trainers by name; the files and classes behind these names come from the site.
-Like `fedjob_client.settings`, this package must not import NumPy.
+A server chooses models, data sets and trainers by name; the files and classes behind these names come from the site.
+`policy` has the schema of ``site.yaml``, and `admission` holds a job to it. In a federation, a *mandate* records what
+the site's people have approved, and `job_policy` narrows the policy to that. No row is read here: the rules on rows are
+in `_tables`. This folder may import the protocol and `_datasets`, but not NumPy. Start with `admission`.
 """

@@ -5,16 +5,12 @@ Algorithms are compared by name, so a site never imports one that it has not lis
 
 from collections.abc import Iterable
 
-from fedjob_client._policy.job_policy import demands_secure_sums
-from fedjob_client._policy.policy import PLAIN_UPDATES, SitePolicy, algorithm_name
-from fedjob_client.errors import RefusedError, SettingsError
-from fedjob_protocol._privacy.settings import secure_aggregation
-from fedjob_protocol._registry.builtin import TRAITS
-from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._trees.policy import implied_algorithms
+from fedjob_client._policy.policy import SitePolicy, algorithm_name
 from fedjob_client._policy.refusal import refuse
 from fedjob_client._policy.terms import site_terms
+from fedjob_client.errors import SettingsError
 from fedjob_protocol._policy.method_rules import algorithm_objections
+from fedjob_protocol.config import ClientConfig
 
 
 def with_algorithms(site: SitePolicy, names: Iterable[str]) -> SitePolicy:

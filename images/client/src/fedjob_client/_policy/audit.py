@@ -1,4 +1,8 @@
-"""The audit log: the requests of servers to a site, and what it sent."""
+"""The format and the file of a site's audit log, ``audit.jsonl``: a line of JSON for each message that it sends.
+
+A line is on the disk before its message leaves. A federation's agent and the clients of parallel jobs append to one
+file, under a lock. The manual explains the fields in ``docs/consortium/audit-log.md``.
+"""
 
 import json
 import logging
@@ -112,7 +116,8 @@ class AuditLog:
             return
         line = json.dumps(entry.model_dump(mode="json", exclude_none=True)).encode() + b"\n"
         with appending_alone(self._file) as stream:
-            stream.seek(max(stream.seek(0, os.SEEK_END) - 1, 0))
+            size = stream.seek(0, os.SEEK_END)
+            stream.seek(max(size - 1, 0))
             if stream.read(1) not in {b"", b"\n"}:  # the disk was full in the middle of a line
                 line = b"\n" + line
             stream.write(line)

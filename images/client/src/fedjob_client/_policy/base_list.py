@@ -1,4 +1,7 @@
-"""The field ``bases`` of a policy."""
+"""Parse the field ``bases`` of a site's policy: the pretrained models that jobs may load.
+
+An entry is ``NAME``, ``NAME@REVISION``, or ``{NAME: FOLDER}`` for the site's own copy, which replaces the download.
+"""
 
 import re
 from typing import Annotated, Any, Final, TypeAlias
@@ -28,17 +31,21 @@ class ListedBase(Message):
         return self.name if self.revision is None else f"{self.name}@{self.revision}"
 
 
-def _listed(given: Any) -> list[ListedBase]:
+def _listed(value: Any) -> list[ListedBase]:
     """Read names, and mappings of names to folders; raise `ValueError`."""
-    if not isinstance(given, list | dict):
+    if not isinstance(value, list | dict):
         raise ValueError("expected a list in brackets, as in [NAME, NAME@REVISION, {NAME: FOLDER}]")  # noqa: TRY004 - for pydantic
-    entries = [given] if isinstance(given, dict) else given
+    entries = [value] if isinstance(value, dict) else value
     bases: list[ListedBase] = []
-    for each in entries:
-        bases += map(_copy, each, each.values()) if isinstance(each, dict) else [_base(each)]
-    stated = [base.stated for base in bases]
-    if repeated := next((each for each in stated if stated.count(each) > 1), None):
-        raise ValueError(f"{repeated} is given twice; remove one")
+    for entry in entries:
+        if isinstance(entry, dict):
+            bases += [_local_copy(name, folder) for name, folder in entry.items()]
+        else:
+            bases.append(_base(entry))
+    names = [base.stated for base in bases]
+    for name in names:
+        if names.count(name) > 1:
+            raise ValueError(f"{name} is given twice; remove one")
     return bases
 
 
@@ -51,7 +58,7 @@ def _base(text: Any) -> ListedBase:
     return ListedBase(name=name, revision=revision)
 
 
-def _copy(text: Any, folder: Any) -> ListedBase:
+def _local_copy(text: Any, folder: Any) -> ListedBase:
     if not isinstance(folder, str) or not folder:
         raise ValueError(f"the folder of {text} is {folder!r}; write its path")
     return _base(text).model_copy(update={"folder": folder})

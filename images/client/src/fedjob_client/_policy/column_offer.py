@@ -1,4 +1,8 @@
-"""The field ``offer`` of a policy's data set."""
+"""Parse the field ``offer`` of a data set in a strict policy: the only columns that jobs see.
+
+In ``offer: {weight: {unit: kg, from: WT_LB, factor: 0.4536}}``, the unit belongs to the column's *description*, which
+the coordinator sees. The rest is its *rule*, which recodes the site's file and stays at the site.
+"""
 
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal, Self, TypeAlias
@@ -45,11 +49,12 @@ class ColumnOffer(ColumnRule):
     def _implied_kind(self) -> Kind | None:
         if not self.categories:
             return Kind.NUMBER if self.unit else None
-        keys = {*map(value_key, self.categories)}
-        return Kind.NUMBER if all(map(is_number, keys - short_answers(keys).keys())) else Kind.CATEGORY
+        keys = set(map(value_key, self.categories))
+        other_than_yes_or_no = keys - short_answers(keys).keys()
+        return Kind.NUMBER if all(map(is_number, other_than_yes_or_no)) else Kind.CATEGORY
 
     def rule(self) -> dict[str, Any]:
-        """Return the entry of ``recode``."""
+        """Return the column's rule in the form of the reader's parameter ``recode``."""
         rule = ColumnRule(**{name: getattr(self, name) for name in ColumnRule.model_fields})
         return rule.model_dump(mode="json", by_alias=True, exclude_defaults=True)
 
@@ -63,19 +68,23 @@ class ColumnOffer(ColumnRule):
         )
 
 
-def by_name(given: Any) -> dict[str, Any]:
+def by_name(offer: Any) -> dict[str, Any]:
     """Return a list of names, or a mapping by name, as a mapping with texts as keys; raise `ValueError`."""
-    if not isinstance(given, list | tuple | dict) or not given:
+    if not isinstance(offer, list | tuple | dict) or not offer:
         raise ValueError("expected at least one column, as in [age, sex] or {age: {unit: years}, sex: {}}")
-    found: dict[str, tuple[str, Any]] = {}
-    for cell in given:
-        if not isinstance(cell, str | int | float):
-            raise ValueError(f"{cell!r} is no name; put it in quotes, or remove the dashes before columns with rules")  # noqa: TRY004 - for pydantic
-        key, column = name_key(cell), given[cell] if isinstance(given, dict) else None
-        if key in found:
+    columns: dict[str, Any] = {}
+    seen_keys = set()
+    for name in offer:
+        if not isinstance(name, str | int | float):
+            raise ValueError(f"{name!r} is no name; put it in quotes, or remove the dashes before columns with rules")  # noqa: TRY004 - for pydantic
+        key = name_key(name)
+        if key in seen_keys:
             raise ValueError(f"the column {key!r} is given twice; remove one")
-        found[key] = key if isinstance(cell, bool) else spelling(str(cell)), {} if column is None else column
-    return dict(found.values())
+        seen_keys.add(key)
+        text = key if isinstance(name, bool) else spelling(str(name))  # YAML reads an unquoted "no" as false
+        fields = offer[name] if isinstance(offer, dict) else None
+        columns[text] = {} if fields is None else fields
+    return columns
 
 
 ColumnOffers: TypeAlias = Annotated[Mapping[Name, ColumnOffer], Field(max_length=MAX_COLUMNS), BeforeValidator(by_name)]

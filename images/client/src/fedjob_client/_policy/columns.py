@@ -1,4 +1,9 @@
-"""The columns that a strict policy offers."""
+"""Keep a data set of a strict policy consistent with its ``offer``, the list of the only columns that jobs see.
+
+An *entry* is one data set of the policy, and a *key* is a column's name without differences of spelling. `settled`
+runs when the policy is read. `narrowed` runs for each approved job, which gets only the columns that were on offer at
+its approval. A column that is not offered must not appear in any parameter that a job could get quoted.
+"""
 
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
@@ -20,18 +25,20 @@ def offered_columns(entry: SiteData) -> Mapping[str, ColumnOffer]:
 
 def column_terms(site: SitePolicy, name: str) -> dict[str, ColumnTerms]:
     """Return what the policy states about the columns of a data set, by their keys."""
-    entry, cell = site.data[name], (site.statistics or Disclosure()).min_cell
+    entry, min_cell = site.data[name], (site.statistics or Disclosure()).min_cell
     listed = listed_kinds(entry) if offered_columns(entry) else {}
     return {
-        name_key(column): offer.terms(listed.get(name_key(column)), cell)
+        name_key(column): offer.terms(listed.get(name_key(column)), min_cell)
         for column, offer in offered_columns(entry).items()
     }
 
 
 def listed_kinds(entry: SiteData) -> dict[str, Kind]:
-    """Return the kinds that ``numeric`` and ``categorical`` give."""
-    own, lists = entry.model_extra or {}, {"numeric": Kind.NUMBER, "categorical": Kind.CATEGORY}
-    return {name_key(column): kind for key, kind in lists.items() for column in own.get(key, ())}
+    """Return the kinds that an entry's ``numeric`` and ``categorical`` give, by key."""
+    parameters = entry.model_extra or {}
+    numeric = {name_key(name): Kind.NUMBER for name in parameters.get("numeric", ())}
+    categorical = {name_key(name): Kind.CATEGORY for name in parameters.get("categorical", ())}
+    return numeric | categorical
 
 
 def narrowed(site: SitePolicy, data_name: str, columns: Iterable[str] | None) -> SitePolicy:
@@ -42,8 +49,11 @@ def narrowed(site: SitePolicy, data_name: str, columns: Iterable[str] | None) ->
     entry = data.pop(data_name)
     # An empty offer would stand for all columns, and only a strict table has one. So the data set goes instead.
     if isinstance(entry, StrictData) and declared_format(site, data_name) == TABLE:
-        entry = _limited(entry.model_copy(update={"offer": entry.offer or names}), {*map(name_key, names)})
-        data |= {data_name: entry} if offered_columns(entry) else {}
+        if not entry.offer:
+            entry = entry.model_copy(update={"offer": names})
+        entry = _limited(entry, set(map(name_key, names)))
+        if offered_columns(entry):
+            data[data_name] = entry
     return site.model_copy(update={"data": data})
 
 
@@ -51,16 +61,17 @@ def settled(entry: SiteData) -> SiteData:
     """Return an entry whose other parameters agree with its offer; raise `ValueError` if they cannot."""
     if not (offer := offered_columns(entry)):
         return entry
-    own = entry.model_extra or {}
-    keys = {*map(name_key, offer)} - {*map(name_key, own.get("ignore", ()))}
+    parameters = entry.model_extra or {}
+    keys = {*map(name_key, offer)} - {*map(name_key, parameters.get("ignore", ()))}
     if not keys:
         raise ValueError("ignore lists all columns of offer; remove the data set, or offer a column")
     for role in OUTCOME:
-        if own.get(role) is not None and name_key(own[role]) not in keys:
-            raise ValueError(f"{role} is {own[role]!r}, which is not offered; name one of the columns in offer")
+        if parameters.get(role) is not None and name_key(parameters[role]) not in keys:
+            raise ValueError(f"{role} is {parameters[role]!r}, which is not offered; name one of the columns in offer")
     listed = listed_kinds(entry)
     for name, column in offer.items():
-        if column.kind and (kind := listed.get(name_key(name), column.kind)) != column.kind:
+        kind = listed.get(name_key(name))
+        if column.kind and kind and kind != column.kind:
             raise ValueError(f"offer.{name}.kind is {column.kind}, but categorical or numeric says {kind}; change one")
     return _limited(with_rules(entry), keys)
 
@@ -68,23 +79,24 @@ def settled(entry: SiteData) -> SiteData:
 def with_rules(entry: SiteData) -> SiteData:
     """Return an entry whose ``recode`` has the rules of its offer; raise `ValueError` if both set the same."""
     rules: dict[Any, Any] = dict((entry.model_extra or {}).get("recode", {}))
-    spelt = {name_key(name): name for name in rules}
+    names_by_key = {name_key(name): name for name in rules}
     for name, column in offered_columns(entry).items():
         if rule := column.rule():
-            given = ColumnRule.model_validate(rules.pop(spelt.get(name_key(name)), {}))
-            other = given.model_dump(mode="json", by_alias=True, exclude_unset=True)
-            if both := sorted(rule.keys() & other.keys()):
+            name_in_recode = names_by_key.get(name_key(name))
+            recode_rule = ColumnRule.model_validate(rules.pop(name_in_recode, {}))
+            recode_fields = recode_rule.model_dump(mode="json", by_alias=True, exclude_unset=True)
+            if both := sorted(rule.keys() & recode_fields.keys()):
                 raise ValueError(f"offer and recode both set {both[0]} of {name!r}; remove one")
-            rules[name] = other | rule
+            rules[name] = recode_fields | rule
     return entry.model_copy(update={"recode": rules}) if rules else entry
 
 
 def _limited(entry: SiteData, keys: Collection[str]) -> SiteData:
-    """Remove the other columns, also from the parameters that the survey and its errors quote."""
+    """Keep only the columns with these keys, also in the parameters that the survey and its errors quote."""
     update: dict[str, Any] = {}
-    for field, given in {**(entry.model_extra or {}), "offer": offered_columns(entry)}.items():
+    for field, columns in {**(entry.model_extra or {}), "offer": offered_columns(entry)}.items():
         if field in ("categorical", "numeric"):
-            update[field] = [name for name in given if name_key(name) in keys]
+            update[field] = [name for name in columns if name_key(name) in keys]
         elif field in ("offer", "reference"):
-            update[field] = {name: value for name, value in given.items() if name_key(name) in keys}
+            update[field] = {name: value for name, value in columns.items() if name_key(name) in keys}
     return entry.model_copy(update=update)

@@ -1,4 +1,8 @@
-"""Notice that the files of a site's data set are absent or have changed, without reading them."""
+"""Notice that the files of a site's data set are absent or have changed, without reading them.
+
+A federation's agent uses a data set's *version* to update the catalogue, and to retry a job that was refused for its
+rows. A version follows the files' size, times and identity; changes in an object store are not noticed.
+"""
 
 import os
 from collections.abc import Iterator

@@ -4,23 +4,17 @@ The site decides how its files are read and which columns exist. A job may list 
 what the site has stated. This runs when a job is admitted, and reads no file.
 """
 
-from collections.abc import Mapping
 from typing import Any, Final
 
-from pydantic.alias_generators import to_camel
-
 from fedjob_client._datasets.offer import Offer
-from fedjob_client._policy.offers import HELD_OUT, merged_parameters
+from fedjob_client._policy.offers import HELD_OUT, merged_parameters, set_parameters
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client.errors import RefusedError
-from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._tables.keys import value_key
-from fedjob_protocol._tables.summary import TEXTS
-from fedjob_protocol.config import ClientConfig
-from fedjob_client._policy.offers import set_parameters
 from fedjob_client._policy.refusal import refuse
 from fedjob_client._policy.terms import site_terms
+from fedjob_client.errors import RefusedError
 from fedjob_protocol._policy.rules import Stage, objections
+from fedjob_protocol._tables.keys import value_key
+from fedjob_protocol.config import ClientConfig
 
 TEXT_COLUMNS: Final = ("text", "prompt", "answer", "messages")
 _REPEATABLE: Final = frozenset({*TEXT_COLUMNS, "label", "heldOut"})
@@ -34,8 +28,6 @@ class ExampleOffer(Offer):
     """Keys of the classes that the policy lists."""
     objection: str | None = None
     """Why a site's own trainer may not have the built-in data set. It may still read the files itself."""
-
-
 
 
 def class_names(classes: object) -> tuple[str, ...] | None:
@@ -76,8 +68,6 @@ def example_parameters(site: SitePolicy, wanted: ClientConfig) -> dict[str, Any]
         site_classes = by_site.pop("classes", None)
         _check_classes(name, class_names(by_job.get("classes")), class_names(site_classes))
     return merged_parameters(name, by_job, by_site)
-
-
 
 
 def _check_classes(name: str, of_job: tuple[str, ...] | None, of_site: tuple[str, ...] | None) -> None:

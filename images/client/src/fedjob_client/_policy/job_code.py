@@ -1,4 +1,9 @@
-"""Inspect and unpack the code that a job brings to a site. Nothing here imports or runs it."""
+"""Inspect and unpack the archive of code that a federation's job brings to a site. Nothing here imports or runs it.
+
+A person approves the code by reading it. So these checks refuse whatever could make other code run than was read:
+compiled files, names that collide on some file system, and modules that would hide an installed one. The *outline* of
+an archive also lists the libraries that it imports, each with its `Need`: how certainly the import happens.
+"""
 
 import shutil
 import sys
@@ -19,12 +24,11 @@ from fedjob_protocol._user_code.archive import unpack
 from fedjob_protocol._user_code.imports import Need, references
 from fedjob_protocol._user_code.settings import entry_modules
 from fedjob_protocol.config import ClientConfig
+from fedjob_protocol._codes.packages import OUR_PACKAGES
 
 _COMPILED: Final = (".pyc", ".pyo", ".pyd", ".so")
 """Python would import these in place of the source that a person has read."""
-_OURS: Final = frozenset(
-    {"fedjob", "fedjob_client", "fedjob_protocol", "fedjob_aggregator", "fedjob_operator", "__main__"}
-)
+_OURS: Final = OUR_PACKAGES | {"__main__"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,18 +43,18 @@ class CodeOutline:
         return module_of(reference or "") in self.modules
 
     def missing(self, least: Need) -> list[str]:
-        """Return the libraries that are not installed."""
+        """Return the libraries with at least this need that are not installed."""
         return sorted(name for name, need in self.libraries.items() if need >= least and _installed(name) is None)
 
     def check(self) -> None:
         """Raise `RefusedError` if a module has the name of an installed one, or a library is missing."""
         for top in sorted({module.partition(".")[0] for module in self.modules}):
             if top in _OURS or top in sys.stdlib_module_names or _is_taken(top):
-                found = f"the site has a module {top!r} already, and one would hide the other"
-                raise RefusedError(f"code: {found}; rename it in the job's code")
+                problem = f"the site has a module {top!r} already, and one would hide the other"
+                raise RefusedError(f"code: {problem}; rename it in the job's code")
         if missing := self.missing(Need.CERTAIN):
-            found = f"it imports {shortened(missing, 10)}, which the site lacks"
-            raise RefusedError(f"code: {found}; ask the site to install that, or do without it")
+            problem = f"it imports {shortened(missing, 10)}, which the site lacks"
+            raise RefusedError(f"code: {problem}; ask the site to install that, or do without it")
 
 
 def code_files(folder: Path, digest: str) -> dict[str, bytes]:
@@ -62,8 +66,7 @@ def code_files(folder: Path, digest: str) -> dict[str, bytes]:
         raise RefusedError(f"code: the archive cannot be used: {cause}; submit the job again") from None
     taken = {_folded(str(parent)) for name in files for parent in PurePosixPath(name).parents}
     for name in files:
-        is_odd = not name.isprintable() or {*name} & {*"\\:"} or any(part[-1] in ". " for part in name.split("/"))
-        if is_odd or _folded(name) in taken:
+        if not _is_portable(name) or _folded(name) in taken:
             raise RefusedError(f"code: {quote(name)} is not a file of its own on every system; rename it")
         if name.lower().endswith(_COMPILED):
             raise RefusedError(f"code: {quote(name)} is compiled, so nobody can read it; send the source only")
@@ -94,10 +97,9 @@ def outline(folder: Path, digest: str, config: ClientConfig) -> CodeOutline:
 
 @lru_cache(64)
 def _outline(folder: Path, digest: str, entries: tuple[str, ...]) -> CodeOutline:
+    """Walk the imports from the entry modules. A chain of imports is as certain as its least certain link."""
     files = code_files(folder, digest)
-    sources = sorted(name for name in files if name.endswith(".py"))  # a package comes last, and wins as on import
-    paths = {name.removesuffix(".py").removesuffix("/__init__"): name for name in sources}
-    modules = {path.replace("/", "."): name for path, name in paths.items() if path and "." not in path}
+    modules = _module_files(files)
     needs: dict[str, Need] = {}
     pending = [(entry, Need.CERTAIN) for entry in entries if entry in modules]
     while pending:
@@ -105,12 +107,31 @@ def _outline(folder: Path, digest: str, entries: tuple[str, ...]) -> CodeOutline
         if not name or needs.get(name, -1) >= need:
             continue
         needs[name] = need
-        pending.append((name.rpartition(".")[0], need))
+        package, _, _ = name.rpartition(".")
+        pending.append((package, need))
         if path := modules.get(name):
-            pending += [(other, min(need, each)) for other, each in _imports(files[path], path)]
-    own = {name.partition("/")[0].removesuffix(".py") for name in files}
-    libraries = {name: need for name, need in needs.items() if "." not in name and name not in own}
+            for imported, import_need in _imports(files[path], path):
+                pending.append((imported, min(need, import_need)))
+    in_archive = {name.partition("/")[0].removesuffix(".py") for name in files}
+    libraries = {name: need for name, need in needs.items() if "." not in name and name not in in_archive}
     return CodeOutline(modules=frozenset(modules), libraries=libraries)
+
+
+def _module_files(files: Iterable[str]) -> dict[str, str]:
+    """Return the source file of each module that can be imported from an archive."""
+    modules = {}
+    for file in sorted(files):  # a package comes after a module of its name, and wins as on import
+        path = file.removesuffix(".py").removesuffix("/__init__")
+        if file.endswith(".py") and path and "." not in path:
+            modules[path.replace("/", ".")] = file
+    return modules
+
+
+def _is_portable(name: str) -> bool:
+    """Return false for a path that Windows would read differently, or that a terminal cannot show."""
+    if not name.isprintable() or "\\" in name or ":" in name:
+        return False
+    return not any(part.endswith((".", " ")) for part in name.split("/"))
 
 
 def _imports(source: bytes, path: str) -> Iterable[tuple[str, Need]]:
@@ -127,12 +148,17 @@ def _folded(name: str) -> str:
 
 
 def _is_taken(top: str) -> bool:
-    """Tell a module from a mere folder of that name, which hides nothing unless it is imported."""
-    return (found := _installed(top)) is not None and (found.origin is not None or top in sys.modules)
+    """Return whether a top-level module is installed. A mere folder of that name counts only once it is imported."""
+    spec = _installed(top)
+    if spec is None:
+        return False
+    return spec.origin is not None or top in sys.modules
 
 
 def _installed(top: str) -> ModuleSpec | None:
     """Find a top-level module as a member would, which does not search the folder that it was started in."""
     path = sys.path if sys.flags.safe_path else sys.path[1:]
-    found = (each.find_spec(top, path if each is PathFinder else None) for each in sys.meta_path)
-    return next(filter(None, found), None)
+    for finder in sys.meta_path:
+        if spec := finder.find_spec(top, path if finder is PathFinder else None):
+            return spec
+    return None

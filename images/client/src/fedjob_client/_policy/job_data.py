@@ -18,7 +18,19 @@ from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.examples import ExampleOffer, class_names, example_parameters
 from fedjob_client._policy.job_columns import check_named
 from fedjob_client._policy.job_policy import JobPolicy
-from fedjob_client._policy.offers import CSV, EXAMPLES, OUTCOME, check_csv_parameters, format_for, is_built_in, merged_parameters, merged_table_parameters, reserved_error, set_parameters, table_parameters
+from fedjob_client._policy.offers import (
+    CSV,
+    EXAMPLES,
+    OUTCOME,
+    check_csv_parameters,
+    format_for,
+    is_built_in,
+    merged_parameters,
+    merged_table_parameters,
+    reserved_error,
+    set_parameters,
+    table_parameters,
+)
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.terms import allows_site_estimates
 from fedjob_client.errors import RefusedError, SettingsError

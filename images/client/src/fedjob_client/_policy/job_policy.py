@@ -12,9 +12,8 @@ from fedjob_client._policy.columns import narrowed
 from fedjob_client._policy.job_code import outline
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import Required, SiteFile, SitePolicy
-from fedjob_client.errors import RefusedError
-from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_client._policy.refusal import refuse
+from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._policy.method_rules import code_objections
 
 

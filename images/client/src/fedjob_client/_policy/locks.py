@@ -1,4 +1,5 @@
-"""Take turns at a file of the state folder, which the members of parallel jobs share."""
+"""Lock the files of a site's state folder that the clients of parallel jobs share, such as the audit log.
+"""
 
 import sys
 from collections.abc import Iterator
@@ -15,7 +16,8 @@ from fedjob_protocol._runtime.system import IS_UNIX
 def appending_alone(file: Path) -> Iterator[BinaryIO]:
     """Open a file for reading and appending, once no other caller has it. Raises `OSError`."""
     # Where possible, the lock is on the file itself: its folder may be read-only.
-    with nullcontext() if IS_UNIX else FileLock(f"{file}.lock"), file.open("a+b") as stream:
+    separate_lock = nullcontext() if IS_UNIX else FileLock(f"{file}.lock")
+    with separate_lock, file.open("a+b") as stream:
         if sys.platform != "win32" and IS_UNIX:
             import fcntl  # noqa: PLC0415 - not available on Windows
 
@@ -26,13 +28,16 @@ def appending_alone(file: Path) -> Iterator[BinaryIO]:
 
 def first_value(file: Path, value: bytes) -> bytes:
     """Store a private value unless the file has one of that length; return the stored one. Raises `OSError`."""
-    if file.exists() and len(stored := file.read_bytes()) == len(value):  # it may be read-only
-        return stored
+    if file.exists():
+        stored = file.read_bytes()
+        if len(stored) == len(value):  # return before locking: the file may be read-only
+            return stored
     file.parent.mkdir(parents=True, exist_ok=True)
     file.touch(0o600)
     with appending_alone(file) as stream:
         stream.seek(0)
-        if len(stored := stream.read()) == len(value):
+        stored = stream.read()
+        if len(stored) == len(value):
             return stored
         stream.truncate(0)
         stream.write(value)

@@ -1,4 +1,8 @@
-"""The terms under which an agent starts a member for one job."""
+"""The *mandate*: a site's record of what it has approved for one job of its federation.
+
+The site's agent writes it to a file, and starts a *member*, a client process for that job alone. The member compares
+the job and each of its tasks with the mandate's *analysis*, so a server cannot ask for more than a person has seen.
+"""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -21,7 +25,7 @@ UPDATE_FILE: Final = "party.update"
 
 
 class Mandate(Message):
-    """What a site has approved. Its member accepts nothing else, and still applies the site's policy."""
+    """The approved form of a job. Its member accepts nothing else, and still applies the site's policy."""
 
     site: Label
     analysis: JobScope
@@ -30,7 +34,7 @@ class Mandate(Message):
     rule: SecureRule | None
     """The confirmed keys, for a job with secure sums at a site whose policy lists no parties itself."""
     columns: tuple[str, ...] | None = None
-    """Keys of those that the policy offered at the approval. Others do not exist for this job."""
+    """Keys of the columns that the policy offered at the approval. Others do not exist for this job."""
     waives_secure_sums: bool = False
     """True if the site has agreed to plain jobs, since its federation has only two sites."""
     policy: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
@@ -53,7 +57,9 @@ def state_name(config: ClientConfig) -> str:
 
 def differences(approved: Message, other: Message) -> dict[str, tuple[object, object]]:
     """Return the two values of each setting that differs, by its path."""
-    return dict(_differences("", *(each.model_dump(mode="json", by_alias=True) for each in (approved, other))))
+    old = approved.model_dump(mode="json", by_alias=True)
+    new = other.model_dump(mode="json", by_alias=True)
+    return dict(_differences("", old, new))
 
 
 def _differences(path: str, old: object, new: object) -> Iterator[tuple[str, tuple[object, object]]]:

@@ -1,4 +1,8 @@
-"""Decide on the job in a manifest, before a server sends it."""
+"""Hold the job in a manifest to a site's policy, for ``fedjob-client check``, before any server sends it.
+
+A site may not have the operator's package, which has the whole schema of a manifest. So this file reads only the fields
+that reach a client, and builds the configuration that the first client of each group would get.
+"""
 
 import logging
 from collections.abc import Iterator
@@ -30,12 +34,14 @@ MAX_GROUPS: Final = 100
 
 
 class _Part(Answer):
-    """The fields of a manifest that reach a client. The whole schema is the operator's, which a site may not have."""
+    """A part of a manifest, in which a field with ``null`` counts as absent."""
 
     @model_validator(mode="before")
     @classmethod
-    def _without_nulls(cls, given: Any) -> Any:
-        return {name: item for name, item in given.items() if item is not None} if isinstance(given, dict) else given
+    def _without_nulls(cls, fields: Any) -> Any:
+        if not isinstance(fields, dict):
+            return fields
+        return {name: value for name, value in fields.items() if value is not None}
 
 
 class _Model(_Part, ModelConfig, extra="ignore"):
@@ -93,8 +99,10 @@ def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, ClientCon
 
 
 def _named_algorithm(spec: _Spec, config: ClientConfig) -> StrategySettings:
-    if own := config.trainer is None and model_traits(config.model.name).algorithm:
-        return StrategySettings(name=own, parameters=dict(config.model.parameters))
+    """Return the algorithm that a built-in model brings, or else that of ``spec.strategy``."""
+    of_model = model_traits(config.model.name).algorithm
+    if config.trainer is None and of_model:
+        return StrategySettings(name=of_model, parameters=dict(config.model.parameters))
     return StrategySettings(**dict(spec.strategy))
 
 
@@ -120,11 +128,8 @@ def _algorithm(site: SitePolicy, settings: StrategySettings) -> StrategySettings
 
 def _config(spec: _Spec, group: _Group) -> ClientConfig:
     data = dict(effective_data(spec.data, group.data))
-    if (
-        data["name"] in (TABLE, model_traits(spec.model.name).data_set)
-        and group.trainer is None
-        and group.data is not None
-    ):
+    is_surveyed = group.trainer is None and data["name"] in (TABLE, model_traits(spec.model.name).data_set)
+    if is_surveyed and group.data is not None:
         data["parameters"] = united_parameters(spec.data, group.data)
     if partition := data["partition"]:
         data["partition"] = {**partition.model_dump(exclude_none=True), "index": 0, "count": 1}

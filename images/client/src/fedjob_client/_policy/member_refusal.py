@@ -1,4 +1,8 @@
-"""The file in which a member tells its agent that it refuses an approved job. Only the member reads the rows."""
+"""The file in which a job's client process, its *member*, tells the site's agent that it refuses an approved job.
+
+Only the member reads the rows, so only it can find that a group is too small, for example. The agent reports that to
+the hub as the site's verdict. A refusal has a *basis*: when the job, the policy or the files change, it is void.
+"""
 
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -21,13 +25,13 @@ class MemberRefusal(Answer):
     """A refusal, and the circumstances under which it is the site's verdict."""
 
     message: Line
-    """As the coordinator may read it."""
+    """The reason, in words that the coordinator may read."""
     basis: Sha256Digest
     """The result of `refusal_basis`."""
     starts_at: AwareDatetime | None = None
-    """``None``: at once."""
+    """The time from which it is the verdict; ``None`` means at once."""
     expires_at: AwareDatetime | None = None
-    """``None``: never."""
+    """The time at which the job is tried again; ``None`` means never."""
 
     def holds(self, basis: str, now: datetime) -> bool:
         """Return whether it is the verdict on a job that has not ended."""

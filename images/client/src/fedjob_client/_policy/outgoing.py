@@ -1,4 +1,7 @@
-"""Describe a message that leaves a site, for its line in the audit log."""
+"""Describe a message that leaves a site, for its line in the audit log.
+
+Code that sends something passes an `Outgoing` to the client's connection, which writes the line before it sends.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -23,7 +26,7 @@ class Outgoing:
     privacy: Proof | None = None
     told: Mapping[str, Any] | None = None
     reason: str | None = None
-    """Of a refused task. It is not in the line."""
+    """The reason code of a refused task. It is not in the line."""
     subject: Mapping[str, Any] | None = None
     """The fields that name job, data and model; ``None``: those of the current job."""
 
@@ -44,8 +47,11 @@ OTHER: Final = Outgoing(task="other")
 
 def round_task(config: ClientConfig) -> TaskKind:
     """Return the word for the rounds of a job. The line ``join`` names its algorithm."""
-    traits = config.traits
-    return "train" if traits.trains else "newton" if traits.fits_regression else "analyse"
+    if config.traits.trains:
+        return "train"
+    if config.traits.fits_regression:
+        return "newton"
+    return "analyse"
 
 
 def training_in(config: ClientConfig, number: int) -> Outgoing:

@@ -27,13 +27,13 @@ from fedjob_client._policy.column_offer import ColumnOffers
 from fedjob_protocol._codes.metric_names import is_loss
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._federation.names import Label
+from fedjob_protocol._policy import sum_rules, terms
 from fedjob_protocol._privacy.secure_api import Identity
 from fedjob_protocol._privacy.settings import MAX_PARTIES, MIN_PARTIES
 from fedjob_protocol._registry.builtin import TRAITS
 from fedjob_protocol._schemas.study_parameters import STUDY
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.wire import Identifier, Message, is_absent
-from fedjob_protocol._policy import sum_rules, terms
 
 DEFAULT_MAX_MODEL_BYTES: Final = 1 << 30
 BUILT_IN: Final = terms.BUILT_IN

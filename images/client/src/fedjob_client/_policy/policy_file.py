@@ -20,17 +20,15 @@ from fedjob_client._datasets.parameters import describe, read_parameters
 from fedjob_client._policy.base_list import ListedBase
 from fedjob_client._policy.columns import offered_columns, settled
 from fedjob_client._policy.data_files import is_absent_path
-from fedjob_client._policy.offers import EXAMPLES, declared_format, is_built_in
+from fedjob_client._policy.offers import declared_format, has_examples, is_built_in
 from fedjob_client._policy.policy import BUILT_IN, SiteData, SiteFile, SitePolicy, StrictFile
 from fedjob_client.errors import SettingsError
+from fedjob_protocol._policy.workload import extra_models
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
-from fedjob_protocol._schemas.study_parameters import ORDINAL
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url, url_parts, url_problem
 from fedjob_protocol._storage.yaml_files import BoundedLoader, fail_at, read_text, yaml_errors
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.wire import printable
-from fedjob_protocol._policy.workload import extra_models
-from fedjob_client._policy.offers import has_examples
 
 _log = logging.getLogger(__name__)
 

@@ -54,9 +54,18 @@ def _proxy(address: str) -> Proxy:
         is_whole = parts.path in {"", "/"} and not parts.query and not parts.fragment
         if parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0 and is_whole:
             login, _, host = parts.netloc.rpartition("@")
-            secret = b64encode(unquote_to_bytes(login if ":" in login else f"{login}:")).decode()
-            return Proxy(f"{parts.scheme}://{host}", {"Proxy-Authorization": f"Basic {secret}"} if login else {})
+            return Proxy(f"{parts.scheme}://{host}", _login_headers(login))
     raise SettingsError(
         "HTTPS_PROXY: expected http://[USER:PASSWORD@]HOST[:PORT], with special characters of the password written "
         "as %2F and so on; to connect directly, add the server to NO_PROXY"
     )
+
+
+def _login_headers(login: str) -> dict[str, str]:
+    """Return the header for the ``USER:PASSWORD`` of a proxy's address, if it has one."""
+    if not login:
+        return {}
+    if ":" not in login:
+        login += ":"
+    secret = b64encode(unquote_to_bytes(login)).decode()
+    return {"Proxy-Authorization": f"Basic {secret}"}

@@ -8,22 +8,19 @@ It attaches the site's budget to the job as a `RecordDemand`, which each trainin
 from collections.abc import Mapping
 from typing import Any, Final
 
-from pydantic.alias_generators import to_camel
-
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.terms import ColumnTerms
 from fedjob_client._policy.columns import column_terms
+from fedjob_client._policy.offers import set_parameters
 from fedjob_client._policy.policy import RecordRule, SitePolicy
+from fedjob_client._policy.refusal import refuse
+from fedjob_client._policy.terms import site_terms
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._policy.data_rules import RECORD_RULE
+from fedjob_protocol._policy.rules import Stage, objections
 from fedjob_protocol._tables.summary import TABLE, Kind
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import Message
-from fedjob_client._policy.offers import set_parameters
-from fedjob_client._policy.refusal import refuse
-from fedjob_client._policy.terms import site_terms
-from fedjob_protocol._policy.data_rules import RECORD_RULE
-from fedjob_protocol._policy.rules import Stage, objections
 
 RULE: Final = RECORD_RULE
 FREE_PARAMETERS: Final = frozenset({"classWeights"})
@@ -84,8 +81,6 @@ def with_record_demand(site: SitePolicy, wanted: ClientConfig, allowed: ClientCo
         for column in wanted.privacy.columns or ():
             demand.check_column(name_key(column.name), is_category=column.categories is not None)
     return DemandingConfig.model_construct(**dict(allowed), record_demand=demand)
-
-
 
 
 def _with_columns(demand: RecordDemand, by_site: Mapping[str, Any], offered: Mapping[str, ColumnTerms]) -> RecordDemand:

@@ -1,4 +1,8 @@
-"""Describe a member's answers for the audit log, and replace one that cannot be delivered. Pure."""
+"""Describe a site's answers to its server for the audit log, and replace an answer that cannot be delivered.
+
+The server relays the operator's HTTP requests to a *member*, a client that only connects out. The description is made
+from the very body that goes back, its *view*, so no route can answer without a line in the log. No file is read.
+"""
 
 import json
 from collections.abc import Mapping
@@ -65,7 +69,9 @@ def described(
         about = replace(about, privacy={"only": "the number of rows, and settings"})
     if about.task in ("survey", "evaluate"):
         about = replace(about, sent_bytes=len(answer.body.encode()))
-    return about.failing(view["reason"], view.get("message") or "") if view.get("reason") else about
+    if view.get("reason"):
+        return about.failing(view["reason"], view.get("message") or "")
+    return about
 
 
 def undelivered(answer: MemberAnswer, cause: str) -> MemberAnswer:
@@ -98,20 +104,30 @@ def _own_answer(view: dict[str, Any]) -> dict[str, Any]:
     """Return the answer of a member's one client, if a view has one."""
     if view.get("party"):
         return dict(view["party"])
-    for own in view.get("clients", {}).values():
-        return dict(own)
-    for own in view.get("answers", {}).values():
-        channel, value = STATISTICS[view["purpose"]].answer_channel, own.get("value")
-        return dict(own if value is None else {channel: value} if channel in _NOT_COPIED else value)
-    return view
+    if clients := view.get("clients"):
+        return dict(next(iter(clients.values())))
+    if not view.get("answers"):
+        return view
+    answer = next(iter(view["answers"].values()))
+    channel = STATISTICS[view["purpose"]].answer_channel
+    value = answer.get("value")
+    if value is None:
+        return dict(answer)
+    if channel in _NOT_COPIED:
+        return {channel: value}
+    return dict(value)
 
 
 def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig | None) -> Outgoing:
+    """Find the task and the round that an answer belongs to."""
     path = request.path.partition("?")[0]
     for pattern, routed in _PATTERNS.items():
         if matched := pattern.match(path):
-            is_step = path.startswith(routes.STEP_PATH)
-            named = _fields(request.body) if is_step else view.get("sum") or view.get("base") or view
+            named: Mapping[str, Any]
+            if path.startswith(routes.STEP_PATH):
+                named = _fields(request.body)
+            else:  # the routes of earlier releases name the round in the answer
+                named = view.get("sum") or view.get("base") or view
             text = str(named.get("round", matched.groupdict().get("round_number", "")))
             number, task = int(text) if text.isdecimal() else None, routed
             if routed == "train" and (statistic := STATISTICS.get(str(named.get("purpose")))):
@@ -123,6 +139,7 @@ def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig 
 
 
 def _problem(about: Outgoing, request: MemberRequest, view: Mapping[str, Any]) -> Outgoing:
+    """Describe an answer with an HTTP error as a refusal or as a failure."""
     code, detail = view.get("code", ErrorCode.INTERNAL), view.get("detail", "")
     about = replace(about, told=None)
     if about.task == "join":  # the current job is another one
@@ -136,9 +153,12 @@ def _problem(about: Outgoing, request: MemberRequest, view: Mapping[str, Any]) -
 
 
 def _of_party(about: Outgoing, view: Mapping[str, Any], proofs: Mapping[str, Proof]) -> Outgoing:
+    """Describe an answer within a secure sum. Only a masked value or a seed counts as data that is sent."""
     if view.get("reason"):
         return about.failing(view["reason"], view.get("message") or "")
-    masked, seed = view.get("masked") or "", view.get("seed") or ""  # in base64, and in hex
-    if not (size := len(masked.rstrip("=")) * 3 // 4 + len(seed) // 2):
+    masked_base64 = view.get("masked") or ""
+    seed_hex = view.get("seed") or ""
+    size = len(masked_base64.rstrip("=")) * 3 // 4 + len(seed_hex) // 2
+    if size == 0:
         return replace(about, task="status")
     return replace(about, sent_bytes=size, privacy=proofs.get(view["ready"]["key"]))

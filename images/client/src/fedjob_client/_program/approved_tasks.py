@@ -13,6 +13,7 @@ from fedjob_client._policy.mandate import Mandate, differences
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._messages.party_api import RosterTask
 from fedjob_protocol._numerics.seeds import init_seed, training_seed
+from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential, secure_aggregation
 from fedjob_protocol._statistics.evaluation import EvaluationSettings
@@ -20,12 +21,12 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Design
 from fedjob_protocol.wire import Message
-from fedjob_workloads._studies.policy import study_in
-from fedjob_protocol._policy.workload import policy_of
 
 _ROUNDING: Final = 1 + 1e-11
 """A schedule rounds its learning rates to 12 digits."""
-_FIELDS_OF_ALL_TASKS: Final = frozenset({"job_uid", "purpose", "round", "clients", "origin", "columns", "masked_attempt"})
+_FIELDS_OF_ALL_TASKS: Final = frozenset(
+    {"job_uid", "purpose", "round", "clients", "origin", "columns", "masked_attempt"}
+)
 
 
 def setting_problems(approved: Message, asked: Message, prefix: str = "") -> Iterator[str]:

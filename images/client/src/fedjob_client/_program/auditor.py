@@ -7,7 +7,6 @@ model. The line ``join`` also has the job's settings. If a line cannot be writte
 import logging
 import threading
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -18,21 +17,14 @@ from fedjob_client._policy.audit import AuditLog, Entry
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.policy import BUILT_IN
-from fedjob_client._tables.example_trainer import ExampleTrainer
-from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client._tasks.transfer.aggregator import TransferError
-from fedjob_client.errors import ClientError
+from fedjob_client._training.wrappers import current_preparation
 from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._policy.workload import policies_of, policy_of
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._finetuning.policy import base_in_words, tuned_data_set
-from fedjob_workloads._studies.policy import in_words, received_study
-from fedjob_workloads._studies.site.description import sent_in_rounds
-from fedjob_workloads._studies.site.table import StudyTable
-from fedjob_client._tables.workload import trainer_part_of
-from fedjob_client._training.wrappers import current_preparation
-from fedjob_protocol._policy.workload import policies_of, policy_of
 
 NO_JOB: Final = "-"
 MAX_REPEATED_COLUMNS: Final = 100

@@ -1,4 +1,8 @@
-"""Load a job's trainer, data and model."""
+"""Load a job's trainer, data and model for the running client.
+
+This adds two things to the plain loading of a trainer: a site's rules on the rows that it has read, and for a model
+server, the download of the model to serve.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -50,7 +54,8 @@ class JobLoader(TrainerLoader):
     def _make(
         self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
     ) -> Trainer:
-        if isinstance(offer := offer_of(config.data), ExampleOffer) and offer.objection:
+        offer = offer_of(config.data)
+        if isinstance(offer, ExampleOffer) and offer.objection:
             make_for = partial(_without_data_set, make_for, offer.objection)
         trainer = super()._make(config, context, make_for)
         site = self._settings.site

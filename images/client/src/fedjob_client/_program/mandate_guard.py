@@ -1,4 +1,9 @@
-"""Hold the member that an agent has started to its mandate."""
+"""Hold a job of a federation to its *mandate*, the site's record of what its people have approved.
+
+The site's agent starts a *member*, a client process, for each approved job. The member shows this guard everything that
+the server sends before it works on it: the job, each task, each model, and each *roster*, the parties of a secure sum.
+The guard refuses whatever differs from the approved *analysis*. The site's policy applies as well.
+"""
 
 import logging
 import os
@@ -31,6 +36,7 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import printable
+from fedjob_client._training.wrappers import table_of
 
 MAX_PROBLEM: Final = 600
 
@@ -89,18 +95,21 @@ class MandateGuard:
 
     def check_preparation(self, trainer: Trainer, preparation: Preparation | None) -> None:
         """Raise `RefusedError` unless a model has the inputs of the analysis."""
-        if preparation is not None and isinstance(trainer, TableTrainer) and preparation != trainer.preparation:
-            _refuse(preparation_problems(self._mandate, preparation, trainer.site.design))
+        table = table_of(trainer)
+        if preparation is not None and table is not None and preparation != table.preparation:
+            _refuse(preparation_problems(self._mandate, preparation, table.site.design))
 
     def check_model(self, trainer: Trainer, task: StepTask, model: LoadedModel | None) -> None:
         """Raise `RefusedError` unless the fetched model of a step fits the analysis."""
         is_initial, approved = task.purpose is Purpose.UPDATE and task.round == 0, self._mandate.analysis.init_from
         if model and is_initial and model.digest != approved:
             _refuse([f"initFrom is {model.digest} instead of {approved}"])
-        for preparation in (task.preparation, model.preparation if model else None):
-            self.check_preparation(trainer, preparation)
+        self.check_preparation(trainer, task.preparation)
+        if model:
+            self.check_preparation(trainer, model.preparation)
 
     def _forbid(self, problems: Iterable[str]) -> None:
+        """Answer the server's request with the first problem, if there is one, and log that once."""
         try:
             _refuse(problems)
         except RefusedError as error:
@@ -111,7 +120,7 @@ class MandateGuard:
 
 
 class GuardedWork(Work):
-    """Shows the guard the model of a step, which is fetched after the task was accepted, and stores the rows."""
+    """A step that first shows the guard its fetched model, and enters the job's rows into the site's history."""
 
     def __init__(self, work: Work, guard: MandateGuard) -> None:
         self._work, self._guard = work, guard
@@ -133,8 +142,8 @@ class GuardedWork(Work):
 
 def _refuse(problems: Iterable[str]) -> None:
     if problem := next(iter(problems), None):
-        found = printable(problem[:MAX_PROBLEM])
-        raise RefusedError(f"approval: this is not what the site has approved: {found}; ask for a new approval")
+        shown = printable(problem[:MAX_PROBLEM])
+        raise RefusedError(f"approval: this is not what the site has approved: {shown}; ask for a new approval")
 
 
 def _unusable(error: OSError) -> str:

@@ -1,4 +1,8 @@
-"""Apply the mandate in a member's environment to its settings. Must not import NumPy."""
+"""Narrow a client's settings to its *mandate*, the record of the one job that its site has approved.
+
+A federation's agent names the mandate's file in the environment of the client that it starts. This runs at the
+client's start, before the number of threads is set, so it must not import NumPy.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -35,5 +39,10 @@ def with_mandate(settings: Settings, environment: Mapping[str, str]) -> Settings
 
 
 def _anchored(entry: SiteData) -> SiteData:
-    given = {key: path for key in TEST_PATHS if isinstance(path := (entry.model_extra or {}).get(key), str)}
-    return entry.model_copy(update={key: str(Path(at).absolute()) for key, at in given.items() if not url_parts(at)})
+    """Make the path of a data set's test file absolute."""
+    paths = {}
+    for key in TEST_PATHS:
+        path = (entry.model_extra or {}).get(key)
+        if isinstance(path, str) and not url_parts(path):
+            paths[key] = str(Path(path).absolute())
+    return entry.model_copy(update=paths)

@@ -1,4 +1,8 @@
-"""Keep a job's rows out of the site's history until its first task, since another site may refuse the job."""
+"""Keep the rows of a federation's job out of the site's history until the job's first task.
+
+The *history* has the sets of rows that jobs have used, and a strict site refuses a set that is nearly equal to one of
+them. Another site may still refuse this job. It has then revealed nothing, and must not block its corrected version.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

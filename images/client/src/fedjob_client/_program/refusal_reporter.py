@@ -1,4 +1,8 @@
-"""Decide which refusals of a member are its site's verdict on the job, and pass those to the agent."""
+"""Decide which refusals of a job's client process, its *member*, are the site's verdict on the whole job.
+
+The member writes those to a file in the job's folder. The site's agent then stops the member, and tells the hub. A
+refusal has a *basis*, the digest of job, policy and files, and is void once one of them changes.
+"""
 
 import logging
 from datetime import timedelta

@@ -1,4 +1,9 @@
-"""The running parts of a client: the job, its trainer, and what the routes call."""
+"""The state of a running client, which its HTTP routes call: the loaded job, its steps, and the connection.
+
+A client in a pod gets its job at its start. A *member* runs at a site and gets jobs from another organisation's server,
+through `Service.take_job`; each passes the site's policy, and every message is audited. A *host* is one process for
+many clients of a job.
+"""
 
 import asyncio
 import logging
@@ -40,11 +45,10 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._compat.old_names import moved
 from fedjob_protocol._messages.client_api import ClientInfo, ModelOrigin
 from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
+from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._tables.summary import SURVEYED
 from fedjob_protocol.config import TERMINATION_LOG_VARIABLE, ClientConfig
 from fedjob_protocol.wire import printable
-from fedjob_workloads._studies.policy import in_words, study_in
-from fedjob_protocol._policy.workload import policy_of
 
 _log = logging.getLogger(__name__)
 
@@ -174,8 +178,8 @@ class Service:
 
         def describe(answer: MemberAnswer) -> Outgoing:
             about = described(request, answer, job, secure.proofs if secure else {})
-            own = self._auditor.subject() if about.task == "join" else subject()
-            return replace(about, subject=about.subject or own)
+            job_fields = self._auditor.subject() if about.task == "join" else subject()
+            return replace(about, subject=about.subject or job_fields)
 
         return describe
 
@@ -191,7 +195,8 @@ class Service:
         if self._reporter is not None:
             self._reporter.begin_loading()
         try:
-            config = (self.guard.permitted if self.guard else permitted)(self.settings.site, config)
+            check_job = self.guard.permitted if self.guard else permitted
+            config = check_job(self.settings.site, config)
             party = party_of(config, self.settings)
         except ClientError as error:
             why = printable(str(error)[:MAX_REFUSAL])

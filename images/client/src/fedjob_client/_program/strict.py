@@ -1,4 +1,9 @@
-"""Hold a loaded job to the rules of a strict site that reach across jobs and data sets."""
+"""Hold a loaded job to the rules of a strict site that reach across jobs and data sets.
+
+The sums of two jobs whose rows differ by one patient show that patient. So a site with ``strict: true`` keeps a
+*history* of the sets of rows that jobs have used, and refuses a set that is nearly equal to an earlier one. The client
+calls `guard_rows` whenever it has created a job's trainer. A *trial* compares with the history, but adds nothing.
+"""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -29,6 +34,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._storage.object_urls import TEST_PATHS
 from fedjob_protocol._tables.summary import SURVEYED, Outcome
 from fedjob_protocol.config import ClientConfig, DataConfig
+from fedjob_client._training.wrappers import examples_of, table_of
 
 if TYPE_CHECKING:
     from fedjob_client._datasets.reading.options import Cell
@@ -48,21 +54,19 @@ def guard_rows(
     offer, limits = offer_of(config.data), site.statistics or Disclosure()
     if offer is None or offer.strict is None or record_demand(config):  # a refusal would tell what the noise hides
         return
-    history = folder and make_history(
-        folder=folder, job=config.job_name, terms=offer.strict, limits=limits, is_trial=is_trial
-    )
-    if isinstance(trainer, ExampleTrainer):
+    history = None
+    if folder is not None:
+        history = make_history(folder=folder, job=config.job_name, terms=offer.strict, limits=limits, is_trial=is_trial)
+    if (examples := examples_of(trainer)) is not None:
         if history:
-            history.use(_listed(trainer), used_rows(trainer.site, (), limits.min_cell))
-    elif isinstance(trainer, TableTrainer):
-        rule = site.require.secure_aggregation or (site.require.federation_rule if demands_secure_sums(site) else None)
-        if rule and trainer.num_examples == 0 and Allowance.CHANGING_ROSTER not in rule.allow:
-            remedy = "widen the subset, or add `allow: [ChangingRoster]` to this rule at all sites"
-            raise RefusedError(f"require.secureAggregation: a listed site has no row for the study; {remedy}")
+            history.use(_listed(examples), used_rows(examples.site, (), limits.min_cell))
+    elif (table := table_of(trainer)) is not None:
+        _check_has_rows(site, table)
         if history:
-            trainer._keep_history(history)  # noqa: SLF001 - no part of the released class
+            table._keep_history(history)  # noqa: SLF001 - no part of the released class
     elif config.data.name not in SURVEYED:  # a trainer that does not ask for those reads the files itself
-        split = (trainer.dataset if isinstance(trainer, BuiltinTrainer) else context.load_data()).train
+        dataset = trainer.dataset if isinstance(trainer, BuiltinTrainer) else context.load_data()
+        split = dataset.train
         has_classes = config.trainer is not None or model_traits(config.model.name).outcome is not Outcome.VALUES
         check_examples(split, offer.min_cell, has_classes=has_classes)
         if history:
@@ -70,7 +74,7 @@ def guard_rows(
 
 
 def _listed(trainer: ExampleTrainer) -> WholeFile:
-    """Recognise a picture by its path, and a text by its content."""
+    """Return a site's examples as the history compares them: an image by its path, and a text by its content."""
     listing = trainer.site.train.listing
     labels = {} if listing.label is None else {"y": _codes(listing.label)}
     return WholeFile(
@@ -79,10 +83,25 @@ def _listed(trainer: ExampleTrainer) -> WholeFile:
 
 
 def _used_examples(data: DataConfig, offer: Offer, split: Split) -> tuple[WholeFile, list[RowSet]]:
+    """Return the file of a job on arrays or on ``csv``, and the sets of its rows that the job uses."""
     if data.name != CSV:
         return of_examples(split), [RowSet(ANALYSED, np.arange(len(split)))]
     # Another job may read the same file as a table.
     form = FileFormat(**{name: value for name, value in data.parameters.items() if name in FileFormat.model_fields})
     file = read_whole(data, form, offer, cast("Cell | None", data.parameters.get("group")))
-    training = [] if any(map(data.parameters.get, TEST_PATHS)) else [_rows(file.rows, file.patients)]
-    return file, [RowSet(ANALYSED, rows) for rows in (*training, np.arange(file.rows))]
+    all_rows = RowSet(ANALYSED, np.arange(file.rows))
+    has_test_file = any(map(data.parameters.get, TEST_PATHS))
+    if has_test_file:
+        return file, [all_rows]
+    training_rows = RowSet(ANALYSED, _rows(file.rows, file.patients))
+    return file, [training_rows, all_rows]
+
+
+def _check_has_rows(site: SitePolicy, table: TableTrainer) -> None:
+    """Refuse to add only zeros to a secure sum, which would then hide the others among fewer sites than they think."""
+    rule = site.require.secure_aggregation or site.require.federation_rule
+    if rule is None or not demands_secure_sums(site):
+        return
+    if table.num_examples == 0 and Allowance.CHANGING_ROSTER not in rule.allow:
+        remedy = "widen the subset, or add `allow: [ChangingRoster]` to this rule at all sites"
+        raise RefusedError(f"require.secureAggregation: a listed site has no row for the study; {remedy}")

@@ -29,9 +29,11 @@ class TaskHistory:
         """Store a task durably; return false if its round has had too many others. Raises `OSError`."""
         step, model = f"{task.purpose} {task.round}", task.origin.digest if task.origin else None
         digest = digest_of("task", model, task.columns, task.question, task.config, task.preparation)
-        if digest in (known := self._digests[step]):
+        known = self._digests[step]
+        if digest in known:
             return True
-        if len(known) >= (MAX_MODELS if task.base else MAX_QUESTIONS):
+        limit = MAX_MODELS if task.base else MAX_QUESTIONS
+        if len(known) >= limit:
             return False
         with self._file.open("ab") as stream:
             stream.write(f"\n{step} {digest}".encode())  # the break also ends a line that a crash has torn

@@ -11,13 +11,13 @@ from fedjob_client._federation.members import MANDATE_FILE
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import under_mandate
 from fedjob_client._policy.mandate import state_name
+from fedjob_client._policy.terms import allows_site_estimates
 from fedjob_client._secure.job import party_of
 from fedjob_client._training.personal import forget_old_jobs
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_protocol._federation.jobs import JobState
 from fedjob_protocol._federation.site_api import Notice
-from fedjob_client._policy.terms import allows_site_estimates
 from tests.unit.aggregator.harness import JOB
 from tests.unit.client.federation.approval.hospital import (
     COLUMNS,

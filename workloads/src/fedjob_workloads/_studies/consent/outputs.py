@@ -93,55 +93,98 @@ def _site_estimate(facts: StudyAtSite) -> Iterator[str]:
         yield f"the effect of {study.by} at this site, which masks do not hide"
 
 
-OUTPUTS: Final = OutputGroup[StudyAtSite](title='Studies with a formula',introduction='The first of these messages has the task `survey`, and the others have the task `analyse`.',name_heading='step',outputs=(Output(name=(
-"[a study's subset, dates and computed "
-'terms](../studies/survey.md#subsets-dates-and-computed-terms)'
-),content=(
-"For the subset's columns **in all rows, also the excluded ones**, and for durations and computed "
-'terms, the client sends the rounded median, interquartile range and number of patients. It also '
-'sends the numbers of rows before and after the subset, short hashes of common values, the first '
-'and last of a few codes, and flags for placeholders such as 1900-01-01 and for censored codes. '
-'Under secure aggregation, it then compares these with the totals, and sends masked flags.'
-),limits='`minCell` and `allowQuantiles` apply. No sum, no count of a value and no date is sent.',lines=_inputs,),
-Output(name='round 1',content=(
-'The client sends the numbers of rows that are offered, in the subset, complete, and in each '
-'category, and the number with a missing or undefined value in each variable. It also sends the '
-'kinds of the variables, whether the words in the formula are common values, and your consents.'
-),limits=(
-'[`strict`](disclosure.md#formulas-and-subsets) applies. The numbers of missing values and of '
-'excluded rows are exact.'
-),lines=_census,),
-Output(name='Table 1',content=(
-'The client sends counts, sums and squares, also by group; which variables have a small cell; '
-'and, for the quartiles, the numbers of values up to thresholds that the server chooses.'
-),limits=(
-'`minCell` and `allowQuantiles` apply. Your most extreme values are moved inwards before they are '
-'counted.'
-),lines=_table_one,),
-Output(name='each step of a fit',content=(
-"The client sends sums and squares of the model's columns, and the log-likelihood, the score and "
-'the information matrix of the formula and of its smaller models. For robust standard errors, it '
-'sends the products of the scores and the number of clusters. For a random intercept, it sends '
-'your likelihood and its derivatives.'
-),limits='`strict`, `maxParameterRatio`',lines=_fit,),
-Output(name='every Cox model',content=(
-'The client sends sums of the follow-up times, and flags such as whether events recur or a group '
-'is too small for a curve. With `strata(.site)`, the fit and its tests need only sums over all '
-'rows, and no event times.'
-),limits='`strict`',),
-Output(name='Kaplan-Meier curves and the log-rank test, also with `strata(.site)`',content=(
-'The client sends the times of events. For each time, it sends the numbers of events and of rows '
-'at risk by group.'
-),limits=(
-'This needs `allowEventTimes`, or [a wide `timeGrid`](../studies/survival.md#what-is-disclosed). '
-'With neither setting, the report has no curves. The site refuses a job whose grid is too fine.'
-),),
-Output(name='a Cox model without `strata(.site)`',content=(
-'The client sends the times of events. For each time, it sends the number of events, and sums of '
-"the model's columns over the rows at risk and over tied events."
-),limits='This needs `allowEventTimes`, or a wide `timeGrid`. Otherwise the site refuses the job.',lines=_sums_by_time,),
-Output(name='estimates by site',content=(
-'The client sends the effect of `by` at your site, with its standard error. **Secure aggregation '
-'does not hide it.**'
-),limits='`allowSiteEstimates`, `minCell`',lines=_site_estimate,),
-),)
+OUTPUTS: Final = OutputGroup[StudyAtSite](
+    title="Studies with a formula",
+    introduction="The first of these messages has the task `survey`, and the others have the task `analyse`.",
+    name_heading="step",
+    outputs=(
+        Output(
+            name=(
+                "[a study's subset, dates and computed terms](../studies/survey.md#subsets-dates-and-computed-terms)"
+            ),
+            content=(
+                "For the subset's columns **in all rows, also the excluded ones**, and for durations and computed "
+                "terms, the client sends the rounded median, interquartile range and number of patients. It also "
+                "sends the numbers of rows before and after the subset, short hashes of common values, the first "
+                "and last of a few codes, and flags for placeholders such as 1900-01-01 and for censored codes. "
+                "Under secure aggregation, it then compares these with the totals, and sends masked flags."
+            ),
+            limits="`minCell` and `allowQuantiles` apply. No sum, no count of a value and no date is sent.",
+            lines=_inputs,
+        ),
+        Output(
+            name="round 1",
+            content=(
+                "The client sends the numbers of rows that are offered, in the subset, complete, and in each "
+                "category, and the number with a missing or undefined value in each variable. It also sends the "
+                "kinds of the variables, whether the words in the formula are common values, and your consents."
+            ),
+            limits=(
+                "[`strict`](disclosure.md#formulas-and-subsets) applies. The numbers of missing values and of "
+                "excluded rows are exact."
+            ),
+            lines=_census,
+        ),
+        Output(
+            name="Table 1",
+            content=(
+                "The client sends counts, sums and squares, also by group; which variables have a small cell; "
+                "and, for the quartiles, the numbers of values up to thresholds that the server chooses."
+            ),
+            limits=(
+                "`minCell` and `allowQuantiles` apply. Your most extreme values are moved inwards before they are "
+                "counted."
+            ),
+            lines=_table_one,
+        ),
+        Output(
+            name="each step of a fit",
+            content=(
+                "The client sends sums and squares of the model's columns, and the log-likelihood, the score and "
+                "the information matrix of the formula and of its smaller models. For robust standard errors, it "
+                "sends the products of the scores and the number of clusters. For a random intercept, it sends "
+                "your likelihood and its derivatives."
+            ),
+            limits="`strict`, `maxParameterRatio`",
+            lines=_fit,
+        ),
+        Output(
+            name="every Cox model",
+            content=(
+                "The client sends sums of the follow-up times, and flags such as whether events recur or a group "
+                "is too small for a curve. With `strata(.site)`, the fit and its tests need only sums over all "
+                "rows, and no event times."
+            ),
+            limits="`strict`",
+        ),
+        Output(
+            name="Kaplan-Meier curves and the log-rank test, also with `strata(.site)`",
+            content=(
+                "The client sends the times of events. For each time, it sends the numbers of events and of rows "
+                "at risk by group."
+            ),
+            limits=(
+                "This needs `allowEventTimes`, or [a wide `timeGrid`](../studies/survival.md#what-is-disclosed). "
+                "With neither setting, the report has no curves. The site refuses a job whose grid is too fine."
+            ),
+        ),
+        Output(
+            name="a Cox model without `strata(.site)`",
+            content=(
+                "The client sends the times of events. For each time, it sends the number of events, and sums of "
+                "the model's columns over the rows at risk and over tied events."
+            ),
+            limits="This needs `allowEventTimes`, or a wide `timeGrid`. Otherwise the site refuses the job.",
+            lines=_sums_by_time,
+        ),
+        Output(
+            name="estimates by site",
+            content=(
+                "The client sends the effect of `by` at your site, with its standard error. **Secure aggregation "
+                "does not hide it.**"
+            ),
+            limits="`allowSiteEstimates`, `minCell`",
+            lines=_site_estimate,
+        ),
+    ),
+)

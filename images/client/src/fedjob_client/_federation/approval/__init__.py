@@ -1,1 +1,7 @@
-"""A site's say on each job of its federation: what it was asked, what it has approved, and what may run."""
+"""A site's decision on each job of its federation: what it was asked, what it has approved, and what may run.
+
+The hub announces a job with a *notice*, which has the digest of its *analysis*: all that the job may ask of the site.
+Policy, confirmed keys and a person's approval give the *verdict*. An approved job gets a *mandate*, to which its client
+process is held. The agent uses `desk`, and people use `review`; both keep their state in `records`. This folder may
+import `_policy`, `_checks`, and the agent's folder, keys and results. Start with `assessment`.
+"""

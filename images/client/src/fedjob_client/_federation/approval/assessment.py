@@ -18,15 +18,14 @@ from fedjob_client._policy.job_policy import check_takes_code, under_mandate
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.member_refusal import read_refusal, refusal_basis
 from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._policy.terms import site_terms
 from fedjob_client.errors import ClientError, RefusedError
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import Verdict
+from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._runtime.process import utc_now
-from fedjob_workloads._finetuning.policy import base_in_words, listed_base, tuned_data_set
-from fedjob_client._policy.terms import site_terms
-from fedjob_protocol._policy.workload import policy_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +34,7 @@ class Assessment:
 
     verdict: Verdict
     message: str = ""
-    terms: Mandate | None = None
+    mandate: Mandate | None = None
     """Set if the policy allows the job. Only with the verdict ``Approved`` may a member get it."""
 
 
@@ -52,9 +51,9 @@ def assess(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyTru
     if not record.is_open:
         return final_verdict(store, record)
     consent = _consent(store, record, policy, trust)
-    if consent.verdict is not Verdict.APPROVED or consent.terms is None:
+    if consent.verdict is not Verdict.APPROVED or consent.mandate is None:
         return consent
-    obstacle = _absent_file(policy, consent.terms) or _member_refusal(policy, consent.terms)
+    obstacle = _absent_file(policy, consent.mandate) or _member_refusal(policy, consent.mandate)
     return Assessment(Verdict.REFUSED, obstacle) if obstacle else consent
 
 
@@ -100,15 +99,15 @@ def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyT
     # An approval by the policy follows the offered columns until the job starts.
     binding_approval = approval if by_person or record.start else None
     assessment = if_approved(store, record, policy, trust, binding_approval)
-    if assessment.terms is None or by_person:
+    if assessment.mandate is None or by_person:
         return assessment
-    if assessment.terms.analysis.code is None and policy.approval is ApprovalMode.POLICY:
+    if assessment.mandate.analysis.code is None and policy.approval is ApprovalMode.POLICY:
         return assessment
     if record.approvals and not approval:
         reason = "the analysis has changed since its approval"
     elif record.expired:
         reason = "the job has ended at this site before, and its approval with it"
-    elif assessment.terms.analysis.code:
+    elif assessment.mandate.analysis.code:
         reason = "a person has to approve its code"
     else:
         reason = ""
@@ -149,7 +148,7 @@ def if_approved(
         mandate = mandate.model_copy(update={"columns": visible_columns(data)})
     if keys.awaited:
         return Assessment(Verdict.AWAITING_KEYS, keys.awaited, mandate)
-    return Assessment(Verdict.APPROVED, terms=mandate)
+    return Assessment(Verdict.APPROVED, mandate=mandate)
 
 
 def _verified(store: JobStore, record: JobRecord, policy: SitePolicy) -> JobScope:

@@ -1,4 +1,7 @@
-"""Lay out a job's code for a person to read."""
+"""Unpack the code that a job brings, and describe it on the consent screen, so that a person can read it first.
+
+Nothing is imported or run. The job's *mandate* names the archive's digest and the job's folder at the site.
+"""
 
 import re
 from collections.abc import Iterator
@@ -8,11 +11,11 @@ from fedjob_client._policy.mandate import Mandate
 from fedjob_protocol._user_code.imports import Need
 
 
-def review_lines(terms: Mandate) -> Iterator[str]:
+def review_lines(mandate: Mandate) -> Iterator[str]:
     """Unpack a copy that never runs, and describe it; raise `RefusedError`."""
-    digest, config, copy = terms.analysis.code, terms.config, terms.folder / "code"
+    digest, config, copy = mandate.analysis.code, mandate.config, mandate.folder / "code"
     assert digest is not None
-    files, code = code_files(terms.folder, digest), outline(terms.folder, digest, config)
+    files, code = code_files(mandate.folder, digest), outline(mandate.folder, digest, config)
     write_files(files, copy)
     yield "There is no sandbox. Approved code can read all of this user's files, also withheld columns and keys."
     yield "It can send them anywhere, past the policy, secure aggregation and the audit log."
@@ -20,15 +23,14 @@ def review_lines(terms: Mandate) -> Iterator[str]:
     yield "That is a copy: a change there does not change what runs."
     yield f"Digest of the code: {digest}"
     for name, content in sorted(files.items()):
-        warning = (
-            "; has invisible characters or an odd encoding, which can disguise code"
-            if _is_disguised(name, content)
-            else ""
-        )
+        warning = ""
+        if _is_disguised(name, content):
+            warning = "; has invisible characters or an odd encoding, which can disguise code"
         yield f"- {name} ({len(content)} bytes{warning})"
-    for reference in (config.trainer, config.algorithm.name if config.algorithm else None):
-        if reference:
-            yield f"{reference} comes from {'these files' if code.has(reference) else 'the installation at this site'}."
+    algorithm = config.algorithm.name if config.algorithm else None
+    for reference in filter(None, (config.trainer, algorithm)):
+        origin = "these files" if code.has(reference) else "the installation at this site"
+        yield f"{reference} comes from {origin}."
     if code.libraries:
         yield f"Its import statements name: {', '.join(sorted(code.libraries))}"
     if missing := code.missing(Need.OPTIONAL):
@@ -36,8 +38,12 @@ def review_lines(terms: Mandate) -> Iterator[str]:
 
 
 def _is_disguised(name: str, content: bytes) -> bool:
-    text = content.decode("utf-8-sig", errors="replace") if name.endswith(".py") else ""
-    codings = re.findall(r"coding[:=][ \t]*([-\w.]+)", "\n".join(text.split("\n")[:2]))
+    """Return whether Python could read a source file differently from a person."""
+    if not name.endswith(".py"):
+        return False
+    text = content.decode("utf-8-sig", errors="replace")
+    first_two_lines = "\n".join(text.split("\n")[:2])
+    codings = re.findall(r"coding[:=][ \t]*([-\w.]+)", first_two_lines)
     if any(coding.lower() not in {"utf-8", "utf8", "ascii"} for coding in codings):  # it may end a comment unseen
         return True
     return not text.replace("\r\n", "").replace("\n", "").replace("\t", "").isprintable()

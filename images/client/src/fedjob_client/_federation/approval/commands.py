@@ -1,4 +1,8 @@
-"""The commands by which a site's people decide on jobs. Every start of the client imports this module."""
+"""The commands by which a site's people decide on a federation's jobs: ``jobs``, ``show``, ``approve``, ``reject``.
+
+They work on the site's state folder, where the running agent notices each decision. Every start of the client imports
+this module, so it imports the work only when a command runs.
+"""
 
 import json
 import shutil
@@ -108,8 +112,10 @@ def _table(entries: list[dict[str, Any]]) -> Iterator[str]:
     yield f"{'ID':10}{'STATE':10}{'VERDICT':18}NAME"
     for entry in entries:
         yield f"{entry['uid'][:8]:10}{entry['state']:10}{entry['verdict']:18}{entry['name']}"
-        if note := (f"results: {entry['results']}" if entry["results"] else entry["message"]):
-            yield f"  {note}"
+        if entry["results"]:
+            yield f"  results: {entry['results']}"
+        elif entry["message"]:
+            yield f"  {entry['message']}"
         for folder in entry.get("earlierResults", ()):
             yield f"  results of an earlier run: {folder}"
         if "comparison" in entry:
@@ -121,4 +127,8 @@ def _print(lines: Iterable[str]) -> None:
     width = max(shutil.get_terminal_size().columns, 40)
     wrapper = textwrap.TextWrapper(width, subsequent_indent=" " * 6, break_long_words=False, break_on_hyphens=False)
     for line in map(printable, lines):
-        print(wrapper.fill(line) if sys.stdout.isatty() and not line.startswith("To ") else line)
+        has_command = line.startswith("To ")
+        if sys.stdout.isatty() and not has_command:
+            print(wrapper.fill(line))
+        else:
+            print(line)

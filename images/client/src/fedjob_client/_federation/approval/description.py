@@ -5,41 +5,21 @@ the job may ask of the site. A *mandate* exists only if the site's policy allows
 caller removes control characters from the lines.
 """
 
-import json
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
-from functools import partial
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.reading.keys import name_key
-from fedjob_client._policy.examples import TEXT_COLUMNS
-from fedjob_client._policy.job_columns import column_filter, named_columns
-from fedjob_client._policy.mandate import Mandate, differences
-from fedjob_client._policy.offers import EXAMPLES, OUTCOME, declared_format, format_for, is_built_in
-from fedjob_client._policy.policy import Allowance, SitePolicy
-from fedjob_client.errors import ClientError
-from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._formula.tree import SITE, Node
-from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
-from fedjob_protocol._records.local_baseline import CONFUSION, ROC
-from fedjob_protocol._registry.builtin import STRATEGIES
-from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_outline import outline_in_words
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._tables.summary import TABLE, Outcome
-from fedjob_protocol.aggregator_api import Weighting
-from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.wire import Message
-from fedjob_workloads._finetuning.description import tuning_in_words
-from fedjob_workloads._finetuning.policy import listed_base, tuned_data_set
-from fedjob_workloads._studies.policy import allows_site_estimates, in_words, received_study
-from fedjob_workloads._trees.policy import grows_trees, risks_of_trees, sent_for_trees
 from fedjob_client._federation.approval.computation import computation_lines, literal
-from fedjob_client._policy.offers import has_examples
+from fedjob_client._policy.mandate import Mandate, differences
+from fedjob_client._policy.offers import format_for, has_examples
+from fedjob_client._policy.policy import Allowance, SitePolicy
 from fedjob_client._policy.terms import site_consents
+from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._policy.what_leaves import JobAtSite, what_leaves
 from fedjob_protocol._policy.workload import policy_of
+from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
+from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._tables.summary import TABLE
 
 _RISK_OF_ALLOWANCE: Final = {
     Allowance.CHANGING_ROSTER: "A total may lack some sites. Two such totals can show this site's own figures.",
@@ -79,20 +59,6 @@ def _with_texts(analysis: JobScope) -> JobScope:
     return analysis.model_copy(update={"config": config})
 
 
-
-
-
-
-
-
-
-
-
-
-
-
-
-
 def _partners(analysis: JobScope) -> Iterator[str]:
     yield f"Sites: {', '.join(analysis.sites)}"
     if analysis.min_sites < len(analysis.sites):
@@ -126,14 +92,6 @@ def _sent(analysis: JobScope, policy: SitePolicy) -> Iterator[str]:
         yield "The model that this site trains alone stays here, and so do its figures and the verdict."
     if facts.consents.small_groups:
         yield f"The policy allows groups of fewer than {facts.min_cell} rows, whose figures can show single patients."
-
-
-
-
-
-
-
-
 
 
 def _protection(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:

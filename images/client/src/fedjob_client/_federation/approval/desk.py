@@ -1,4 +1,10 @@
-"""The agent's side of approval: store what the hub announces, and say which jobs may run."""
+"""The agent's side of approval: store what the federation's hub announces, and say which jobs may run.
+
+After each poll, the agent passes in the hub's *notice* of each job, which has the digest of its *analysis*: all that
+the job may ask for. It gets back the site's decision, and for an approved job the *mandate* under which a client
+process may run it. The hub is not trusted, so a job that is renamed, or announced again after its end, loses its
+approvals. The latter begins a new *run*, with results of its own.
+"""
 
 import shutil
 from contextlib import suppress
@@ -30,6 +36,7 @@ class Desk:
     def __init__(self, folder: AgentFolder) -> None:
         self._folder, self._store = folder, JobStore(folder)
         self._mismatched: dict[str, JobNotice] = {}
+        """The notices whose fetched analysis had another digest, by the job's id."""
 
     def lacks_analysis(self, notice: JobNotice) -> bool:
         """Return whether a job's analysis has to be fetched. A wrong one is refused until the notice changes."""
@@ -60,8 +67,12 @@ class Desk:
 
     def lacks_code(self, notice: JobNotice, policy: SitePolicy) -> bool:
         """Return whether a job's code may be fetched, and has to be."""
-        analysis = self._analysis(notice) if policy.code == "Ask" else None
-        return bool(analysis and analysis.code and not self._store.has_code(notice.uid, analysis.code))
+        if policy.code != "Ask":
+            return False
+        analysis = self._analysis(notice)
+        if analysis is None or analysis.code is None:
+            return False
+        return not self._store.has_code(notice.uid, analysis.code)
 
     def receive_code(self, notice: JobNotice, archive: bytes) -> None:
         """Store a job's code; raise `RefusedError` unless its analysis names this archive."""
@@ -71,19 +82,19 @@ class Desk:
         self._store.keep_code(notice.uid, archive)
 
     def decide(self, notice: JobNotice, policy: SitePolicy, trust: KeyTrust) -> tuple[Decision, Mandate | None]:
-        """Return the site's answer, and for an approved job that has not ended the terms of its member."""
+        """Return the site's answer, and the mandate if the job is approved and has not ended."""
         with self._store.changing(notice.uid) as old:
             record = self._updated(old, notice)
             if record.is_open and old and not record.clash and self._has_ended(old):
                 # Only `receive` reopens a job: this notice may be older than the stored end.
-                found = final_verdict(self._store, old)
+                assessment = final_verdict(self._store, old)
             else:
-                found = assess(self._store, record, policy, trust)
-            terms, approval = found.terms if found.verdict is Verdict.APPROVED else None, record.approval
-            if terms and (approval is None or approval.columns != terms.columns):
-                by_policy = Approval(analysis=notice.analysis, columns=terms.columns, at=utc_now(), by_person=False)
+                assessment = assess(self._store, record, policy, trust)
+            mandate, approval = assessment.mandate if assessment.verdict is Verdict.APPROVED else None, record.approval
+            if mandate and (approval is None or approval.columns != mandate.columns):
+                by_policy = Approval(analysis=notice.analysis, columns=mandate.columns, at=utc_now(), by_person=False)
                 self._store.write(record.with_approval(by_policy))
-        return self._decision(record, found), terms
+        return self._decision(record, assessment), mandate
 
     def conclude(self, notice: JobNotice) -> Decision | None:
         """Return the site's answer to a job that has ended; ``None`` unless the site had approved it."""
@@ -156,23 +167,32 @@ class Desk:
         return None
 
     def _updated(self, old: JobRecord | None, notice: JobNotice) -> JobRecord:
+        """Return a job's record with a new notice, whose credential is not stored."""
         notice = notice.model_copy(update={"member_pass": None})
-        if old and old.notice.uid != notice.uid:  # the file system ignores letter case
-            return JobRecord(notice=notice, clash=old.notice.uid)
-        if old and old.notice.name == notice.name:
-            return old.model_copy(update={"notice": notice})
-        others = (each.notice for each in self._store.all()[0] if each.notice.uid != notice.uid and not each.clash)
-        places = {self._folder.results_folder(each).name.lower(): each.uid for each in others}
-        clash = places.get(self._folder.results_folder(notice).name.lower())
         if old is None:
-            return JobRecord(notice=notice, clash=clash)
+            return JobRecord(notice=notice, clash=self._clashing_job(notice))
+        if old.notice.uid != notice.uid:  # the file system ignores letter case
+            return JobRecord(notice=notice, clash=old.notice.uid)
+        if old.notice.name == notice.name:
+            return old.model_copy(update={"notice": notice})
+        clash = self._clashing_job(notice)
         return old.model_copy(update={"notice": notice, "clash": clash, "approvals": (), "start": None})
+
+    def _clashing_job(self, notice: JobNotice) -> str | None:
+        """Return the id of another job whose results are in the folder that this one would use."""
+        records, _ = self._store.all()
+        others = [record.notice for record in records if record.notice.uid != notice.uid and not record.clash]
+        job_by_folder = {self._folder.results_folder(other).name.lower(): other.uid for other in others}
+        return job_by_folder.get(self._folder.results_folder(notice).name.lower())
 
     def _tidy(self, ended: JobRecord) -> None:
         """Delete the states of old jobs, so that a hub cannot fill the disk with them."""
-        records = [*self._store.all()[0], ended]
-        in_use = {state_name(it.config) for each in records if each.is_open and (it := self._analysis(each.notice))}
-        names = dict.fromkeys(each.start.state for each in reversed(records) if each.start and not each.is_open)
-        states = [path for name in names if name not in in_use and (path := self._folder.state_dir / name).is_dir()]
-        for state in states[KEPT_STATES:]:
-            shutil.rmtree(state, ignore_errors=True)
+        records, _ = self._store.all()
+        open_analyses = [self._analysis(record.notice) for record in records if record.is_open]
+        in_use = {state_name(analysis.config) for analysis in open_analyses if analysis}
+        newest_first = [ended, *reversed(records)]
+        names = dict.fromkeys(record.start.state for record in newest_first if record.start and not record.is_open)
+        unused = [self._folder.state_dir / name for name in names if name not in in_use]
+        existing = [folder for folder in unused if folder.is_dir()]
+        for folder in existing[KEPT_STATES:]:
+            shutil.rmtree(folder, ignore_errors=True)

@@ -11,14 +11,13 @@ from typing import Final
 
 from fedjob_client._federation.trust import KeyTrust
 from fedjob_client._policy.policy import Allowance, Required, SecureRule
+from fedjob_client._policy.refusal import refuse
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.keys import KeyList
-from fedjob_protocol._privacy.settings import MAX_PARTIES, MIN_PARTIES, secure_aggregation
-from fedjob_protocol.aggregator_api import Weighting
-from fedjob_client._policy.refusal import refuse
 from fedjob_protocol._policy.sum_rules import SUM_RULE, leak_objections, roster_leak, state_objections, weight_leak
+from fedjob_protocol._privacy.settings import MAX_PARTIES, MIN_PARTIES, secure_aggregation
 
 _UNCONFIRMED: Final = "the site has yet to compare the code of `fedjob-client keys`, and run `fedjob-client confirm`"
 
@@ -95,7 +94,9 @@ def _secure(analysis: JobScope, required: Required, trust: KeyTrust, keys: KeyLi
     return Protection(rule=SecureRule.model_validate({"parties": parties, "allow": allow}))
 
 
-def _allowances(analysis: JobScope, left_out: list[str], allowed: Collection[Allowance] | None) -> tuple[Allowance, ...]:
+def _allowances(
+    analysis: JobScope, left_out: list[str], allowed: Collection[Allowance] | None
+) -> tuple[Allowance, ...]:
     """Return ``allow`` for a job's rule, or raise `RefusedError`. A site without a demand allows what the job needs."""
     may_skip_sites = analysis.is_sampled or analysis.min_sites < len(analysis.sites)
     leaks = roster_leak(left_out, may_skip_sites=may_skip_sites) | weight_leak(analysis.config, analysis.weighting)

@@ -1,4 +1,9 @@
-"""The stored jobs of a site, with their analyses and approvals. Raises `SettingsError` if a file cannot be used."""
+"""Store a federation's jobs at a site: one folder each, with its record, its analyses and its code.
+
+An *analysis* is all that a job may ask of the site, and an approval names its digest. The agent and the commands of
+the site's people are separate processes that share these files, so each change holds a lock. Methods raise
+`SettingsError` if a file cannot be used.
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -64,11 +69,11 @@ class JobRecord(Answer):
 
     format: int = FORMAT
     notice: JobNotice
-    """The latest, without the member's pass."""
+    """The hub's latest notice of the job, without its credential."""
     clash: str | None = None
     """The id of an earlier job whose results this one would replace."""
     approvals: tuple[Approval, ...] = ()
-    """Oldest first."""
+    """One for each approved analysis of the job, oldest first."""
     rejection: str | None = None
     """A person's reason, which may be empty. It holds for every later analysis of the job too."""
     shown: Reading | None = None
@@ -90,12 +95,12 @@ class JobRecord(Answer):
 
     @property
     def approval(self) -> Approval | None:
-        """That of the current analysis."""
-        return next((each for each in self.approvals if each.analysis == self.notice.analysis), None)
+        """The approval of the job's current analysis, if there is one."""
+        return next((approval for approval in self.approvals if approval.analysis == self.notice.analysis), None)
 
     def with_approval(self, approval: Approval) -> Self:
         """Return the record of an approved job."""
-        others = (each for each in self.approvals if each.analysis != approval.analysis)
+        others = (earlier for earlier in self.approvals if earlier.analysis != approval.analysis)
         return self.model_copy(update={"approvals": (*others, approval)[-KEPT_APPROVALS:], "rejection": None})
 
 
@@ -121,29 +126,28 @@ class JobStore:
 
     def all(self) -> tuple[list[JobRecord], list[str]]:
         """Return the jobs, oldest first, and the errors of those that cannot be read."""
-        records, problems = [], []
+        records = []
+        problems = []
         for file in self.folder.jobs.glob(f"*/{RECORD_FILE}"):
             try:
-                records.append(read_record(file, JobRecord))
+                if record := read_record(file, JobRecord):
+                    records.append(record)
             except SettingsError as error:
                 problems.append(str(error))
-        return sorted(filter(None, records), key=lambda each: (each.notice.announced_at, each.notice.uid)), problems
+        records.sort(key=lambda stored: (stored.notice.announced_at, stored.notice.uid))
+        return records, problems
 
     def find(self, typed: str) -> JobRecord:
-        """Return the job with a name, or with an id that begins so. A name means its active jobs, else open ones."""
+        """Return the one job that a person means by a name, or by the start of an id."""
         records, problems = self.all()
-        named = [each for each in records if each.notice.name == typed]
-        named = [each for each in named if each.notice.state is JobState.ACTIVE] or named
-        by_id = [each for each in records if each.notice.uid == typed]
-        by_id = by_id or [each for each in records if typed and each.notice.uid.startswith(typed)]
-        found = {each.notice.uid: each for each in (*([each for each in named if each.is_open] or named), *by_id)}
-        if len(found) > 1:
-            jobs = shortened([f"{uid} ({each.notice.state})" for uid, each in found.items()], 10)
+        matches = {record.notice.uid: record for record in _with_name(records, typed) + _with_id(records, typed)}
+        if len(matches) > 1:
+            jobs = shortened([f"{uid} ({record.notice.state})" for uid, record in matches.items()], 10)
             raise SettingsError(f"{quote(typed)} fits several jobs; give the start of one id: {jobs}")
-        if not found:
+        if not matches:
             remedy = f"`{self.folder.command('jobs')}` lists those that the agent has received"
             raise SettingsError("; ".join([f"this site has no job {quote(typed)}", *problems[:1], remedy]))
-        return next(iter(found.values()))
+        return next(iter(matches.values()))
 
     def last_decision(self, uid: str) -> Decision | None:
         """Return the last decision for the hub; ``None`` also if it is damaged, since the next one replaces it."""
@@ -163,15 +167,15 @@ class JobStore:
         """Return the analysis if it is stored with this digest; raise `RefusedError` if this version cannot read it."""
         if (content := _content(self._analysis_file(uid, digest))) is None:
             return None
-        analysis, found = _parsed(content)
-        return analysis if found == digest else None
+        analysis, stored_digest = _parsed(content)
+        return analysis if stored_digest == digest else None
 
     def keep_analysis(self, record: JobRecord, content: bytes) -> None:
         """Store the current analysis as it was sent, for a later version may read it. Drop unapproved earlier ones."""
         uid, digest = record.notice.uid, record.notice.analysis
         _store(self._analysis_file(uid, digest), content)
-        approved = [each.analysis for each in (*record.approvals, record.expired) if each]
-        kept = {self._analysis_file(uid, each) for each in (digest, *approved, *record.earlier_runs)}
+        approved = [approval.analysis for approval in (*record.approvals, record.expired) if approval]
+        kept = {self._analysis_file(uid, needed) for needed in (digest, *approved, *record.earlier_runs)}
         for file in {*self.folder.job_folder(uid).glob("analysis-*.json")} - kept:
             file.unlink(missing_ok=True)
 
@@ -193,8 +197,8 @@ def _parsed(content: bytes) -> tuple[JobScope, str]:
     try:
         analysis = JobScope.model_validate_json(content)
     except ValidationError as error:
-        found = f"the site's version {__version__} cannot read it ({first_error(error.errors())[:300]})"
-        raise RefusedError(f"analysis: {found}; upgrade fedjob at the site") from None
+        problem = f"the site's version {__version__} cannot read it ({first_error(error.errors())[:300]})"
+        raise RefusedError(f"analysis: {problem}; upgrade fedjob at the site") from None
     return analysis, analysis.digest
 
 
@@ -213,3 +217,19 @@ def _store(file: Path, content: bytes) -> None:
             write_durably(file, [content])
     except OSError as error:
         raise SettingsError(f"{file} cannot be written: {error.strerror}; check its disk and permissions") from error
+
+
+def _with_name(records: list[JobRecord], name: str) -> list[JobRecord]:
+    """Return the active jobs of a name; failing that the paused ones, and then the ended ones."""
+    named = [record for record in records if record.notice.name == name]
+    active = [record for record in named if record.notice.state is JobState.ACTIVE]
+    still_open = [record for record in named if record.is_open]
+    return active or still_open or named
+
+
+def _with_id(records: list[JobRecord], start: str) -> list[JobRecord]:
+    """Return the job with exactly this id, or else those whose id begins so."""
+    if not start:
+        return []
+    exact = [record for record in records if record.notice.uid == start]
+    return exact or [record for record in records if record.notice.uid.startswith(start)]

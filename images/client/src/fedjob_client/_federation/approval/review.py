@@ -1,4 +1,9 @@
-"""A person's side of approval: list, read, approve and reject jobs. Methods raise `ClientError`."""
+"""A person's side of approval: list, read, approve and reject the jobs of a site's federation.
+
+Each public method serves the ``fedjob-client`` command of its name, returns what that prints, and raises `ClientError`.
+A person approves a job's *analysis*, all that it may ask of the site. The hub could swap that between ``show`` and
+``approve``, so the site remembers what it has shown. The *prospect* is the verdict that a new approval would give.
+"""
 
 import getpass
 import re
@@ -33,42 +38,51 @@ class Review:
 
     def jobs(self) -> tuple[list[dict[str, Any]], list[str]]:
         """Return an entry for each job, oldest first, and the errors of those that cannot be read."""
-        (records, problems), policy = self._store.all(), self._folder.policy()
-        return [
-            self._entry(record, policy) | self._earlier_results(record) | self._comparison(record) for record in records
-        ], problems
+        records, problems = self._store.all()
+        policy = self._folder.policy()
+        entries = []
+        for record in records:
+            entry = self._entry(record, policy)
+            if earlier_results := self._earlier_results(record):
+                entry["earlierResults"] = earlier_results
+            if comparison := self._comparison(record):
+                entry["comparison"] = comparison
+            entries.append(entry)
+        return entries, problems
 
     def show(self, job: str) -> list[str]:
         """Describe a job, and remember which analysis the person has seen."""
         policy = self._folder.policy()
         with self._changing(job) as record:
-            new = if_approved(self._store, record, policy, self._folder.trust())
-            lines = [*self._heading(record, policy), *self._description(record, policy, new.terms)]
-            self._store.write(_as_shown(record, new.terms))
-        if new.terms and record.is_open:
-            found = findings(policy, new.terms, self._folder.state_dir)
-            lines += section("A trial on this site's rows (only you see this)", found)
-        return [*lines, *self._differences(record, new), *self._next_steps(record, policy, new)]
+            prospect = if_approved(self._store, record, policy, self._folder.trust())
+            lines = [*self._heading(record, policy), *self._description(record, policy, prospect.mandate)]
+            self._store.write(_as_shown(record, prospect.mandate))
+        if prospect.mandate and record.is_open:
+            trial = findings(policy, prospect.mandate, self._folder.state_dir)
+            lines += section("A trial on this site's rows (only you see this)", trial)
+        return [*lines, *self._differences(record, prospect), *self._next_steps(record, policy, prospect)]
 
     def approve(self, job: str, digest: str | None = None) -> list[str]:
         """Approve a job's current analysis, and describe it."""
         policy = self._folder.policy()
         with self._changing(job) as record:
-            notice, new = record.notice, if_approved(self._store, record, policy, self._folder.trust())
+            notice, prospect = record.notice, if_approved(self._store, record, policy, self._folder.trust())
             if not record.is_open:
                 raise SettingsError(f"the job {notice.uid} has ended ({notice.state}), so there is nothing to approve")
-            if new.terms is None:
-                raise SettingsError(f"the job cannot be approved: {new.message}")
-            self._check_seen(job, record, new.terms, digest)
-            lines = [*self._description(record, policy, new.terms), *self._differences(record, new)]
-            columns, code = new.terms.columns, new.terms.analysis.code
+            if prospect.mandate is None:
+                raise SettingsError(f"the job cannot be approved: {prospect.message}")
+            self._check_seen(job, record, prospect.mandate, digest)
+            lines = [*self._description(record, policy, prospect.mandate), *self._differences(record, prospect)]
+            columns, code = prospect.mandate.columns, prospect.mandate.analysis.code
             self._audit(record, Verdict.APPROVED, approved=notice.analysis, code=code, columns=columns)
             approval = Approval(analysis=notice.analysis, columns=columns, at=utc_now(), by_person=True)
-            self._store.write(_as_shown(record.with_approval(approval), new.terms))
-            with _writing(new.terms.folder):
-                remove_refusal(new.terms.folder)  # so the member tries again
-        then = f"It waits: {new.message}" if new.message else "The agent runs it once enough sites have approved."
-        return [_title(record), *lines, "", f"You have approved this analysis: {notice.analysis}", then]
+            self._store.write(_as_shown(record.with_approval(approval), prospect.mandate))
+            with _writing(prospect.mandate.folder):
+                remove_refusal(prospect.mandate.folder)  # so the member tries again
+        outlook = "The agent runs it once enough sites have approved."
+        if prospect.message:
+            outlook = f"It waits: {prospect.message}"
+        return [_title(record), *lines, "", f"You have approved this analysis: {notice.analysis}", outlook]
 
     def reject(self, job: str, reason: str = "") -> list[str]:
         """Reject a job, and withdraw all its approvals."""
@@ -84,36 +98,43 @@ class Review:
             _title(record),
             "You have rejected it. The agent tells the coordinator, with any reason that you gave.",
         ]
-        return [*lines, "Its work here stops. What it has sent cannot be taken back."] if record.start else lines
+        if record.start:
+            lines.append("Its work here stops. What it has sent cannot be taken back.")
+        return lines
 
     @contextmanager
     def _changing(self, job: str) -> Iterator[JobRecord]:
-        found = self._store.find(job)
-        with self._store.changing(found.notice.uid) as record:
-            yield record or found
+        before_lock = self._store.find(job)
+        with self._store.changing(before_lock.notice.uid) as record:
+            yield record or before_lock
 
-    def _check_seen(self, typed: str, record: JobRecord, terms: Mandate, digest: str | None) -> None:
+    def _check_seen(self, typed: str, record: JobRecord, mandate: Mandate, digest: str | None) -> None:
+        """Raise `SettingsError` if the person would approve something other than what they have read."""
         notice, shown = record.notice, record.shown
         remedy = f"read it with `{self._folder.command(f'show {notice.uid}')}`"
         if digest is not None:
-            if not (given := re.fullmatch(r"(?:sha256:)?([0-9a-f]{64})", digest.strip().lower())):
+            match = re.fullmatch(r"(?:sha256:)?([0-9a-f]{64})", digest.strip().lower())
+            if match is None:
                 raise SettingsError(f"--digest {quote(digest)} is not the whole digest of an analysis; {remedy}")
-            if f"sha256:{given[1]}" != notice.analysis:
+            if f"sha256:{match[1]}" != notice.analysis:
                 raise SettingsError(f"the analysis has changed, or never had this digest; {remedy}")
         elif shown and shown.analysis != notice.analysis:
             raise SettingsError(f"the analysis has changed since it was last shown; {remedy}")
-        elif shown and shown.columns not in (None, terms.columns):
+        elif shown and shown.columns not in (None, mandate.columns):
             raise SettingsError(f"the offered columns have changed since the job was last shown; {remedy}")
         elif shown is None and self._replaces_shown({typed, notice.name}):
             raise SettingsError(f"the job that was shown under this name has been replaced by another; {remedy}")
 
     def _replaces_shown(self, names: set[str]) -> bool:
         """Return whether the person has last read, and not decided on, another job under one of these names."""
-        namesakes = [(each.shown, each) for each in self._store.all()[0] if each.shown and each.shown.name in names]
-        return any(
-            each.rejection is None and all(at.analysis != shown.analysis for at in each.approvals)
-            for shown, each in sorted(namesakes, key=lambda pair: pair[0].at)[-1:]
-        )
+        records, _ = self._store.all()
+        readings = [(record.shown, record) for record in records if record.shown and record.shown.name in names]
+        if not readings:
+            return False
+        readings.sort(key=lambda pair: pair[0].at)
+        shown, record = readings[-1]
+        is_approved = any(approval.analysis == shown.analysis for approval in record.approvals)
+        return record.rejection is None and not is_approved
 
     def _audit(self, record: JobRecord, verdict: Verdict, **fields: Any) -> None:
         user = "unknown"
@@ -125,29 +146,31 @@ class Review:
 
     def _entry(self, record: JobRecord, policy: SitePolicy) -> dict[str, Any]:
         notice, results = record.notice, self._store.results_folder(record)
-        found = assess(self._store, record, policy, self._folder.trust())
-        is_void = not record.is_open and found.verdict is Verdict.AWAITING_APPROVAL
+        assessment = assess(self._store, record, policy, self._folder.trust())
+        ended_unanswered = not record.is_open and assessment.verdict is Verdict.AWAITING_APPROVAL
         return {
             "uid": notice.uid,
             "name": notice.name,
             "state": notice.state,
-            "verdict": Verdict.UNANSWERED if is_void else found.verdict,
-            "message": found.message or notice.message,
+            "verdict": Verdict.UNANSWERED if ended_unanswered else assessment.verdict,
+            "message": assessment.message or notice.message,
             "analysis": notice.analysis,
             "results": str(results) if not record.clash and has_results(notice, results) else None,
         }
 
-    def _earlier_results(self, record: JobRecord) -> dict[str, list[str]]:
-        folders = [str(self._folder.results_folder(record.notice, run)) for run in range(1, record.run)]
-        return {"earlierResults": folders} if folders else {}
+    def _earlier_results(self, record: JobRecord) -> list[str]:
+        return [str(self._folder.results_folder(record.notice, run)) for run in range(1, record.run)]
 
-    def _comparison(self, record: JobRecord) -> dict[str, str]:
+    def _comparison(self, record: JobRecord) -> str | None:
+        """Say how the job's model compares with one that this site has trained alone, if it has."""
         try:
-            found = kept_comparison(self._folder, record)
+            comparison = kept_comparison(self._folder, record)
         except DataError as error:  # one damaged file must not hide the jobs
-            return {"comparison": str(error)}
+            return str(error)
+        if comparison is None:
+            return None
         command = self._folder.command(f"compare {record.notice.uid[:8]}")
-        return {"comparison": f"{found.summary}; see `{command}`"} if found else {}
+        return f"{comparison.summary}; see `{command}`"
 
     def _heading(self, record: JobRecord, policy: SitePolicy) -> Iterator[str]:
         entry, approval = self._entry(record, policy), record.approval
@@ -161,14 +184,15 @@ class Review:
             yield f"  Approved by {approver}: {approval.at:%Y-%m-%d %H:%M} UTC"
         if entry["results"]:
             yield f"  Results: {entry['results']}"
-        for folders in self._earlier_results(record).values():
+        if folders := self._earlier_results(record):
             yield f"  Results of earlier runs: {', '.join(folders)}"
         if record.expired and record.is_open:
             yield "  This job has ended here before. A new run reads your rows as they are today."
-        yield from (f"  Against training alone: {line}" for line in self._comparison(record).values())
+        if comparison := self._comparison(record):
+            yield f"  Against training alone: {comparison}"
         yield f"  Digest of the analysis: {entry['analysis']}"
 
-    def _description(self, record: JobRecord, policy: SitePolicy, terms: Mandate | None) -> Iterator[str]:
+    def _description(self, record: JobRecord, policy: SitePolicy, mandate: Mandate | None) -> Iterator[str]:
         analysis = None
         with suppress(RefusedError):  # the heading has the reason
             analysis = self._store.analysis(record.notice.uid, record.notice.analysis)
@@ -176,45 +200,49 @@ class Review:
             return
         if analysis.config.job_uid != record.notice.uid:
             yield f"  It continues the job {analysis.config.job_uid}."
-        yield from described(analysis, policy, terms)
-        if terms and analysis.code:
-            yield from section("Code that would run on this computer", review_lines(terms))
+        yield from described(analysis, policy, mandate)
+        if mandate and analysis.code:
+            yield from section("Code that would run on this computer", review_lines(mandate))
         if record.is_open and (lines := other_rosters(self._store, record, analysis)):
             yield from section("What it reveals together with earlier jobs", lines)
 
-    def _differences(self, record: JobRecord, new: Assessment) -> list[str]:
+    def _differences(self, record: JobRecord, prospect: Assessment) -> list[str]:
+        """Return the section on what has changed since the job's last approval, if anything has."""
         latest = record.approvals[-1] if record.approvals else record.expired
-        last = record.approval or latest
-        if last is None or not record.is_open:
+        approval = record.approval or latest
+        if approval is None or not record.is_open:
             return []
         notice = record.notice
         lines: list[str] = []
         with suppress(RefusedError):
-            old, current = (self._store.analysis(notice.uid, each) for each in (last.analysis, notice.analysis))
-            lines += changes(old, current) if old and current else ()
-        if new.terms and new.terms.columns != last.columns:
-            before, after = (", ".join(each or ["all"]) for each in (last.columns, new.terms.columns))
+            approved = self._store.analysis(notice.uid, approval.analysis)
+            current = self._store.analysis(notice.uid, notice.analysis)
+            if approved and current:
+                lines += changes(approved, current)
+        if prospect.mandate and prospect.mandate.columns != approval.columns:
+            before = ", ".join(approval.columns or ["all"])
+            after = ", ".join(prospect.mandate.columns or ["all"])
             lines.append(f"offered columns: {before} -> {after} (the job gets new ones only with a new approval)")
         return section("What differs from the approved analysis", lines) if lines else []
 
-    def _next_steps(self, record: JobRecord, policy: SitePolicy, new: Assessment) -> Iterator[str]:
+    def _next_steps(self, record: JobRecord, policy: SitePolicy, prospect: Assessment) -> Iterator[str]:
         if not record.is_open:
             return
-        uid, now = record.notice.uid, assess(self._store, record, policy, self._folder.trust())
+        uid, current = record.notice.uid, assess(self._store, record, policy, self._folder.trust())
         yield ""
-        if new.terms is None:
-            yield f"It cannot be approved: {new.message}"
-        elif now.verdict is Verdict.REFUSED:
+        if prospect.mandate is None:
+            yield f"It cannot be approved: {prospect.message}"
+        elif current.verdict is Verdict.REFUSED:
             yield "The agent tries it again when you change the policy or the data."
             yield f"To try it again as it is: {self._folder.command(f'approve {uid}')}"
-        elif now != new:
+        elif current != prospect:
             yield f"To approve it: {self._folder.command(f'approve {uid}')}"
         if record.rejection is None:
             yield f"To reject it:  {self._folder.command(f'reject {uid}')}"
 
 
-def _as_shown(record: JobRecord, terms: Mandate | None) -> JobRecord:
-    notice, columns = record.notice, terms.columns if terms else None
+def _as_shown(record: JobRecord, mandate: Mandate | None) -> JobRecord:
+    notice, columns = record.notice, mandate.columns if mandate else None
     shown = Reading(analysis=notice.analysis, columns=columns, name=notice.name, at=utc_now())
     return record.model_copy(update={"shown": shown})
 

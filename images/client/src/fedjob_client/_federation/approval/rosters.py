@@ -1,4 +1,7 @@
-"""Find earlier jobs on the same data with other sites. The difference of two secure sums is not secure."""
+"""Warn on the consent screen of earlier jobs that ran on the same data with another *roster*, or set of sites.
+
+Secure aggregation hides each site in a total. But the total of A, B, C and D minus that of A, B and C is D's own sum.
+"""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -12,20 +15,28 @@ from fedjob_protocol._privacy.settings import secure_aggregation
 
 def other_rosters(store: JobStore, record: JobRecord, analysis: JobScope) -> list[str]:
     """Return a line for each group of sites whose sums this job and an earlier one would show together."""
-    jobs: dict[tuple[str, ...], list[str]] = {}
-    for name, earlier in _started(store, record) if secure_aggregation(analysis.config.privacy) else ():
-        if earlier.config.data.name == analysis.config.data.name and (apart := {*earlier.sites} ^ {*analysis.sites}):
-            jobs.setdefault(tuple(sorted(apart)), []).append(repr(name))
-    return [
-        f"The sites of {shortened(names, 3)} and of this job differ by {shortened(sites, 5)}. Subtracting the totals "
-        f"shows the counts and sums of {'that site' if len(sites) == 1 else 'those sites together'}; ask there first."
-        for sites, names in jobs.items()
-    ]
+    if not secure_aggregation(analysis.config.privacy):
+        return []
+    jobs_by_difference: dict[tuple[str, ...], list[str]] = {}
+    for name, earlier in _started(store, record):
+        difference = tuple(sorted(set(earlier.sites) ^ set(analysis.sites)))
+        if difference and earlier.config.data.name == analysis.config.data.name:
+            jobs_by_difference.setdefault(difference, []).append(repr(name))
+    return [_warning(sites, jobs) for sites, jobs in jobs_by_difference.items()]
+
+
+def _warning(sites: tuple[str, ...], jobs: list[str]) -> str:
+    revealed = "that site" if len(sites) == 1 else "those sites together"
+    return (
+        f"The sites of {shortened(jobs, 3)} and of this job differ by {shortened(sites, 5)}. Subtracting the totals "
+        f"shows the counts and sums of {revealed}; ask there first."
+    )
 
 
 def _started(store: JobStore, record: JobRecord) -> Iterator[tuple[str, JobScope]]:
-    for each in store.all()[0]:
-        if each.start and each.notice.uid != record.notice.uid:
+    """Yield the name and the analysis of each other job that has started at this site."""
+    for other in store.all()[0]:
+        if other.start and other.notice.uid != record.notice.uid:
             with suppress(RefusedError):  # this version cannot read it
-                if analysis := store.analysis(each.notice.uid, each.notice.analysis):
-                    yield each.notice.name, analysis
+                if analysis := store.analysis(other.notice.uid, other.notice.analysis):
+                    yield other.notice.name, analysis

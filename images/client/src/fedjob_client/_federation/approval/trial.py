@@ -1,4 +1,8 @@
-"""Try a job on the site's rows, for its own people. Nothing is sent or stored."""
+"""Try a federation's job on the site's rows before its approval, for ``fedjob-client show`` and ``check``.
+
+Only the site's own people see the result: nothing is sent or stored, so the coordinator learns nothing about the rows
+from a job that was never approved. The job's *mandate* has the conditions under which it would run.
+"""
 
 import os
 from pathlib import Path
@@ -20,9 +24,9 @@ def policy_to_check(site: SitePolicy, state_dir: Path) -> SitePolicy:
     return JobPolicy.model_construct(**dict(site), waives_secure_sums=is_waived)
 
 
-def findings(policy: SitePolicy, terms: Mandate, state_dir: Path) -> list[str]:
+def findings(policy: SitePolicy, mandate: Mandate, state_dir: Path) -> list[str]:
     """Return the lines of `fedjob-client check` for a job that the policy allows."""
-    analysis = terms.analysis
+    analysis = mandate.analysis
     if analysis.code:
         return ["The job was not tried, since that would run its code."]
     prepare_environment(os.environ)
@@ -32,8 +36,8 @@ def findings(policy: SitePolicy, terms: Mandate, state_dir: Path) -> list[str]:
     rounds = min(max(analysis.rounds, 1), MAX_TRAININGS)
     plan = Plan.model_validate({"rounds": rounds, "training": analysis.training.model_dump()})
     try:
-        site = under_mandate(policy, terms)
-        return disclosures(site, permitted(site, terms.config), plan, lambda: state_dir)
+        site = under_mandate(policy, mandate)
+        return disclosures(site, permitted(site, mandate.config), plan, lambda: state_dir)
     except ClientError as error:
         return [
             f"The site would refuse the job: {explained(error)}",

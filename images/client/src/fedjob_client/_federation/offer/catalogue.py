@@ -20,14 +20,13 @@ from fedjob_client._federation.offer.withholding import patient_warnings, withou
 from fedjob_client._policy.columns import column_terms, offered_columns
 from fedjob_client._policy.data_files import is_absent_path
 from fedjob_client._policy.examples import class_names
-from fedjob_client._policy.offers import EXAMPLES, declared_format, is_built_in
+from fedjob_client._policy.offers import declared_format, has_examples, is_built_in
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
+from fedjob_client._policy.terms import allows_site_estimates
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
-from fedjob_protocol.wire import WORD_PATTERN
-from fedjob_client._policy.offers import has_examples
-from fedjob_client._policy.terms import allows_site_estimates
 from fedjob_protocol._policy.method_rules import implied_algorithms
+from fedjob_protocol.wire import WORD_PATTERN
 
 MAX_OFFER_BYTES: Final = 1_000_000
 """A hub, like nginx, takes requests of up to 1 MiB."""

@@ -1,4 +1,8 @@
-"""Changes of a policy, as ``KEY=VALUE``."""
+"""Parse and apply the changes of a site's policy that its owner types as ``KEY=VALUE`` or ``--unset KEY``.
+
+A key is a path with dots, such as ``data.patients.offer."b.m.i".unit``, and a value is YAML. Changes apply to a
+*document*, the parsed YAML of the policy; the caller checks that the result is a valid policy.
+"""
 
 import json
 import re
@@ -27,21 +31,33 @@ class Change:
     @property
     def key(self) -> str:
         """The key as a person types it."""
-        return ".".join(at if re.fullmatch(r"[-\w]+", at) else json.dumps(at, ensure_ascii=False) for at in self.path)
+        return dotted_key(*self.path)
+
+
+def dotted_key(*path: str) -> str:
+    """Join a path into the key that a person would type, with quotes around unusual names."""
+    parts = [name if re.fullmatch(r"[-\w]+", name) else json.dumps(name, ensure_ascii=False) for name in path]
+    return ".".join(parts)
 
 
 def read_change(text: str) -> Change:
     """Parse ``KEY=VALUE``, whose value is YAML; raise `SettingsError`."""
-    if not (found := _SETTING.fullmatch(text.strip())):
+    match = _SETTING.fullmatch(text.strip())
+    if match is None:
         raise SettingsError(f"{text!r}: expected KEY=VALUE, such as statistics.minCell=10")
+    key, value_text = match.groups()
     try:
-        path = tuple(json.loads(part) if part[0] == '"' else part.strip() for part in re.findall(_PART, found[1]))
-        value = parse_policy(found[2])
-        if comments(found[2]):
+        path = tuple(map(_unquoted, re.findall(_PART, key)))
+        value = parse_policy(value_text)
+        if comments(value_text):
             raise SettingsError(f"{text!r}: # begins a comment; put the value in quotes")
         return Change(path, value)
     except ValueError as error:
         raise SettingsError(f"{text!r} cannot be read: {error}") from None
+
+
+def _unquoted(part: str) -> str:
+    return str(json.loads(part)) if part.startswith('"') else part.strip()
 
 
 def read_removal(key: str) -> Change:
@@ -58,18 +74,19 @@ def changed(document: Document, changes: Iterable[Change]) -> Document:
     return document
 
 
-def _changed(holder: Any, change: Change, depth: int) -> Document:
-    """Copy each mapping on the way, since an alias may share it with another data set."""
-    above, key = Change(change.path[:depth], None), change.path[depth]
-    if is_offer(above.path) and isinstance(holder, list):
+def _changed(mapping: Any, change: Change, depth: int) -> Document:
+    """Apply a change from one level of its path on. Mappings are copied, since a YAML alias may share them."""
+    above = change.path[:depth]
+    key = change.path[depth]
+    if is_offer(above) and isinstance(mapping, list):
         try:
-            holder = by_name(holder)
+            mapping = by_name(mapping)
         except ValueError as error:
-            raise SettingsError(f"{above.key}: {error}") from None
-    if not isinstance(holder, dict | None):
-        raise SettingsError(f"{change.key}: {above.key or 'the policy'} is not a mapping; set it as a whole")
-    copy, plain = dict(holder or {}), name_key if is_offer(above.path) else str
-    key = next((known for known in copy if plain(known) == plain(key)), key)
+            raise SettingsError(f"{dotted_key(*above)}: {error}") from None
+    if not isinstance(mapping, dict | None):
+        raise SettingsError(f"{change.key}: {dotted_key(*above) or 'the policy'} is not a mapping; set it as a whole")
+    copy, normalised = dict(mapping or {}), name_key if is_offer(above) else str
+    key = next((known for known in copy if normalised(known) == normalised(key)), key)
     if change.value is None and key not in copy:  # a misspelt column would stay offered
         raise SettingsError(f'{change.key} is not in the policy; correct it, and put a name with a dot in "quotes"')
     if depth + 1 < len(change.path):

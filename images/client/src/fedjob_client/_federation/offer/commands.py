@@ -1,4 +1,7 @@
-"""The commands ``offer`` and ``set``. Every start of the client imports this module."""
+"""The commands ``fedjob-client offer`` and ``set``, with which an owner sees and changes what a joined site offers.
+
+Every start of the client imports this module, so each command imports its work only when it runs.
+"""
 
 import sys
 from collections.abc import Iterator, Sequence
@@ -54,7 +57,7 @@ def offer(
             draft = editor.draft(_named_paths(data), settings)
             say(*draft.consent)
             require_consent("Offer this?", "--yes", is_given=yes)
-            say(*editor.store(draft.text, [*(f"--data {each}" for each in data), *settings]))
+            say(*editor.store(draft.text, [*(f"--data {option}" for option in data), *settings]))
         elif output == "json":
             say(site_offer(folder.policy(), folder.state_dir, is_sent=False).model_dump_json(by_alias=True))
         else:

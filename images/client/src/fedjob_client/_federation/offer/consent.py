@@ -12,20 +12,18 @@ from typing import Final
 
 from fedjob_client._datasets.reading.terms import CONTENTS
 from fedjob_client._federation.offer.catalogue import stated_offer, unavailable_data
-from fedjob_client._federation.offer.changes import Change
+from fedjob_client._federation.offer.changes import dotted_key, Change
 from fedjob_client._federation.offer.profiles import FileProfile
 from fedjob_client._federation.offer.row_counts import published_rows
-from fedjob_client._federation.offer.warnings import Doubts, in_policy_terms
+from fedjob_client._federation.offer.warnings import DataWarnings, in_policy_terms
 from fedjob_client._federation.offer.withholding import without_personal_values
 from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.offers import EXAMPLES
-from fedjob_client._policy.policy import BUILT_IN, SitePolicy
-from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, SiteOffer
-from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
+from fedjob_protocol._policy.workload import all_policies
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.wire import printable
-from fedjob_protocol._federation.catalogue import OfferedDataSet
-from fedjob_protocol._policy.workload import all_policies
 
 _CONSENTS: Final = {
     "allowSmallGroups": "use groups so small that single rows can show",
@@ -46,7 +44,7 @@ def described(
         "The coordinator sees:": _seen(without_personal_values(offer, profiles)),
         "Left out, and hidden from the coordinator and from jobs:": _left_out(policy, profiles, command),
         "Please check (this stays at your site):": (
-            f"{name}: {line}" for name in policy.data for line in Doubts(policy, name, command).of(profiles.get(name))
+            f"{name}: {line}" for name in policy.data for line in DataWarnings(policy, name, command).of(profiles.get(name))
         ),
     }
     lines = []
@@ -122,7 +120,7 @@ def _left_out(policy: SitePolicy, profiles: Mapping[str, FileProfile], command: 
             if column.kind is None:
                 reason = f"cannot be read: {in_policy_terms(column.problem or '', name)}"
             elif column.caution:
-                key = Change(("data", name, "offer", column.name, "kind"), None).key
+                key = dotted_key("data", name, "offer", column.name, "kind")
                 reason = f"{column.caution}; to offer it: {command(shlex.quote(f'{key}={column.kind}'))}"
             elif column.kind in (Kind.NUMBER, Kind.CATEGORY):
                 reason = "is not offered"

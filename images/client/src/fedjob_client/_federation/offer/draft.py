@@ -1,4 +1,9 @@
-"""Draft a strict policy from a site's files."""
+"""Draft a strict policy from a site's files, for ``fedjob-client join`` and ``fedjob-client offer --data``.
+
+The draft offers the columns with numbers or categories, and leaves out identifiers, dates and free text. The owner's
+``--set KEY=VALUE`` are *changes*, which win over anything that is drafted. A *document* is a policy's parsed YAML, an
+*entry* is one of its data sets, and a *profile* summarises an entry's file. Nothing is stored here.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -9,7 +14,7 @@ from typing import Any, Final
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.offer.catalogue import is_data_name, stated_offer
-from fedjob_client._federation.offer.changes import Change, changed, read_change
+from fedjob_client._federation.offer.changes import dotted_key, Change, changed, read_change
 from fedjob_client._federation.offer.consent import described
 from fedjob_client._federation.offer.examples import check_named_texts, example_format, with_classes, with_trainer
 from fedjob_client._federation.offer.profiles import NPZ, FileProfile, read_profiles
@@ -17,11 +22,9 @@ from fedjob_client._federation.offer.warnings import description, in_policy_term
 from fedjob_client._federation.offer.yaml_text import Document, is_offer, rewritten
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client._policy.columns import offered_columns
-from fedjob_client._policy.examples import set_parameters
-from fedjob_client._policy.offers import set_parameters
-from fedjob_client._policy.offers import EXAMPLES, OUTCOME, has_parquet, declared_format, is_built_in
+from fedjob_client._policy.offers import EXAMPLES, OUTCOME, declared_format, has_parquet, is_built_in, set_parameters
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
-from fedjob_client._policy.policy_file import parse_policy, edited_policy, check_record_rules
+from fedjob_client._policy.policy_file import check_record_rules, edited_policy, parse_policy
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
@@ -29,6 +32,11 @@ from fedjob_protocol._schemas.study_parameters import ORDINAL
 from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
 from fedjob_protocol._storage.yaml_files import MAX_BYTES
 from fedjob_protocol._tables.summary import MIN_CELL, TABLE, Kind, Outcome
+from fedjob_client._policy.offers import has_examples
+from fedjob_protocol._policy.workload import all_policies, extra_models
+from fedjob_protocol._registry.builtin import WORKLOAD_OF_MODEL
+
+_WORKLOAD_COMMENTS: Final = "".join(f"# {policy.draft_comment}\n" for policy in all_policies() if policy.draft_comment)
 
 _TEMPLATE: Final = f"""\
 # The policy of this site. Jobs may do only what it allows, and the coordinator cannot change it.
@@ -50,8 +58,7 @@ require: {{}}
 data: {{}}
 
 # The models and methods that jobs may use. FedAvg stands for all that take plain updates.
-# Boosted trees need builtin:trees among the trainers. Their histograms can show single rows.
-trainers: []
+{_WORKLOAD_COMMENTS}trainers: []
 algorithms: [FedAvg, Newton, Study]
 
 statistics:
@@ -93,25 +100,29 @@ def draft_policy(
     settings: Sequence[str],
 ) -> Draft:
     """Draft a policy with absolute paths. ``settings`` apply before the files are read. Raises `ClientError`."""
-    changes = [*map(read_change, settings)]
+    changes = [read_change(setting) for setting in settings]
     formats = {example_format(name, str(path), changes) or _format(str(path)) for name, path in data.items()}
-    has_images = bool(formats - {TABLE, *EXAMPLES})
-    models = [
-        name
-        for name, traits in MODEL_TRAITS.items()
-        if traits.outcome is not Outcome.NONE
-        and not traits.data_set
-        and (has_images or not traits.takes_images)
-        and not traits.is_forest  # only the site's owner may list it
-    ]
-    models = [] if formats and formats <= {*EXAMPLES} else [*models, ORDINAL]
     document = parse_policy(_TEMPLATE) | {
-        "trainers": [BUILT_IN + name for name in sorted(models)],
+        "trainers": [BUILT_IN + name for name in sorted(_usual_models(formats))],
         "approval": str(approval),
         "code": "Ask" if code else "Never",
         "require": {"secureAggregation": {"federation": federation}} if secure else {},
     }
     return with_data(rewritten(_TEMPLATE, document), Path("site.yaml"), federation, data, settings)
+
+
+def _usual_models(formats: set[str | None]) -> list[str]:
+    """Return the models that a draft allows for tables and arrays. A workload's own model needs its own consent."""
+    if formats and formats.issubset(EXAMPLES):
+        return []
+    has_arrays = bool(formats - {TABLE, *EXAMPLES})
+    models = extra_models()
+    for name, traits in MODEL_TRAITS.items():
+        if name in WORKLOAD_OF_MODEL or traits.outcome is Outcome.NONE:
+            continue
+        if has_arrays or not traits.takes_images:
+            models.append(name)
+    return models
 
 
 def with_data(
@@ -124,41 +135,43 @@ def with_data(
 ) -> Draft:
     """Add data sets to the text of a policy; raise `ClientError`."""
     changes = [absolute(read_change(setting)) for setting in settings]
-    declined = [each for each in changes if each.value is None and _is_role(each, data)]
-    changes = [each for each in changes if each not in declined]
+    declined = [change for change in changes if _declines_role(change, data)]
+    changes = [change for change in changes if change not in declined]
     # A column, or a part of its description, can only be removed once it has been drafted.
-    removals = [each for each in changes if each.value is None and is_offer(each.path[:3]) and each.path[3:]]
-    document = changed(
-        parse_policy(text) or {}, [*_entries(data, changes), *(each for each in changes if each not in removals)]
-    )
-    whole = {each.path[1] for each in changes if is_offer(each.path) or (len(each.path), each.path[0]) == (2, "data")}
-    document = changed(document, [*_named_columns(document, data.keys() - whole)])
+    late_changes = [change for change in changes if _removes_from_offer(change)]
+    early_changes = [change for change in changes if change not in late_changes]
+    with_whole_offer = {change.path[1] for change in changes if _sets_whole_offer(change)}
+
+    # The owner's settings say how the files are read.
+    document = changed(parse_policy(text) or {}, [*_entries(data, changes), *early_changes])
+    document = changed(document, list(_named_columns(document, data.keys() - with_whole_offer)))
     policy = edited_policy(document, file)
     check_data_names(policy, parse_policy(text), changes)
     added = [name for name in policy.data if name in data]
-    examples = [name for name in added if declared_format(policy, name) in EXAMPLES and is_built_in(policy, name)]
+    examples = [name for name in added if has_examples(policy, name)]
     for name in examples:
         check_named_texts(policy, name)
+
+    # A first reading proposes settings, such as the column of the patient, that change what a second one counts.
     profiles = read_profiles(policy, policy.data)
-    proposals = [change for name in added if name in profiles for change in _roles(policy, name, profiles[name])]
-    proposals += [change for name in added if name in profiles for change in _requested(policy, name, profiles[name])]
-    if proposals := [change for change in proposals if Change(change.path, None) not in declined]:
+    added_profiles = {name: profiles[name] for name in added if name in profiles}
+    if proposals := _proposals(policy, added_profiles, declined):
         document = changed(document, proposals)
         policy = edited_policy(document, file)
         profiles |= read_profiles(policy, {change.path[1] for change in proposals})
+
     for name in added:
-        is_offered = declared_format(policy, name) == TABLE or policy.data[name].name in EXAMPLES
-        if is_offered and not (policy.strict and policy.statistics):
-            raise SettingsError(
-                f"the offer of {name} needs a strict policy; add --set strict=true --set statistics={{}}"
-            )
+        _check_is_strict(policy, name)
         if name in profiles:
-            entry = _drafted(name, document["data"][name], profiles[name], is_whole=name in whole)
-            document = changed(document, [Change(("data", name), with_classes(entry, profiles[name]))])
-    if not any(each.path == ("trainers",) for each in changes):
+            entry = _drafted(name, document["data"][name], profiles[name], is_whole=name in with_whole_offer)
+            entry = with_classes(entry, profiles[name])
+            document = changed(document, [Change(("data", name), entry)])
+    if not any(change.path == ("trainers",) for change in changes):
         document = with_trainer(document, policy, examples)
-    text = rewritten(text, changed(document, removals))
-    return Draft(text, described(checked(text, file, federation), profiles, state_dir, "--set {}".format))
+
+    text = rewritten(text, changed(document, late_changes))
+    policy = checked(text, file, federation)
+    return Draft(text, described(policy, profiles, state_dir, "--set {}".format))
 
 
 def consent_lines(policy: SitePolicy, state_dir: Path | None = None) -> list[str]:
@@ -181,8 +194,13 @@ def checked(text: str, file: Path, federation: str) -> SitePolicy:
 
 def check_data_names(policy: SitePolicy, before: Document | None, changes: Iterable[Change]) -> None:
     """Raise `SettingsError` if a setting has created a data set without a file, as a misspelt name does."""
-    for name in {each.path[1] for each in changes if each.path[0] == "data" and each.path[2:]} & policy.data.keys():
-        if not (policy.data[name].path or policy.data[name].name or name in ((before or {}).get("data") or ())):
+    names = {change.path[1] for change in changes if change.path[0] == "data" and len(change.path) > 2}
+    for name in names & policy.data.keys():
+        entry = policy.data[name]
+        if entry.path or entry.name:
+            continue
+        earlier_names = (before or {}).get("data") or ()
+        if name not in earlier_names:
             raise SettingsError(f"a setting names the data set {name!r}, which has no file; correct the name")
 
 
@@ -199,68 +217,102 @@ def absolute(change: Change) -> Change:
 def _with_folders(value: Any, *, is_folder: bool) -> Any:
     """Resolve the values of the mappings in ``bases``."""
     if isinstance(value, list):
-        return [_with_folders(each, is_folder=False) for each in value]
+        return [_with_folders(item, is_folder=False) for item in value]
     if isinstance(value, dict):
-        return {name: _with_folders(each, is_folder=True) for name, each in value.items()}
+        return {name: _with_folders(item, is_folder=True) for name, item in value.items()}
     is_path = is_folder and isinstance(value, str) and value
     return str(Path(expanduser(value)).absolute()) if is_path else value  # noqa: PTH111 - never raises
 
 
 def _format(path: str) -> str | None:
+    """Guess whether a path has a table or arrays; ``None`` for a folder of something else."""
     if path.endswith("/") or Path(path).is_dir():
         return TABLE if has_parquet(path) else None
     return NPZ if PurePath(path).suffix.lower() == ".npz" else TABLE
 
 
 def _entries(data: Mapping[str, str | Path], changes: Sequence[Change]) -> Iterable[Change]:
-    for name, given in data.items():
+    """Yield the changes that add an entry with its format and path for each ``--data NAME=PATH``."""
+    for name, file in data.items():
         if not is_data_name(name):
             raise SettingsError(
                 f"--data: {name!r} is no name for jobs; use up to 63 letters and digits, as in patients"
             )
-        path = absolute(Change(("data", name, "path"), str(given)))
-        if reader := example_format(name, path.value, changes) or _format(path.value):
+        path_change = absolute(Change(("data", name, "path"), str(file)))
+        if reader := example_format(name, path_change.value, changes) or _format(path_change.value):
             yield Change(("data", name, "name"), reader)
-        yield path
+        yield path_change
 
 
-def _is_role(change: Change, names: Iterable[str]) -> bool:
-    return any(change.path == ("data", name, role) for name in names for role in ("group", "split"))
+def _declines_role(change: Change, names: Iterable[str]) -> bool:
+    """Return whether a change such as ``data.NAME.group=null`` declines what the draft would propose."""
+    role_paths = [("data", name, role) for name in names for role in ("group", "split")]
+    return change.value is None and change.path in role_paths
+
+
+def _removes_from_offer(change: Change) -> bool:
+    return change.value is None and len(change.path) > 3 and is_offer(change.path[:3])
+
+
+def _sets_whole_offer(change: Change) -> bool:
+    sets_whole_entry = len(change.path) == 2 and change.path[0] == "data"
+    return sets_whole_entry or is_offer(change.path)
+
+
+def _check_is_strict(policy: SitePolicy, name: str) -> None:
+    is_surveyed = declared_format(policy, name) == TABLE or policy.data[name].name in EXAMPLES
+    if is_surveyed and not (policy.strict and policy.statistics):
+        raise SettingsError(f"the offer of {name} needs a strict policy; add --set strict=true --set statistics={{}}")
+
+
+def _proposals(policy: SitePolicy, profiles: Mapping[str, FileProfile], declined: Iterable[Change]) -> list[Change]:
+    """Return the settings that the files suggest, apart from those that the owner has declined."""
+    proposals: list[Change] = []
+    for name, profile in profiles.items():
+        proposals += _roles(policy, name, profile)
+        proposals += _requested(policy, name, profile)
+    declined_paths = {change.path for change in declined}
+    return [change for change in proposals if change.path not in declined_paths]
 
 
 def _roles(policy: SitePolicy, name: str, profile: FileProfile) -> Iterable[Change]:
     """Propose the columns of the patient and of a given split, unless the owner has settled them."""
-    given = set_parameters(policy.data[name].model_extra).keys()
-    if profile.likely_group is not None and "group" not in given:
+    settled = set_parameters(policy.data[name].model_extra).keys()
+    if profile.likely_group is not None and "group" not in settled:
         yield Change(("data", name, "group"), profile.likely_group)
-    if profile.likely_split is not None and not profile.split_parts_patients and not given & {"heldOut", "testPath"}:
+    if profile.likely_split is not None and not profile.split_parts_patients and not settled & {"heldOut", "testPath"}:
         yield Change(("data", name, "split"), profile.likely_split)
 
 
 def _requested(policy: SitePolicy, name: str, profile: FileProfile) -> Iterable[Change]:
     """Declare those categories ordinary that a draft would leave out, but that the owner has put into the offer."""
     offered = {*map(name_key, offered_columns(policy.data[name]))}
-    doubtful = (column for key, column in profile.columns.items() if key in offered and column.caution)
-    if requested := [column.name for column in doubtful if column.kind is Kind.CATEGORY]:
+    suspect = (column for key, column in profile.columns.items() if key in offered and column.caution)
+    if requested := [column.name for column in suspect if column.kind is Kind.CATEGORY]:
         listed = set_parameters(policy.data[name].model_extra).get("categorical", ())
         yield Change(("data", name, "categorical"), [*listed, *requested])
 
 
 def _named_columns(document: Document, names: Iterable[str]) -> Iterable[Change]:
     """Add the columns that other settings name to an offer that is not complete yet, which would hide them."""
+    entries = document.get("data")
+    if not isinstance(entries, dict):
+        return
     for name in names:
-        entry = data.get(name) if isinstance(data := document.get("data"), dict) else None
+        entry = entries.get(name)
         if not isinstance(entry, dict) or not isinstance(entry.get("offer"), dict):
             continue
-        named = (entry[key] for key in (*OUTCOME, "numeric", "categorical") if key in entry)
-        for column in (str(cell) for each in named for cell in (each if isinstance(each, list) else [each])):
-            if name_key(column) not in map(name_key, entry["offer"]):
-                yield Change(("data", name, "offer", column), {})
+        for parameter in (*OUTCOME, "numeric", "categorical"):
+            value = entry.get(parameter, [])
+            columns = value if isinstance(value, list) else [value]
+            for column in map(str, columns):
+                if name_key(column) not in map(name_key, entry["offer"]):
+                    yield Change(("data", name, "offer", column), {})
 
 
 def _drafted(name: str, entry: Document, profile: FileProfile, *, is_whole: bool) -> Document:
-    """Complete an entry. If its owner has set the offer as a whole, no column is added."""
-    key = Change(("data", name), None).key
+    """Complete an entry with the offer of its columns; raise `DataError` if its file cannot be offered."""
+    key = dotted_key("data", name)
     if profile.problem:
         raise DataError(in_policy_terms(profile.problem, name))
     if profile.has_doubtful_header:
@@ -270,18 +322,32 @@ def _drafted(name: str, entry: Document, profile: FileProfile, *, is_whole: bool
         )
     if not profile.columns:
         return entry
-    given = {name_key(at): (at, rule) for at, rule in (by_name(entry["offer"]) if "offer" in entry else {}).items()}
-    offer, ignored = {}, {*map(name_key, entry.get("ignore", ()))}
-    if lacking := sorted({*given, *ignored} - profile.columns.keys()):
-        raise DataError(f"{entry['path']}: has no column {lacking[0]!r} to offer or ignore; correct the name")
-    for at, column in profile.columns.items():
-        is_usable = column.kind in (Kind.NUMBER, Kind.CATEGORY) and at not in ignored and not column.caution
-        if at in given or (is_usable and not (is_whole and given)):
-            spelt, rule = given.get(at, (column.name, {}))
-            offer[spelt] = rule if "categories" in rule else description(column) | rule
+    offer = _drafted_offer(entry, profile, is_whole=is_whole)
     if not offer:
         remedy = f"if one is misjudged, list it in {key}.numeric or {key}.categorical with --set"
         raise DataError(f"{entry['path']}: has no column of numbers or categories to offer; {remedy}")
-    # The first row of a later export must not be taken for names either.
-    header = {"header": 0} if profile.begins_with_row else {}
-    return {field: value for field, value in entry.items() if field != "offer"} | header | {"offer": offer}
+    completed = {field: value for field, value in entry.items() if field != "offer"}
+    if profile.begins_with_row:  # the first row of a later export must not be taken for names either
+        completed["header"] = 0
+    completed["offer"] = offer
+    return completed
+
+
+def _drafted_offer(entry: Document, profile: FileProfile, *, is_whole: bool) -> Document:
+    """Describe the columns that the owner has listed, and unless that list is whole, all other harmless ones."""
+    listed = by_name(entry["offer"]) if "offer" in entry else {}
+    listed_names = {name_key(name): name for name in listed}
+    ignored = set(map(name_key, entry.get("ignore", ())))
+    if lacking := ignored.union(listed_names) - profile.columns.keys():
+        raise DataError(f"{entry['path']}: has no column {min(lacking)!r} to offer or ignore; correct the name")
+    may_add_columns = not (is_whole and listed)
+    offer = {}
+    for key, column in profile.columns.items():
+        is_harmless = column.kind in (Kind.NUMBER, Kind.CATEGORY) and not column.caution
+        if key in listed_names:
+            name = listed_names[key]
+            stated = listed[name]
+            offer[name] = stated if "categories" in stated else description(column) | stated
+        elif may_add_columns and is_harmless and key not in ignored:
+            offer[column.name] = description(column)
+    return offer

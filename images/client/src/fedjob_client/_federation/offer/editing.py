@@ -1,4 +1,9 @@
-"""Change the policy of a site that has joined. The running agent notices the new file."""
+"""Change the policy of a site that has joined a federation, for ``fedjob-client set`` and ``offer --data``.
+
+A *change* is one ``KEY=VALUE`` or ``--unset KEY``. The editor refuses changes that would make every job fail, or that
+offer more than they seem to. It checks them against *profiles*, summaries of the site's files. Then it writes a line
+to the audit log and replaces the file, which the running agent notices.
+"""
 
 import errno
 import os
@@ -11,10 +16,10 @@ from pathlib import Path
 
 from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._federation.folder import AgentFolder
-from fedjob_client._federation.offer.changes import Change, changed, read_change, read_removal
+from fedjob_client._federation.offer.changes import dotted_key, Change, changed, read_change, read_removal
 from fedjob_client._federation.offer.draft import Draft, absolute, check_data_names, checked, with_data
 from fedjob_client._federation.offer.profiles import FileProfile, read_profiles
-from fedjob_client._federation.offer.warnings import Doubts, in_policy_terms
+from fedjob_client._federation.offer.warnings import DataWarnings, in_policy_terms
 from fedjob_client._federation.offer.yaml_text import comments, is_offer, rewritten
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.columns import offered_columns
@@ -36,15 +41,15 @@ class PolicyEditor:
         """Return the policy with further data sets."""
         # A new draft would drop the rules, and offer the columns that were withdrawn.
         for name in data.keys() & self._folder.policy().data.keys():
-            move, remove = (
-                self._folder.command(f"set {at}") for at in (f"data.{name}.path=FILE", f"--unset data.{name}")
-            )
+            move = self._set_command(f"data.{name}.path=FILE")
+            remove = self._set_command(f"--unset data.{name}")
             raise SettingsError(f"{name} is offered already; run `{move}`, or for a new draft first `{remove}`")
         return with_data(self._text, self._file, self._federation, data, settings, self._folder.state_dir)
 
     def set(self, settings: Sequence[str], unset: Sequence[str] = ()) -> list[str]:
         """Remove some keys, apply some ``KEY=VALUE``, and return the lines for the owner."""
-        changes = [*map(read_removal, unset), *(absolute(read_change(setting)) for setting in settings)]
+        changes = [read_removal(key) for key in unset]
+        changes += [absolute(read_change(setting)) for setting in settings]
         document = changed(self._document, changes)
         text = rewritten(self._text, document)
         policy = checked(text, self._file, self._federation)
@@ -58,26 +63,34 @@ class PolicyEditor:
         for name in names:
             if any(change.path[0] == "data" and _affects(change, name) for change in changes):
                 _check_fit(policy, name, profiles.get(name))
-        doubts = (Doubts(policy, name, lambda words: self._folder.command(f"set {words}")) for name in names)
-        lines = [printable(f"{each.name}: {line}") for each in doubts for line in each.of(profiles.get(each.name))]
-        lines += _kept_units(policy, changes)
-        return [*self.store(text, [*(f"--unset {key}" for key in unset), *settings]), *lines]
+
+        warnings = []
+        for name in names:
+            lines = DataWarnings(policy, name, self._set_command).of(profiles.get(name))
+            warnings += [printable(f"{name}: {line}") for line in lines]
+        warnings += _kept_units(policy, changes)
+        as_typed = [*(f"--unset {key}" for key in unset), *settings]
+        return [*self.store(text, as_typed), *warnings]
+
+    def _set_command(self, arguments: str) -> str:
+        return self._folder.command(f"set {arguments}")
 
     def _recoded_categories(self, policy: SitePolicy, changes: Sequence[Change]) -> Iterator[Change]:
         """Give the categories their new names when a column first gets ``values``; else its jobs would be refused."""
-        stated = dict(_columns_with(policy, changes, "categories"))
-        for path, column in dict(_columns_with(policy, changes, "values")).items():
-            if path in stated or not column.categories or column.rule().keys() - {"from", "missing", "values"}:
+        with_new_categories = _columns_with(policy, changes, "categories")
+        for path, column in _columns_with(policy, changes, "values").items():
+            has_other_rules = bool(column.rule().keys() - {"from", "missing", "values"})
+            if path in with_new_categories or not column.categories or has_other_rules:
                 continue
+            _, data_name, _, column_name = path
             with suppress(ClientError, KeyError):  # the former policy may be invalid, or lack the column
-                if not offered_columns(self._folder.policy().data[path[1]])[path[3]].values:
-                    new = {value_key(old): value for old, value in column.values.items()}
-                    kept = (at for at in column.categories if value_key(at) not in map(value_key, column.missing))
-                    names = {value_key(name): name for name in (new.get(value_key(at), at) for at in kept)}
-                    change = Change((*path, "categories"), [*names.values()] or None)
-                    document = changed(self._document, [*changes, change])
-                    checked(rewritten(self._text, document), self._file, self._federation)  # words may not fit its kind
-                    yield change
+                former = offered_columns(self._folder.policy().data[data_name])[column_name]
+                if former.values:
+                    continue
+                change = Change((*path, "categories"), _renamed_categories(column) or None)
+                document = changed(self._document, [*changes, change])
+                checked(rewritten(self._text, document), self._file, self._federation)  # words may not fit its kind
+                yield change
 
     def store(self, text: str, settings: Sequence[str]) -> list[str]:
         """Write the audit line and the policy, and return the lines for the owner."""
@@ -103,7 +116,7 @@ class PolicyEditor:
 
 
 def _replace(file: Path, text: str) -> None:
-    """Keep owner and mode, since the agent may run as another user."""
+    """Replace a file, and keep its owner and mode, since the agent may run as another user."""
     before = file.stat()
     write_durably(file, [text.encode()])
     file.chmod(before.st_mode)
@@ -117,10 +130,13 @@ def _affects(change: Change, name: str) -> bool:
 
 
 def _check_stays_listed(policy: SitePolicy, changes: Iterable[Change]) -> None:
-    """Removing an offer reads like a withdrawal, but does the opposite."""
+    """Refuse the removal of an entry's ``offer``. It reads like a withdrawal, but would offer all columns."""
     for change in changes:
-        if is_offer(change.path) and (entry := policy.data.get(change.path[1])) and not offered_columns(entry):
-            remedy = f"to withdraw the data set, use --unset {Change(change.path[:2], None).key}"
+        if not is_offer(change.path):
+            continue
+        entry = policy.data.get(change.path[1])
+        if entry is not None and not offered_columns(entry):
+            remedy = f"to withdraw the data set, use --unset {dotted_key(*change.path[:2])}"
             raise SettingsError(f"without {change.key}, jobs could use all columns; {remedy}")
 
 
@@ -144,33 +160,52 @@ def _check_not_renamed(policy: SitePolicy, name: str, profile: FileProfile, key:
     renamed = [column for column in profile.columns.values() if name_key(column.former_name) == key]
     if not renamed:
         return
-    remedy = f"remove the old name from {Change(('data', name, 'ignore'), None).key}"
+    remedy = f"remove the old name from {dotted_key('data', name, 'ignore')}"
     for offered in offered_columns(policy.data[name]):
         if name_key(offered) == key:
-            remedy = f"add --unset {shlex.quote(Change(('data', name, 'offer', offered), None).key)}"
+            remedy = f"add --unset {shlex.quote(dotted_key('data', name, 'offer', offered))}"
     raise DataError(f"nothing was changed: column {key!r} is renamed to {renamed[0].name!r} by `from`; {remedy}")
 
 
-def _columns_with(
-    policy: SitePolicy, changes: Iterable[Change], *parts: str
-) -> Iterator[tuple[tuple[str, ...], ColumnOffer]]:
-    """Yield the key and the new offer of each column of which one of these parts has changed."""
-    for path in (change.path for change in changes):
-        if is_offer(path[:3]) and len(path) == 5 and path[4] in parts and path[1] in policy.data:
-            offer = offered_columns(policy.data[path[1]])
-            yield from (((*path[:3], at), offer[at]) for at in offer if name_key(at) == name_key(path[3]))
+def _columns_with(policy: SitePolicy, changes: Iterable[Change], *fields: str) -> dict[tuple[str, ...], ColumnOffer]:
+    """Return the new offer of each column of which one of these fields has changed, by the column's path."""
+    columns: dict[tuple[str, ...], ColumnOffer] = {}
+    for change in changes:
+        match change.path:
+            case ("data", data_name, "offer", typed_name, field) if field in fields and data_name in policy.data:
+                for name, column in offered_columns(policy.data[data_name]).items():
+                    if name_key(name) == name_key(typed_name):
+                        columns["data", data_name, "offer", name] = column
+            case _:
+                continue
+    return columns
+
+
+def _remaining_categories(column: ColumnOffer) -> list[str]:
+    """Return the categories of a column that are not among its missing values."""
+    missing = set(map(value_key, column.missing))
+    return [category for category in column.categories or () if value_key(category) not in missing]
+
+
+def _renamed_categories(column: ColumnOffer) -> list[object]:
+    """Return the distinct categories that a column has after its rule ``values``."""
+    new_names = {value_key(old): new for old, new in column.values.items()}
+    renamed = [new_names.get(value_key(category), category) for category in _remaining_categories(column)]
+    distinct = {value_key(name): name for name in renamed}
+    return list(distinct.values())
 
 
 def _replaced_categories(policy: SitePolicy, changes: Iterable[Change]) -> Iterator[Change]:
-    """Remove the categories that have become gaps, which a job would otherwise take for classes."""
-    for path, column in dict(_columns_with(policy, changes, "missingValues", "missing")).items():
-        kept = [at for at in column.categories or () if value_key(at) not in map(value_key, column.missing)]
-        if len(kept) < len(column.categories or ()) and column.rule().keys() <= {"from", "missing"}:
-            yield Change((*path, "categories"), kept or None)
+    """Remove the categories that have become missing values, which a job would otherwise take for classes."""
+    for path, column in _columns_with(policy, changes, "missingValues", "missing").items():
+        remaining = _remaining_categories(column)
+        if len(remaining) < len(column.categories or ()) and column.rule().keys() <= {"from", "missing"}:
+            yield Change((*path, "categories"), remaining or None)
 
 
 def _kept_units(policy: SitePolicy, changes: Sequence[Change]) -> Iterator[str]:
-    stated = dict(_columns_with(policy, changes, "unit"))
-    for path, column in dict(_columns_with(policy, changes, "factor", "shift")).items():
-        if column.unit and path not in stated:
-            yield f"{Change((*path, 'unit'), None).key} is still {column.unit}; set it if the result has another unit"
+    """Warn of each column whose numbers are converted while its unit stays the same."""
+    with_new_unit = _columns_with(policy, changes, "unit")
+    for path, column in _columns_with(policy, changes, "factor", "shift").items():
+        if column.unit and path not in with_new_unit:
+            yield f"{dotted_key(*path, 'unit')} is still {column.unit}; set it if the result has another unit"

@@ -1,44 +1,49 @@
-"""The part of a policy's draft that is about pictures and texts."""
+"""Draft the entries of a site's policy that offer images or texts, its *examples*.
+
+The draft of a policy calls these functions to recognise such files, to list their common classes, and to allow the
+built-in model that fits them. A *document* is the policy's parsed YAML, and a *profile* summarises an entry's files.
+"""
 
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path, PurePath
 from typing import Final
 
-from fedjob_client._federation.offer.changes import Change
+from fedjob_client._federation.offer.changes import dotted_key, Change
 from fedjob_client._federation.offer.profiles import FileProfile
 from fedjob_client._federation.offer.yaml_text import Document
 from fedjob_client._policy.examples import TEXT_COLUMNS
-from fedjob_client._policy.offers import set_parameters
-from fedjob_client._policy.offers import EXAMPLES, has_parquet, declared_format
+from fedjob_client._policy.offers import EXAMPLES, declared_format, has_parquet, set_parameters
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 
-_PICTURES: Final = (".jpg", ".jpeg", ".png", ".bmp", ".gif", ".tif", ".tiff", ".webp", ".jp2", ".avif", ".pgm", ".ppm")
-"""The usual ones; the reader, which has them all, would load NumPy into the agent."""
+_IMAGE_SUFFIXES: Final = (".jpg", ".jpeg", ".png", ".bmp", ".gif", ".tif", ".tiff", ".webp", ".jp2", ".avif", ".pgm", ".ppm")
+"""The usual suffixes of images. The reader, which has them all, would load NumPy into the agent."""
 _JSON_LINES: Final = frozenset({".jsonl", ".ndjson"})
 
 
 def example_format(name: str, path: str, changes: Sequence[Change]) -> str | None:
-    """Return ``images`` or ``texts`` if a new entry has those, by its settings or else by its path."""
-    given = {each.path[2]: each.value for each in changes if each.path[:2] == ("data", name) and each.path[2:]}
-    if "name" in given:
-        return given["name"] if given["name"] in EXAMPLES else None
-    if given.keys() & {*TEXT_COLUMNS} or _JSON_LINES & {suffix.lower() for suffix in PurePath(path).suffixes[-2:]}:
+    """Return ``images`` or ``texts`` if a new entry has those, by the owner's settings or else by its path."""
+    of_entry = [change for change in changes if len(change.path) > 2 and change.path[:2] == ("data", name)]
+    settings = {change.path[2]: change.value for change in of_entry}
+    if "name" in settings:
+        return settings["name"] if settings["name"] in EXAMPLES else None
+    suffixes = {suffix.lower() for suffix in PurePath(path).suffixes[-2:]}  # the last may be that of a compression
+    if settings.keys() & TEXT_COLUMNS or suffixes & _JSON_LINES:
         return TEXTS
-    if "file" in given:
+    if "file" in settings:
         return IMAGES
     files = (file for _, _, names in os.walk(path) for file in names if not file.startswith("."))
-    has_pictures = Path(path).is_dir() and any(file.lower().endswith(_PICTURES) for file in files)
-    return IMAGES if has_pictures and not has_parquet(path) else None
+    has_images = Path(path).is_dir() and any(file.lower().endswith(_IMAGE_SUFFIXES) for file in files)
+    return IMAGES if has_images and not has_parquet(path) else None
 
 
 def check_named_texts(policy: SitePolicy, name: str) -> None:
     """Raise `SettingsError` unless the owner has named the texts: no draft can tell which may be trained on."""
-    own, key = set_parameters(policy.data[name].model_extra), Change(("data", name), None).key
-    if declared_format(policy, name) == TEXTS and own.keys().isdisjoint(TEXT_COLUMNS):
+    parameters, key = set_parameters(policy.data[name].model_extra), dotted_key("data", name)
+    if declared_format(policy, name) == TEXTS and parameters.keys().isdisjoint(TEXT_COLUMNS):
         raise SettingsError(
             f"{name}: texts are offered only if you name their column; add --set {key}.text=COLUMN, and for a "
             f"classifier --set {key}.label=COLUMN. A language model also takes prompt and answer, or messages"
@@ -47,16 +52,22 @@ def check_named_texts(policy: SitePolicy, name: str) -> None:
 
 def with_classes(entry: Document, profile: FileProfile) -> Document:
     """Add the common classes to an entry that lists none."""
-    common = profile.label.common if profile.label and not profile.label.caution else ()
-    return entry | {"classes": [*common]} if len(common) > 1 and "classes" not in entry else entry
+    label = profile.label
+    if "classes" in entry or label is None or label.caution or len(label.common) < 2:
+        return entry
+    return entry | {"classes": list(label.common)}
 
 
 def with_trainer(document: Document, policy: SitePolicy, names: Iterable[str]) -> Document:
-    """Allow the one pretrained model that fits each of some entries."""
-    trainers = [*policy.trainers]
+    """Allow the built-in model that fits each of some entries."""
+    trainers = list(policy.trainers)
     for name in names:
         reader = declared_format(policy, name)
-        kind = reader, reader == TEXTS and "label" not in set_parameters(policy.data[name].model_extra)
-        fitting = (model for model, traits in MODEL_TRAITS.items() if (traits.data_set, traits.generates_text) == kind)
-        trainers += [BUILT_IN + model for model in fitting if BUILT_IN + model not in trainers]
-    return document if trainers == [*policy.trainers] else document | {"trainers": trainers}
+        is_unlabelled_text = reader == TEXTS and "label" not in set_parameters(policy.data[name].model_extra)
+        for model, traits in MODEL_TRAITS.items():
+            fits = traits.data_set == reader and traits.generates_text == is_unlabelled_text
+            if fits and BUILT_IN + model not in trainers:
+                trainers.append(BUILT_IN + model)
+    if len(trainers) == len(policy.trainers):
+        return document
+    return document | {"trainers": trainers}

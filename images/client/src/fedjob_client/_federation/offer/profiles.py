@@ -1,4 +1,8 @@
-"""What a site's files hold. A child process reads them, so that the agent keeps neither rows nor NumPy in memory."""
+"""Get *profiles* of a site's files: their columns, common values, and signs that a column identifies patients.
+
+The draft of a policy, its warnings and the catalogue's number of rows come from them. A profile stays at the site. A
+child process reads the files, so that the long-running agent keeps neither rows nor NumPy in memory.
+"""
 
 import subprocess
 import sys
@@ -14,6 +18,7 @@ from fedjob_client._policy.offers import CSV, EXAMPLES, declared_format, is_buil
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._tables.summary import TABLE, Kind
 from fedjob_protocol.wire import Line, Message
+from fedjob_client._policy.offers import has_examples
 
 NPZ: Final = "npz"
 READING_SECONDS: Final = 1800.0
@@ -26,13 +31,16 @@ class FileQuery(Message):
     path: str
     parameters: dict[str, Any]
     offered: dict[str, ColumnTerms]
+    """The columns in the entry's ``offer``, by key."""
     listed: dict[str, Kind]
+    """The kinds that its ``numeric`` and ``categorical`` state."""
     min_cell: int
     only_counts: bool
+    """True if only the catalogue needs the profile, so that less has to be read."""
 
 
 class ColumnProfile(Message):
-    """A column after its rule. All of this stays at the site."""
+    """The summary of a column after the policy's recoding."""
 
     name: Line
     kind: Kind | None = None
@@ -46,8 +54,8 @@ class ColumnProfile(Message):
     rarely_used: tuple[Line, ...] = ()
     """The policy's categories that some patients have, but fewer than ``minCell``."""
     has_small_group: bool = False
-    gap_codes: tuple[int | float, ...] = ()
-    """Numbers that may stand for a gap."""
+    likely_missing_codes: tuple[int | float, ...] = ()
+    """Numbers that may stand for a missing value."""
     caution: Line | None = None
     """Why a draft leaves it out, although it has numbers or categories."""
     identifies: bool = False
@@ -65,7 +73,7 @@ class ColumnProfile(Message):
 
 
 class FileProfile(Message):
-    """A file as the policy reads it."""
+    """The summary of a file as the policy reads it."""
 
     problem: Line | None = None
     rows: int | None = None
@@ -78,9 +86,9 @@ class FileProfile(Message):
     """True if the guessed names look like the rows below them."""
     notes: tuple[Line, ...] = ()
     label: ColumnProfile | None = None
-    """The classes of pictures or texts."""
+    """The classes of images or texts."""
     patients: int | None = None
-    """Their number, if some have several rows: by the policy's ``group``, or else by `likely_group`."""
+    """The number of patients, if some have several rows: by the policy's ``group``, or else by `likely_group`."""
     likely_group: Line | None = None
     """The column that seems to name the patient, unless the policy names it."""
     likely_split: Line | None = None
@@ -99,7 +107,7 @@ def min_cell(policy: SitePolicy) -> int:
 
 
 def read_profiles(policy: SitePolicy, names: Iterable[str], *, only_counts: bool = False) -> dict[str, FileProfile]:
-    """Read those of some data sets that are tables, arrays, pictures or texts. A failure is in the profile."""
+    """Read those of some data sets that are tables, arrays, images or texts. A failure is in the profile."""
     queries = {
         name: FileQuery(
             format=declared_format(policy, name),
@@ -118,17 +126,18 @@ def read_profiles(policy: SitePolicy, names: Iterable[str], *, only_counts: bool
 
 def _is_readable(policy: SitePolicy, name: str) -> bool:
     reader = declared_format(policy, name)
-    is_surveyed = reader == TABLE or (reader in EXAMPLES and is_built_in(policy, name))
+    is_surveyed = reader == TABLE or has_examples(policy, name)
     return reader in (NPZ, CSV) or (is_surveyed and policy.statistics is not None)
 
 
 def _in_child(queries: dict[str, FileQuery]) -> bytes:
-    command, given = [sys.executable, "-P", "-m", f"{__package__}.profiling"], QUERIES.dump_json(queries)
+    """Return the profiles as JSON. If the child process fails, each profile has that as its problem."""
+    command, body = [sys.executable, "-P", "-m", f"{__package__}.profiling"], QUERIES.dump_json(queries)
     try:
-        return subprocess.run(command, input=given, capture_output=True, timeout=READING_SECONDS, check=True).stdout  # noqa: S603 - our module
+        return subprocess.run(command, input=body, capture_output=True, timeout=READING_SECONDS, check=True).stdout  # noqa: S603 - our module
     except subprocess.CalledProcessError as error:
-        last = error.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-        cause = f"its reader ended with code {error.returncode}: {last or 'check that there is enough memory'}"
+        last_line = error.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        cause = f"its reader ended with code {error.returncode}: {last_line or 'check that there is enough memory'}"
     except (OSError, subprocess.TimeoutExpired) as error:
         cause = str(error)
     return PROFILES.dump_json(dict.fromkeys(queries, FileProfile(problem=f"the file cannot be read: {cause}")))

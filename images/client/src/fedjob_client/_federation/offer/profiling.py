@@ -1,4 +1,9 @@
-"""The program that reads a site's files for `fedjob_client._federation.offer.profiles`."""
+"""The child process that reads a site's files for its agent: queries on standard input, profiles on standard output.
+
+A *profile* summarises a file for the draft of a policy and for its warnings, and stays at the site. Its main task is to
+notice columns that identify patients, and to count values by patients instead of rows. A *grid* is a table's cells as
+text, a *place* is a column's position, and a *declared* column is one that the policy names as ordinary.
+"""
 
 import re
 import sys
@@ -69,7 +74,7 @@ _ANSWERS: Final = {NO: "no", YES: "yes"}
 
 
 def profiles_json(queries: bytes) -> bytes:
-    """Answer the parent."""
+    """Return the profiles for some queries, both as JSON."""
     return PROFILES.dump_json({name: _file(query) for name, query in QUERIES.validate_json(queries).items()})
 
 
@@ -90,13 +95,13 @@ def _file(query: FileQuery) -> FileProfile:
 
 def _csv(query: FileQuery) -> FileProfile:
     """Look only for repeated patients. The site's own trainer may read a file that this reader cannot."""
-    given = query.parameters
-    form = FileFormat(**{name: value for name, value in given.items() if name in FileFormat.model_fields})
-    wanted = Wanted(only=frozenset(), allows_short_rows=True).with_roles(given.get("group"))
-    released = {name_key(name) for name in (given.get("label"), *(given.get("features") or ())) if name is not None}
+    parameters = query.parameters
+    form = FileFormat(**{name: value for name, value in parameters.items() if name in FileFormat.model_fields})
+    wanted = Wanted(only=frozenset(), allows_short_rows=True).with_roles(parameters.get("group"))
+    declared = {name_key(name) for name in (parameters.get("label"), *(parameters.get("features") or ())) if name is not None}
     try:
         grid = read_grid(Path(local_copy(query.path)), form, wanted, [])
-        grid, likely = _with_patients(grid, form, wanted, released, [])
+        grid, likely = _with_patients(grid, form, wanted, declared, [])
     except ClientError:
         return FileProfile()
     if grid.patients is None:
@@ -129,7 +134,7 @@ def _examples(path: Path, query: FileQuery) -> FileProfile:
 
 
 def _classes(site: ExampleTable, patients: Array | None, query: FileQuery) -> ColumnProfile:
-    """Describe the label of pictures or texts, given the patient of each example in the first file or folder."""
+    """Describe the label of images or texts, given the patient of each example in the first file or folder."""
 
     def counted(rows: Rows, numbers: Array, owners: Array | None) -> Counter[str]:
         sizes = patients_by_code(rows.label.values[numbers], patients_of(owners, numbers))
@@ -156,62 +161,68 @@ def _classes(site: ExampleTable, patients: Array | None, query: FileQuery) -> Co
 
 
 def _personal_values(
-    listed: Iterable[str], rows: Mapping[str, int], patients: Mapping[str, int], cell: int
+    listed: Iterable[str], rows: Mapping[str, int], patients: Mapping[str, int], min_cell: int
 ) -> tuple[str, ...]:
     """Return the listed values that are common only because their patients have several rows."""
     keys = {name: key_among(value_key(name), rows) for name in listed}
-    return tuple(name for name, key in keys.items() if patients.get(key, 0) < cell <= rows.get(key, 0))
+    return tuple(name for name, key in keys.items() if patients.get(key, 0) < min_cell <= rows.get(key, 0))
 
 
 def _table(path: Path, query: FileQuery) -> FileProfile:
-    settings, notes = TableParameters.model_validate(query.parameters), list[str]()
+    """Read a table as a job would, find its patients and its split, and profile each column."""
+    settings = TableParameters.model_validate(query.parameters)
+    notes: list[str] = []
     outcome = (name_key(name) for name in (settings.label, settings.time, settings.event) if name is not None)
-    released = {*query.listed, *outcome}
-    expected = frozenset(key for key in (*query.offered, *released) if not key.isdecimal())
+    declared = {*query.listed, *outcome}
+    terms = {key: ColumnTerms(kind=kind) for key, kind in query.listed.items()} | query.offered
+
+    expected = frozenset(key for key in (*query.offered, *declared) if not key.isdecimal())
     wanted = Wanted(expected=expected, only=frozenset()).with_roles(settings.group, settings.split)
     raw = read_grid(path, settings, wanted, notes)
-    ignored = frozenset(map(name_key, settings.ignore))
+    wanted = _for_recoding(wanted, query, settings, terms)
     if not query.offered and not query.only_counts:
         remedy = "list some in data.parameters.offer, or set data.parameters.name to csv"
-        check_limit(len(raw.columns) - len(ignored), MAX_COLUMNS, "columns", remedy)
-    terms = {key: ColumnTerms(kind=kind) for key, kind in query.listed.items()} | query.offered
-    numeric = frozenset(key for key, each in terms.items() if each.kind is Kind.NUMBER)
-    # The catalogue needs only the columns whose values it lists.
-    published = frozenset(key for key, each in query.offered.items() if each.categories) if query.only_counts else None
-    wanted = replace(wanted, ignored=ignored, numeric=numeric, only=published, allows_idle_rules=query.only_counts)
+        check_limit(len(raw.columns) - len(wanted.ignored), MAX_COLUMNS, "columns", remedy)
     grid = recoded(raw, settings, wanted, [])
-    grid, likely = _with_patients(grid, settings, wanted, released, notes)
-    keys = [name_key(grid.name(place)) for place in range(len(grid.columns))]
-    identifiers = {key for key, each in terms.items() if each.kind is Kind.IDENTIFIER}
+    grid, likely_group = _with_patients(grid, settings, wanted, declared, notes)
+    keys = _keys(grid)
+    identifiers = {key for key, stated in terms.items() if stated.kind is Kind.IDENTIFIER}
     grid = with_terms(grid, {place: terms[key] for place, key in enumerate(keys) if key in identifiers})
+
     # As in a job, a mere guess at the patient changes no column's kind.
-    judged = grid if likely is None or roles.means_person(grid, likely) else replace(grid, patients=None)
-    cells = Columns(judged, settings, notes)
+    is_mere_guess = likely_group is not None and not roles.means_person(grid, likely_group)
+    without_guess = replace(grid, patients=None) if is_mere_guess else grid
+    cells = Columns(without_guess, settings, notes)
     split = _split_place(grid, cells, wanted.split, query.path)
-    likely_split = split if wanted.split is None and split is not None and keys[split] not in released else None
-    columns, usable = _columns(grid, cells, terms, released, query.min_cell)
-    suspects = stand_ins(usable) if judged.patients is None else second_ids(usable, judged.patients)
-    id_keys = {
-        keys[place] for place, codes in roles.identifier_codes(grid, settings).items() if codes.max() >= MAX_LISTED
-    }
-    for key in usable.keys() - released:
-        columns[key] = _with_caution(columns[key], usable[key], is_stand_in=key in suspects, is_id=key in id_keys)
-        listed = max(len(usable[key].levels), len(terms.get(key, ColumnTerms()).categories or ()))
-        columns[key] = columns[key].model_copy(
-            update={"has_unchecked_list": wanted.group is None and listed > MAX_LISTED}
-        )
+    columns, usable = _columns(grid, cells, terms, declared, query.min_cell)
+
+    known_patients = without_guess.patients
+    suspects = stand_ins(usable) if known_patients is None else second_ids(usable, known_patients)
+    id_codes = roles.identifier_codes(grid, settings)
+    id_keys = {keys[place] for place, codes in id_codes.items() if codes.max() >= MAX_LISTED}
+    for key in usable.keys() - declared:
+        column = _with_caution(columns[key], usable[key], is_stand_in=key in suspects, is_id=key in id_keys)
+        stated_categories = terms.get(key, ColumnTerms()).categories or ()
+        has_many_values = max(len(usable[key].levels), len(stated_categories)) > MAX_LISTED
+        columns[key] = column.model_copy(update={"has_unchecked_list": wanted.group is None and has_many_values})
+
     patients = grid.patients
-    if patients is None and (numeric_ids := [key for key, column in columns.items() if column.is_numeric_id]):
-        likely = keys.index(numeric_ids[0])
-        patients = roles.patient_keys(grid, likely, settings, [])
-    if split is not None and keys[split] not in released:
+    numeric_ids = [key for key, column in columns.items() if column.is_numeric_id]
+    if patients is None and numeric_ids:
+        likely_group = keys.index(numeric_ids[0])
+        patients = roles.patient_keys(grid, likely_group, settings, [])
+
+    likely_split = None
+    if split is not None and keys[split] not in declared:
         columns[keys[split]] = columns[keys[split]].model_copy(update={"caution": "marks training and test rows"})
+        if wanted.split is None:
+            likely_split = grid.name(split)
     return FileProfile(
         rows=grid.rows,
         columns=columns,
         patients=None if patients is None else patient_total(grid.rows, patients),
-        likely_group=None if likely is None else grid.name(likely),
-        likely_split=None if likely_split is None else grid.name(likely_split),
+        likely_group=None if likely_group is None else grid.name(likely_group),
+        likely_split=likely_split,
         split_parts_patients=split is not None and roles.parts_patients(cells.texts(split), patients),
         has_header=grid.header is not None,
         begins_with_row=grid.header is None and grid.line_of(0) == 1,
@@ -220,8 +231,26 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
     )
 
 
+def _for_recoding(wanted: Wanted, query: FileQuery, settings: TableParameters, terms: Mapping[str, ColumnTerms]) -> Wanted:
+    """Tell the reader which columns the policy's recoding has to cover, and which of them hold numbers."""
+    only = None
+    if query.only_counts:  # the catalogue needs only the columns whose values it lists
+        only = frozenset(key for key, stated in query.offered.items() if stated.categories)
+    return replace(
+        wanted,
+        ignored=frozenset(map(name_key, settings.ignore)),
+        numeric=frozenset(key for key, stated in terms.items() if stated.kind is Kind.NUMBER),
+        only=only,
+        allows_idle_rules=query.only_counts,
+    )
+
+
+def _keys(grid: Grid) -> list[str]:
+    return [name_key(grid.name(place)) for place in range(len(grid.columns))]
+
+
 def _with_patients(
-    grid: Grid, settings: FileFormat, wanted: Wanted, released: Collection[str], notes: list[str]
+    grid: Grid, settings: FileFormat, wanted: Wanted, declared: Collection[str], notes: list[str]
 ) -> tuple[Grid, int | None]:
     """Return the grid with the policy's patients, or else the likely ones, and the position of a guessed column."""
     if wanted.group is not None:
@@ -229,7 +258,7 @@ def _with_patients(
         patients = roles.patient_keys(grid, place, settings, notes)
         grid = roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients)
     identifiers = roles.identifier_codes(grid, settings)
-    likely = roles.likely_group(grid, identifiers, released)
+    likely = roles.likely_group(grid, identifiers, declared)
     if grid.patients is not None or likely is None:
         return grid, None
     if wanted.group is not None and not roles.is_repeated(identifiers[likely]):
@@ -253,18 +282,24 @@ def _has_row_as_names(grid: Grid) -> bool:
     """Return whether many names have the form of cells below them. One word among numbers misleads the reader."""
     alike = []
     for place, cells in enumerate(grid.columns):
-        texts = grid.name(place), *distinct(cells[:SAMPLE_ROWS])[0].to_pylist()
-        name, *below = (re.sub(r"\d+([.,]\d+)?", "0", folded(text)) for text in texts)
-        alike += [name] if name in below else []
+        name = _pattern(grid.name(place))
+        values = distinct(cells[:SAMPLE_ROWS])[0].to_pylist()
+        if name in map(_pattern, values):
+            alike.append(name)
     # A column "smoker" may have the value "smoker".
     return 3 * len(alike) >= len(grid.columns) and (len(alike) > 1 or "0" in alike[0])
 
 
+def _pattern(text: str) -> str:
+    """Replace each number in a text by 0, so that ``K-17`` and ``K-204`` are equal."""
+    return re.sub(r"\d+([.,]\d+)?", "0", folded(text))
+
+
 def _columns(
-    grid: Grid, cells: Columns, terms: Mapping[str, ColumnTerms], released: Collection[str], cell: int
+    grid: Grid, cells: Columns, terms: Mapping[str, ColumnTerms], declared: Collection[str], min_cell: int
 ) -> tuple[dict[str, ColumnProfile], dict[str, Column]]:
     """Return the profile of each column, and the cells of those with numbers or categories."""
-    keys = [name_key(grid.name(place)) for place in range(len(grid.columns))]
+    keys = _keys(grid)
     counts = Counter(keys)
     profiles = {}
     usable = {}
@@ -273,13 +308,13 @@ def _columns(
             profiles[key] = ColumnProfile(name=grid.name(place), problem="two columns have this name")
             continue
         try:
-            column = as_stated(cells, place, terms.get(key, ColumnTerms()), is_released=key in released)
+            column = as_stated(cells, place, terms.get(key, ColumnTerms()), is_released=key in declared)
         except DataError as error:
             profiles[key] = ColumnProfile(name=grid.name(place), problem=str(error))
             continue
-        if key not in terms and key not in released and cells.patients(place) is not None:  # each may have many rows
+        if key not in terms and key not in declared and cells.patients(place) is not None:  # each may have many rows
             column = replace(column, kind=Kind.IDENTIFIER)
-        profiles[key] = _column(grid, place, column, terms.get(key), cell)
+        profiles[key] = _column(grid, place, column, terms.get(key), min_cell)
         if column.kind in (Kind.NUMBER, Kind.CATEGORY):
             usable[key] = column
     return profiles, usable
@@ -311,9 +346,10 @@ def _with_caution(profile: ColumnProfile, column: Column, *, is_stand_in: bool, 
     )
 
 
-def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, cell: int) -> ColumnProfile:
+def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, min_cell: int) -> ColumnProfile:
+    """Profile one column, given what the policy states about it."""
     problem = terms and contradiction(column, terms, grid.patients)
-    found = ColumnProfile(
+    profile = ColumnProfile(
         name=column.name,
         kind=column.kind,
         problem=problem,
@@ -321,25 +357,26 @@ def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, c
         former_name=grid.facts_of(place).former_name,
     )
     if column.kind not in (Kind.NUMBER, Kind.CATEGORY):
-        return found
+        return profile
     values, is_number = column.values[~gaps(column)], column.kind is Kind.NUMBER
     has_levels = not is_number or (not (values % 1).any() and len(np.unique(values)) <= MAX_CODES)
     listed = (terms and terms.categories) or ()
-    rows = value_counts(column, grid.patients) if has_levels or listed else {}
+    counts = value_counts(column, grid.patients) if has_levels or listed else {}
     patients = patients_of(grid.patients, ~gaps(column))
     figures = {
         "unit": _unit(grid, place, column) if is_number else None,
-        "common": tuple(_spelt(column, key) for key, count in rows.items() if count >= cell),
-        "has_rare": any(count < cell for count in rows.values()),
-        "rarely_used": tuple(name for name in listed if rows.get(key_among(value_key(name), rows), cell) < cell),
-        "has_small_group": patient_total(len(values), patients) < cell or singles_out(values, cell, patients),
-        "personal_values": _personal_values(listed, value_counts(column, None), rows, cell) if listed else (),
-        "gap_codes": _gap_codes(values) if is_number and not column.is_worded else (),
+        "common": tuple(_spelt(column, key) for key, count in counts.items() if count >= min_cell),
+        "has_rare": any(count < min_cell for count in counts.values()),
+        "rarely_used": tuple(name for name in listed if counts.get(key_among(value_key(name), counts), min_cell) < min_cell),
+        "has_small_group": patient_total(len(values), patients) < min_cell or singles_out(values, min_cell, patients),
+        "personal_values": _personal_values(listed, value_counts(column, None), counts, min_cell) if listed else (),
+        "likely_missing_codes": _likely_missing_codes(values) if is_number and not column.is_worded else (),
     }
-    return found.model_copy(update=figures)
+    return profile.model_copy(update=figures)
 
 
 def _spelt(column: Column, key: str) -> int | str:
+    """Return a value as a policy should list it, so that reading the policy gives the same key again."""
     if column.kind is Kind.NUMBER and column.is_worded:
         return _ANSWERS[key]
     word = column.spellings[column.levels.index(key)] if column.levels else key
@@ -349,23 +386,32 @@ def _spelt(column: Column, key: str) -> int | str:
 
 
 def _unit(grid: Grid, place: int, column: Column) -> str | None:
+    """Find a column's unit below its name, or as in ``weight (kg)``. A converted column has none."""
     rule = grid.facts_of(place).rule
     if rule.factor != 1 or rule.shift:
         return None
     if grid.header and column.title:  # from the row below the names
         return column.title
-    endings = (re.findall(r"[(\[]([^()\[\]]+)[)\]]$", text) for text in (column.title, column.name))
-    texts = (*(text for found in endings for text in found), *[column.title] * (name_key(column.title) != column.key))
-    return next((text.strip().removeprefix("in ") for text in texts if _UNIT.fullmatch(folded(text))), None)
+    candidates: list[str] = []
+    for text in (column.title, column.name):
+        candidates += re.findall(r"[(\[]([^()\[\]]+)[)\]]$", text)  # in brackets at the end
+    if name_key(column.title) != column.key:
+        candidates.append(column.title)
+    for text in candidates:
+        if _UNIT.fullmatch(folded(text)):
+            return text.strip().removeprefix("in ")
+    return None
 
 
-def _gap_codes(values: Array) -> tuple[object, ...]:
+def _likely_missing_codes(values: Array) -> tuple[object, ...]:
     """Return codes such as 999; and 0, if it is the only number or far below the measurements."""
     codes = missing_codes(values)
     others = values[~np.isin(values, [0, *codes])]
     is_apart = len(np.unique(others)) > MAX_CODES and others.min() > others.std()
     is_only = not len(others) and len(values) >= ENOUGH_ROWS
-    return tuple(map(integral, [0, *codes] if (values == 0).any() and (is_apart or is_only) else codes))
+    if (values == 0).any() and (is_apart or is_only):
+        return tuple(map(integral, [0, *codes]))
+    return tuple(map(integral, codes))
 
 
 if __name__ == "__main__":

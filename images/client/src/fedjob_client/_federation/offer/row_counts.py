@@ -1,4 +1,8 @@
-"""The number of rows that a site publishes."""
+"""Round the number of rows that a site publishes in the catalogue, so that it never shows a single new patient.
+
+Rounding alone would show the one row that crosses a boundary: 224 rows give 200, and 226 give 250. So the site
+remembers the exact number behind the published one, and keeps it until the rows differ from it by half a step.
+"""
 
 import logging
 from collections.abc import Mapping
@@ -26,35 +30,41 @@ class _Counts(Answer):
 def published_rows(
     policy: SitePolicy, profiles: Mapping[str, FileProfile], state_dir: Path | None, *, remembers: bool = False
 ) -> dict[str, int]:
-    """Return the rounded numbers of those data sets that tell one.
-
-    Rounding alone would show the one row that crosses a boundary. So a number stays until the rows differ by half a
-    step from those that it was computed from.
-    """
-    file, cell = state_dir and AgentFolder(state_dir).path / "rows.json", min_cell(policy)
+    """Return the rounded numbers of those data sets that tell one. Only with ``remembers`` is anything stored."""
+    file = AgentFolder(state_dir).path / "rows.json" if state_dir else None
     try:
-        before = ((file and read_record(file, _Counts)) or _Counts()).rows
-        counts = dict(before)
-        for name, profile in profiles.items():
-            rows, old = profile.rows, before.get(name)
-            if rows is not None and (old is None or 2 * abs(rows - old) >= _step(old, cell)):
-                counts[name] = rows
-        if file and remembers and counts != before:
-            write_record(file, _Counts(rows=counts))
+        counts = _steady_counts(profiles, file, min_cell(policy), remembers=remembers)
     except SettingsError:
         _log.warning("the catalogue has no numbers of rows; check the disk, or delete %s", file)
         return {}
-    least = policy.statistics.min_rows if policy.statistics else 0
-    return {
-        name: round(rows / step) * step
-        for name, rows in counts.items()
-        if name in profiles
-        and name not in policy.require.record_privacy
-        and (profiles[name].patients or rows) >= least
-        and rows >= max(step := _step(rows, cell), least)
-    }
+    min_rows = policy.statistics.min_rows if policy.statistics else 0
+    published = {}
+    for name, rows in counts.items():
+        if name not in profiles or name in policy.require.record_privacy:
+            continue
+        patients = profiles[name].patients or rows
+        step = _step(rows, min_cell(policy))
+        if patients >= min_rows and rows >= max(step, min_rows):
+            published[name] = round(rows / step) * step
+    return published
+
+
+def _steady_counts(profiles: Mapping[str, FileProfile], file: Path | None, cell: int, *, remembers: bool) -> dict[str, int]:
+    """Return the remembered numbers of rows, replacing those that are off by half a step; raise `SettingsError`."""
+    stored = read_record(file, _Counts) if file else None
+    remembered = stored.rows if stored else {}
+    counts = dict(remembered)
+    for name, profile in profiles.items():
+        if profile.rows is None:
+            continue
+        old = remembered.get(name)
+        if old is None or 2 * abs(profile.rows - old) >= _step(old, cell):
+            counts[name] = profile.rows
+    if file and remembers and counts != remembered:
+        write_record(file, _Counts(rows=counts))
+    return counts
 
 
 def _step(rows: int, cell: int) -> int:
-    """Keep at most two digits."""
+    """Return the multiple to round to: at least ten times ``minCell``, and leaving at most two significant digits."""
     return max(STEP, 10 * cell, int(10 ** (len(str(rows)) - 2)))

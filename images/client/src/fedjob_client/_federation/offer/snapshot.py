@@ -1,4 +1,8 @@
-"""A site's offer, with the policy and the versions of the files that it was made from. All of it blocks."""
+"""Keep a site's offer, its entry in the catalogue, together with the policy and the file versions behind it.
+
+Making an offer reads all data. The agent compares a snapshot with the present files, and makes a new offer only if
+they have changed or the snapshot has expired. The functions block, so it calls them in a thread.
+"""
 
 import time
 from dataclasses import dataclass

@@ -1,4 +1,8 @@
-"""Find what would make a job's result wrong, or make the site refuse it, and the setting that helps."""
+"""Warn a site's owner of whatever would make a job's result wrong, or make the site refuse it.
+
+The commands that draft, show or change a policy print these lines, and they stay at the site. Each warning compares an
+entry of the policy with the *profile*, or summary, of its file, and ends with the setting that helps.
+"""
 
 import shlex
 from collections.abc import Callable, Iterator, Mapping
@@ -6,25 +10,23 @@ from dataclasses import dataclass
 from typing import Any
 
 from fedjob_client._datasets.reading.keys import name_key, value_key
-from fedjob_client._federation.offer.changes import Change
+from fedjob_client._federation.offer.changes import dotted_key, Change
 from fedjob_client._federation.offer.profiles import ColumnProfile, FileProfile, min_cell
 from fedjob_client._federation.offer.withholding import patient_warnings
 from fedjob_client._federation.offer.yaml_text import flow
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.columns import offered_columns
 from fedjob_client._policy.examples import TEXT_COLUMNS, class_names
-from fedjob_client._policy.offers import set_parameters
-from fedjob_client._policy.offers import CSV, EXAMPLES, declared_format, is_built_in
+from fedjob_client._policy.offers import CSV, EXAMPLES, declared_format, is_built_in, set_parameters
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS, UNUSABLE, Kind
-from fedjob_workloads._finetuning.description import REPEATS_TEXTS
 from fedjob_protocol._policy.workload import all_policies
+from fedjob_protocol._tables.summary import IMAGES, TABLE, UNUSABLE, Kind
 
 
 def in_policy_terms(message: str, name: str) -> str:
     """Return a message of the reader with the keys of a policy instead of those of a manifest."""
-    return message.replace("data.parameters.", f"{Change(('data', name), None).key}.")
+    return message.replace("data.parameters.", f"{dotted_key('data', name)}.")
 
 
 def description(column: ColumnProfile) -> dict[str, Any]:
@@ -39,18 +41,18 @@ def description(column: ColumnProfile) -> dict[str, Any]:
 
 
 @dataclass(frozen=True, slots=True)
-class Doubts:
-    """The doubts about one data set of a policy."""
+class DataWarnings:
+    """The warnings about one data set of a policy. ``command`` turns a ``KEY=VALUE`` into the words that apply it."""
 
     policy: SitePolicy
     name: str
     command: Callable[[str], str]
 
     def of(self, profile: FileProfile | None) -> Iterator[str]:
-        """Yield a line for each, given the file if it was read."""
+        """Yield a line for each warning, given the profile of the file if it was read."""
         reader, offer = declared_format(self.policy, self.name), offered_columns(self.policy.data[self.name])
         if not is_built_in(self.policy, self.name):
-            remedy = f"name its format, as in {self._own('mnist', 'name')}, or list your trainer in trainers"
+            remedy = f"name its format, as in {self._set_in_entry('mnist', 'name')}, or list your trainer in trainers"
             yield f"the policy does not say how it is read; {remedy}"
         elif reader in (TABLE, CSV) and not offer:
             yield "without an offer, the coordinator sees no columns, and jobs may use all that are not ignored"
@@ -66,44 +68,45 @@ class Doubts:
         if not profile.has_header and "columns" not in (self.policy.data[self.name].model_extra or {}):
             remedy = in_policy_terms("--set 'data.parameters.columns=[age, sex, …]'", self.name)
             yield f"the file has no names, so identifiers may go unnoticed; to name its columns, draft it with {remedy}"
-        found = {name: profile.columns[key] for name in offer if (key := name_key(name)) in profile.columns}
+        in_file = {name: profile.columns[name_key(name)] for name in offer if name_key(name) in profile.columns}
         for name in offer:
-            yield from self._column(name, offer[name], found.get(name))
+            yield from self._column(name, offer[name], in_file.get(name))
         if profile.patients is None or profile.likely_group is None:  # otherwise, jobs count other units
-            yield from self._small_groups(profile, found)
+            yield from self._small_groups(profile, in_file)
 
     def _roles(self, profile: FileProfile) -> Iterator[str]:
-        own = set_parameters(self.policy.data[self.name].model_extra)
-        if "group" in own and profile.likely_group is None and profile.rows is not None:
+        """Tell which columns name the patient, and the split into training and test rows."""
+        parameters = set_parameters(self.policy.data[self.name].model_extra)
+        if "group" in parameters and profile.likely_group is None and profile.rows is not None:
             counts = f"{profile.patients or profile.rows:,} in {profile.rows:,} rows"
-            yield f"every limit counts the patients in {own['group']!r} (group): {counts}"
+            yield f"every limit counts the patients in {parameters['group']!r} (group): {counts}"
         elif profile.columns and profile.patients is None:
-            key = Change(("data", self.name, "group"), None).key
+            key = dotted_key("data", self.name, "group")
             yield f"each row counts as another patient; if some have several rows, name their column in {key}"
-        split = own.get("split", profile.likely_split)
+        split = parameters.get("split", profile.likely_split)
         if profile.split_parts_patients:
             yield f"{split!r} has a patient both in the training and outside it, so jobs cannot use it as the split"
-        elif "split" in own:
+        elif "split" in parameters:
             yield f"{split!r} decides which rows are trained on (split)"
         elif split is not None:
-            yield f"jobs may train on the test rows of {split!r}; to obey it: {self._own(split, 'split')}"
+            yield f"jobs may train on the test rows of {split!r}; to obey it: {self._set_in_entry(split, 'split')}"
 
     def _examples(self, reader: str, profile: FileProfile | None) -> Iterator[str]:
-        own = set_parameters(self.policy.data[self.name].model_extra)
+        parameters = set_parameters(self.policy.data[self.name].model_extra)
         if not self.policy.bases:
             yield f"no pretrained model may be loaded; list those that you agreed on: {self._set(['NAME'], 'bases')}"
-        if columns := [repr(own[key]) for key in TEXT_COLUMNS if key in own]:
+        if columns := [repr(parameters[key]) for key in TEXT_COLUMNS if key in parameters]:
             yield f"jobs train on the whole texts in {' and '.join(columns)}, and see no other column of text"
         for workload in all_policies():
-            yield from workload.data_warnings(reader, has_label="label" in own)
-        if reader == IMAGES and "label" not in own:
+            yield from workload.data_warnings(reader, has_label="label" in parameters)
+        if reader == IMAGES and "label" not in parameters:
             yield "the names of the folders are the classes, which jobs see; make sure that they name no patient"
-        if own.keys().isdisjoint({"group", "groupPattern", "testPath"}):
-            is_folder = reader == IMAGES and "label" not in own
-            remedy = self._own("PATTERN", "groupPattern") if is_folder else self._own("COLUMN", "group")
+        if parameters.keys().isdisjoint({"group", "groupPattern", "testPath"}):
+            is_folder = reader == IMAGES and "label" not in parameters
+            remedy = self._set_in_entry("PATTERN", "groupPattern") if is_folder else self._set_in_entry("COLUMN", "group")
             yield f"if a patient has several examples, keep them together when some are held out: {remedy}"
         if profile and profile.rows is not None:
-            yield from self._classes(profile, class_names(own.get("classes")))
+            yield from self._classes(profile, class_names(parameters.get("classes")))
 
     def _classes(self, profile: FileProfile, listed: tuple[str, ...] | None) -> Iterator[str]:
         if (limits := self.policy.statistics) is None:
@@ -111,10 +114,10 @@ class Doubts:
         label = profile.label
         unit = "examples" if profile.patients is None else "patients"
         if label and label.caution and not listed:
-            remedy = f"if they name no patient, list them: {self._own(['NAME'], 'classes')}"
+            remedy = f"if they name no patient, list them: {self._set_in_entry(['NAME'], 'classes')}"
             yield f"the label {label.caution}, which the catalogue lacks, but a job would learn; {remedy}"
         if label and listed and {*map(value_key, label.common)} - {*map(value_key, listed)}:
-            remedy = self._own([*label.common], "classes")
+            remedy = self._set_in_entry([*label.common], "classes")
             yield f"every job is refused, since the data have a class that the policy lacks; to offer it: {remedy}"
         if label and label.has_small_group and not limits.allow_small_groups:
             yield f"every job is refused, since some class has fewer than {limits.min_cell} {unit} to train on"
@@ -125,34 +128,35 @@ class Doubts:
 
     def _column(self, name: str, offer: ColumnOffer, column: ColumnProfile | None) -> Iterator[str]:
         if column is None:
-            remedy = f"give its name there with {self._own('NAME', 'offer', name, 'from')}"
+            remedy = f"give its name there with {self._set_in_entry('NAME', 'offer', name, 'from')}"
             yield f"every job is refused, since the file has no column {name!r}; {remedy}"
             return
         if column.problem:
             problem = in_policy_terms(column.problem, self.name)
             yield f"jobs that use {name!r} are refused: {problem}{self._repair(name, offer, column)}"
-        if column.gap_codes and offer.factor == 1 and not offer.shift:
-            remedy = self._own([*offer.missing, *column.gap_codes], "offer", name, "missingValues")
-            yield f"in {name!r}, {' or '.join(map(str, column.gap_codes))} may stand for a gap; if so: {remedy}"
-        elif column.gap_codes:
-            remedy = self._own([*offer.missing, "CODE"], "offer", name, "missingValues")
+        if column.likely_missing_codes and offer.factor == 1 and not offer.shift:
+            remedy = self._set_in_entry([*offer.missing, *column.likely_missing_codes], "offer", name, "missingValues")
+            yield f"in {name!r}, {' or '.join(map(str, column.likely_missing_codes))} may stand for a gap; if so: {remedy}"
+        elif column.likely_missing_codes:
+            remedy = self._set_in_entry([*offer.missing, "CODE"], "offer", name, "missingValues")
             yield f"{name!r} seems to have a code for a gap; if so: {remedy}"
         if offer.unit and column.unit and name_key(offer.unit) != name_key(column.unit):
-            found = f"{name!r} is offered in {offer.unit}, but the file says {column.unit}"
-            yield f"{found}; to convert it: {self._own('NUMBER', 'offer', name, 'factor')}"
+            mismatch = f"{name!r} is offered in {offer.unit}, but the file says {column.unit}"
+            yield f"{mismatch}; to convert it: {self._set_in_entry('NUMBER', 'offer', name, 'factor')}"
         if column.rarely_used:
             values = shortened([*map(repr, column.rarely_used)], 5)
             yield f"the categories of {name!r} name {values}, which fewer than {min_cell(self.policy)} patients have"
 
     def _repair(self, name: str, offer: ColumnOffer, column: ColumnProfile) -> str:
+        """Suggest the setting that makes the policy agree with a column of the file."""
         if column.kind is None:
             return ""
         if column.kind in UNUSABLE:
             key = "categorical" if offer.kind == "Category" else "numeric"
             listed = (self.policy.data[self.name].model_extra or {}).get(key, ())
-            return f"; if that is a mistake: {self._own([*listed, name], key)}"
+            return f"; if that is a mistake: {self._set_in_entry([*listed, name], key)}"
         kept = offer.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"kind", "categories"})
-        return f"; if the file is right: {self._own(description(column) | kept, 'offer', name)}"
+        return f"; if the file is right: {self._set_in_entry(description(column) | kept, 'offer', name)}"
 
     def _small_groups(self, profile: FileProfile, columns: Mapping[str, ColumnProfile]) -> Iterator[str]:
         if (limits := self.policy.statistics) is None:
@@ -167,17 +171,19 @@ class Doubts:
         coded = [name for name, column in columns.items() if column.common and column.has_rare and name not in small]
         for names, use in ((small, "such a column"), (coded, "these codes as categories")):
             if names:
-                found = f"fewer than {limits.min_cell} {unit} have some value of {shortened([*map(repr, names)], 20)}"
-                yield f"{found}, so jobs that use {use} are refused"
+                problem = f"fewer than {limits.min_cell} {unit} have some value of {shortened([*map(repr, names)], 20)}"
+                yield f"{problem}, so jobs that use {use} are refused"
         if coded and not small:
             yield "jobs that use them as numbers, such as counts, need no change"
         if small:
-            joining = self._own({"RARE": "OTHER"}, "offer", small[0], "values")
+            joining = self._set_in_entry({"RARE": "OTHER"}, "offer", small[0], "values")
             yield f"to join a rare value with another: {joining}"
             yield f"to accept that a job may show such rows: {self._set(True, 'statistics', 'allowSmallGroups')}"
 
-    def _own(self, value: Any, *path: str) -> str:
+    def _set_in_entry(self, value: Any, *path: str) -> str:
+        """Return the command that sets a key within this data set's entry."""
         return self._set(value, "data", self.name, *path)
 
     def _set(self, value: Any, *path: str) -> str:
-        return self.command(shlex.quote(f"{Change(path, value).key}={flow(value)}"))
+        """Return the command that sets a key of the policy."""
+        return self.command(shlex.quote(f"{dotted_key(*path)}={flow(value)}"))

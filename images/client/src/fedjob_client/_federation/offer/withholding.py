@@ -1,9 +1,13 @@
-"""Keep values that identify patients out of the catalogue, even if the policy lists them. Pure."""
+"""Keep values that identify patients out of a federation's catalogue, even if the site's policy lists them.
+
+An owner may list ids as categories by mistake. So before the site's *offer* is published, each listed value is compared
+with the *profile*, or summary, of its file. The owner is warned of whatever is left out. No file is read here.
+"""
 
 from collections.abc import Iterator, Mapping
 
 from fedjob_client._datasets.reading.keys import name_key
-from fedjob_client._federation.offer.changes import Change
+from fedjob_client._federation.offer.changes import dotted_key, Change
 from fedjob_client._federation.offer.profiles import ColumnProfile, FileProfile
 from fedjob_client._policy.columns import offered_columns
 from fedjob_client._policy.policy import SitePolicy
@@ -19,7 +23,7 @@ def without_personal_values(offer: SiteOffer, profiles: Mapping[str, FileProfile
 
 def patient_warnings(policy: SitePolicy, name: str, profile: FileProfile) -> Iterator[str]:
     """Yield a line for each way in which a policy fails to protect the patients of a data set."""
-    entry = Change(("data", name), None).key
+    entry = dotted_key("data", name)
     if profile.patients is not None and profile.likely_group is not None:
         problem = f"patients seem to have several rows, and the limits count rows until {entry}.group names them"
         yield f"{problem}; set it to {profile.likely_group!r}"
@@ -47,6 +51,7 @@ def patient_warnings(policy: SitePolicy, name: str, profile: FileProfile) -> Ite
 
 
 def _data_set(data: OfferedDataSet, profile: FileProfile) -> OfferedDataSet:
+    """Remove the identifying columns and values from the offer of one data set."""
     if data.requires_record_privacy and profile.patients is None:  # its offer must not depend on a single row
         return data
     columns = []
@@ -63,6 +68,7 @@ def _data_set(data: OfferedDataSet, profile: FileProfile) -> OfferedDataSet:
 
 
 def _common(listed: tuple[str, ...] | None, column: ColumnProfile) -> tuple[str, ...] | None:
+    """Return those of the listed values that may be published; ``None`` if there are none."""
     if column.has_unchecked_list:
         return None
     return tuple(value for value in listed or () if value not in column.personal_values) or None

@@ -47,18 +47,22 @@ def is_offer(path: Sequence[Any]) -> bool:
 
 def comments(text: str) -> list[str]:
     """Return the comments of valid YAML."""
-    gaps = (
-        text[first.end_mark.index : second.start_mark.index] for first, second in pairwise(yaml.scan(text, PolicyLoader))
+    between_tokens = (
+        text[first.end_mark.index : second.start_mark.index]
+        for first, second in pairwise(yaml.scan(text, PolicyLoader))
     )
-    return [comment.strip() for gap in gaps for comment in re.findall("#[^\r\n]*", gap)]
+    return [comment.strip() for part in between_tokens for comment in re.findall("#[^\r\n]*", part)]
 
 
 def rewritten(text: str, document: Document) -> str:
     """Return a text with this content. It keeps the comments, unless aliases or the like need a new layout."""
-    newline, text = "\r\n" if "\r\n" in text else "\n", re.sub("\r\n?", "\n", text).removesuffix("\n") + "\n"
+    newline = "\r\n" if "\r\n" in text else "\n"
+    text = re.sub("\r\n?", "\n", text).removesuffix("\n") + "\n"
     with suppress(ValueError):
-        if (root := yaml.compose(text, PolicyLoader)) and _is_block(root):
-            for start, end, new in reversed([*_edits(text, root, parse_policy(text), document, ())]):
+        root = yaml.compose(text, PolicyLoader)
+        if root and _is_block(root):
+            edits = list(_edits(text, root, parse_policy(text), document, ()))
+            for start, end, new in reversed(edits):  # from the end, so that earlier positions stay valid
                 text = text[:start] + new + text[end:]
         if _is_same(parse_policy(text), document):
             return text.replace("\n", newline)
@@ -84,11 +88,12 @@ def _end(node: yaml.Node) -> int:
 
 
 def _pair_end(key: yaml.Node, value: yaml.Node) -> int:
-    """A bare ``statistics:`` has no position, and an alias has that of its anchor."""
+    """Return where a key and its value end. A bare ``statistics:`` has no position, and an alias has its anchor's."""
     return max(_end(key) + 1, _end(value) if value.end_mark else 0)
 
 
 def _edits(text: str, node: yaml.Node, old: Document, new: Document, path: tuple[Any, ...]) -> Iterator[_Edit]:
+    """Yield, in the order of the text, the edits that turn the mapping at ``path`` from ``old`` into ``new``."""
     indent = node.value[0][0].start_mark.column
     for key_node, value_node in node.value:
         key = "<<" if key_node.value == "<<" else parse_policy(text[key_node.start_mark.index : _end(key_node)])
@@ -102,14 +107,16 @@ def _edits(text: str, node: yaml.Node, old: Document, new: Document, path: tuple
         else:
             yield start, end, "".join(_lines({key: new[key]}, path, indent)).rstrip("\n")
     end = text.index("\n", _end(node) - 1) + 1
-    yield end, end, "".join(_lines({key: new[key] for key in new if key not in old}, path, indent))
+    added = {key: value for key, value in new.items() if key not in old}
+    yield end, end, "".join(_lines(added, path, indent))
 
 
 def _lines(mapping: Document, above: tuple[Any, ...], indent: int) -> Iterator[str]:
     """Give each data set a block, and each column a line."""
     for key, value in mapping.items():
         path, start = (*above, key), f"{' ' * indent}{flow(key)}:"
-        if value and isinstance(value, dict) and (is_offer(path) or (path[0] == "data" and len(path) < 3)):
+        needs_block = is_offer(path) or (path[0] == "data" and len(path) < 3)
+        if needs_block and value and isinstance(value, dict):
             yield f"{start}\n"
             yield from _lines(value, path, indent + 2)
         else:
