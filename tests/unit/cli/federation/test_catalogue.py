@@ -29,6 +29,7 @@ COLUMNS = {
     "ill": {"categories": ["no", "yes"]},
 }
 FORMULA = "ill ~ age + weight + sex"
+LIST_IT = "list it in the site's policy"
 
 
 def offer(columns=None, name="patients", *, records=False, **terms):
@@ -132,7 +133,7 @@ def test_a_site_without_the_data_is_no_member_and_the_others_must_allow_that():
     offers = OFFERS | {"west": offer(name="images")}
     found = drafted(offers, FORMULA, data="patients")
     assert found.document["spec"]["clientGroups"][0]["external"]["members"] == [*OFFERS]
-    assert "secure aggregation without west is refused" in found.warnings[0]
+    assert "require.secureAggregation: the job leaves out west" in found.warnings[0]
     job = check_document(found.document)
     with pytest.raises(fedjob.ManifestError, match="ChangingRoster"):
         CatalogueComparison(job, offers).check()
@@ -146,12 +147,12 @@ def test_a_site_without_the_data_is_no_member_and_the_others_must_allow_that():
         ({"formula": "ill ~ age + cluster(MRN)"}, "fedjob-client set data.patients.offer.MRN.kind=Identifier"),
         ({"label": "il"}, "did you mean 'ill'"),
         ({"label": "ill", "data": "patient"}, "offer patients, but not 'patient'"),
-        ({"label": "ill", "secure": False}, "secure aggregation is demanded"),
+        ({"label": "ill", "secure": False}, "require.secureAggregation: the job has no secure aggregation"),
         ({"label": "ill", "recode": {"age": {}}}, "is not for a federation"),
         ({"label": "ill", "model": "logistc"}, "logistic"),
         ({"label": "sex", "positive": ["woman"]}, "female, male, but positive lists none"),
         ({"label": "stage", "model": "logistic"}, "list those that count as the event"),
-        ({"formula": "Surv(age, ill) ~ sex"}, "exact event times are not allowed"),
+        ({"formula": "Surv(age, ill) ~ sex"}, "needs sums by the time of each event.*allowEventTimes"),
         ({"formula": "ill ~ factor(age)"}, "needs the values of column 'age'"),
         ({"formula": "ill ~ age * .site"}, "allowSiteEstimates"),
         ({"formula": "stage ~ age", "model": "logistic"}, "list those that count as the event"),
@@ -168,7 +169,7 @@ def test_a_draft_that_could_not_run_is_refused(given, message):
 @pytest.mark.parametrize(
     ("south", "message"),
     [
-        (offer(name="cases"), "the data 'patients' are not offered, only cases"),
+        (offer(name="cases"), f"data: 'patients' is not known here; {LIST_IT} (the site offers cases;"),
         (
             offer({"weight": None, "weight_in_kilos": {}}),
             "patients has no column 'weight'; did you mean 'weight_in_kilos'",
@@ -178,9 +179,15 @@ def test_a_draft_that_could_not_run_is_refused(given, message):
         (offer({"sex": words("m", "w")}), "column 'sex' has m, w, but female, male at north, east"),
         (offer({"sex": words("Female", "Male", "x")}), "column 'sex' has 'x', which privacy.columns lacks"),
         (offer({"sex": words("femal", "male")}), "column 'sex' has 'femal', which privacy.columns lacks; is 'female'"),
-        (offer(trainers=["builtin:cox"]), "builtin:logistic is not allowed, only builtin:cox"),
-        (offer(algorithms=["Newton"]), "Study is not allowed, only Newton"),
-        (offer(records=True), "patients demands differential privacy"),
+        (
+            offer(trainers=["builtin:cox"]),
+            f"trainers: 'builtin:logistic' is not allowed here; {LIST_IT} (the site allows only builtin:cox)",
+        ),
+        (
+            offer(algorithms=["Newton"]),
+            f"algorithms: 'Study' is not allowed here; {LIST_IT} (the site allows only Newton)",
+        ),
+        (offer(records=True), "require.recordPrivacy: a job on patients needs privacy.differential"),
     ],
 )
 def test_a_check_names_the_site(south, message):
@@ -230,7 +237,7 @@ def test_code_is_sent_unless_all_sites_have_the_class(own, tmp_path):
     having, asking, code = offer(trainers=["own:Own"]), offer(accepts_code=True), Code(tmp_path)
     assert not check_offers(own, dict.fromkeys(OFFERS, having), code)
     assert check_offers(own, dict.fromkeys(OFFERS, asking), code)
-    with pytest.raises(fedjob.ManifestError, match=": east: code is not accepted"):
+    with pytest.raises(fedjob.ManifestError, match=": east: code: the job brings code"):
         check_offers(own, dict.fromkeys(OFFERS, asking) | {"east": offer()}, code)
 
 

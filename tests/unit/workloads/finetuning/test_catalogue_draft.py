@@ -79,10 +79,10 @@ def test_a_base_that_a_site_lacks_is_not_downloaded(pinned):
 @pytest.mark.parametrize(
     ("east", "problem"),
     [
-        (offer(bases=None), f"east: the base {BASE}@{NEWEST} is not allowed"),
-        (offer(bases=[f"{BASE}@{COMMIT}"]), f"east: the base .* only {BASE}@{COMMIT}"),
-        (offer(name="photos"), "east: the data 'scans' are not offered"),
-        (offer(None, format="table"), "east: scans is offered as table, which image-classifier cannot read"),
+        (offer(bases=None), f"east: bases: '{BASE}@{NEWEST}' is not allowed"),
+        (offer(bases=[f"{BASE}@{COMMIT}"]), f"east: bases: .* only {BASE}@{COMMIT}"),
+        (offer(name="photos"), "east: data: 'scans' is not known here"),
+        (offer(None, format="table"), "east: data: the model image-classifier needs scans as images.* as table"),
         (offer(["dog", "eel"]), "east: scans has 'eel', which data.parameters.classes lacks"),
     ],
 )

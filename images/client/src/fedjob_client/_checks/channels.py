@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from fedjob_client._checks.rehearsal import survey_here
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.simulation import run_rounds
 from fedjob_client._training.training import checked_params
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._registry.builtin import STRATEGIES
@@ -23,12 +23,12 @@ from fedjob_protocol._steps.step import RoundStep
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import AlgorithmError, Channel, Each, Query, State
 from fedjob_protocol.config import ClientConfig
-from fedjob_client._training.wrappers import table_of
 
 
 def channel_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:
     """Yield the algorithm's name and the channels of its first round. Raises `ClientError` if it cannot ask."""
-    name, preparation = config.site_algorithm.name, None
+    name = config.site_algorithm.name
+    preparation = None
     title = f"{name}'s {'values' if config.traits.trains else 'sums over the rows'}"
     if (table := table_of(trainer)) is not None:
         _, preparation = survey_here({"this site": table})

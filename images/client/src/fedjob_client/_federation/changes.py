@@ -23,7 +23,8 @@ async def rotate_key(folder: AgentFolder, *, is_forced: bool = False) -> str:
     async with open_link(folder) as link:
         await link.connect()  # finishes an earlier change that has reached the hub
         with folder.locked():
-            old, new = next(iter(own.candidates().values())), own.successor()
+            old = next(iter(own.candidates().values()))
+            new = own.successor()
         statement = succession_statement(folder.hub.id, folder.site, old.public, new.public)
         change = Succession(old=old.public, new=new.public, signature=old.sign(statement), proof=new.sign(statement))
         folder.audit("federation", told={"event": "rotate", "old": old.public, "new": new.public})

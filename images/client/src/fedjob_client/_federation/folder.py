@@ -61,7 +61,8 @@ class AgentFolder:
     """A state folder. Nothing is cached, since other processes change it. Methods raise `SettingsError`."""
 
     def __init__(self, state_dir: Path, *, is_default: bool = False) -> None:
-        self.state_dir, self._is_default = state_dir.absolute(), is_default
+        self.state_dir = state_dir.absolute()
+        self._is_default = is_default
         self.path = self.state_dir / "_federation"
         self.jobs = self.path / "jobs"
         self.enrolment_file = self.path / "site.json"
@@ -106,7 +107,8 @@ class AgentFolder:
     def policy(self, enrolment: Enrolment | None = None) -> SitePolicy:
         """Read the policy, by default that of the stored enrolment. Its files may be absent."""
         enrolment = enrolment or self.enrolment()
-        file, federation = self.policy_file_of(enrolment), enrolment.hub.federation
+        file = self.policy_file_of(enrolment)
+        federation = enrolment.hub.federation
         policy = read_rules(file)
         check_record_rules(policy)
         if (rule := policy.require.federation_rule) and rule.federation != federation:

@@ -54,7 +54,8 @@ class SiteJobs:
 
     def review(self, jobs: Sequence[JobNotice], policy: SitePolicy | None) -> JobsReview:
         """Decide on each job; ``policy`` is ``None`` while it is invalid. One job's error spares the others."""
-        review, trust = JobsReview(), self._folder.trust()
+        review = JobsReview()
+        trust = self._folder.trust()
         for job in jobs:
             with self._status.attempt(f"job {job.name}"):
                 if job.state in ENDED:
@@ -144,7 +145,8 @@ class SiteJobs:
                 return f"is refused: {decision.message} (see `{show}`)"
 
     def _launch(self, job: JobNotice, member_pass: str, mandate: Mandate, policy: SitePolicy) -> Launch:
-        folder, enrolment = self._folder, self._folder.enrolment()
+        folder = self._folder
+        enrolment = self._folder.enrolment()
         route = route_of(enrolment)
         values = {
             "--server-url": route.url + MEMBERS_ROOT.format(job=job.uid),

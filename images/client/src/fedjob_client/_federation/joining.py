@@ -107,7 +107,8 @@ def _begin(
     *,
     has_consent: bool,
 ) -> _Joining:
-    known, own = read_record(folder.enrolment_file, Enrolment), OwnKey(folder)
+    known = read_record(folder.enrolment_file, Enrolment)
+    own = OwnKey(folder)
     _check_invitation(folder, invitation, known or (unfinished.enrolment if unfinished else None))
     adopted = None if known else own.secret()
     if known is None and adopted is None and own.file.exists():
@@ -152,7 +153,8 @@ async def _verified(enrolment: Enrolment) -> Enrolment:
 
 def _agree(folder: AgentFolder, enrolment: Enrolment, draft: DraftOptions, question: str, *, has_consent: bool) -> None:
     """Show what the policy offers, and ask; then store it if it is new."""
-    file, text = folder.policy_file_of(enrolment), None
+    file = folder.policy_file_of(enrolment)
+    text = None
     if file.exists():
         is_in_use = folder.enrolment_file.exists() and file == folder.policy_file
         if not is_in_use:
@@ -161,7 +163,8 @@ def _agree(folder: AgentFolder, enrolment: Enrolment, draft: DraftOptions, quest
         lines = consent_lines(policy, folder.state_dir)
     else:
         new = drafted(draft, enrolment.hub.federation, file)
-        text, lines = new.text, new.consent
+        text = new.text
+        lines = new.consent
     say("", *lines, "", f"The policy {'is' if text is None else 'will be'} in {file}. You can edit it at any time.")
     require_consent(question, "--yes", is_given=has_consent)
     if text is not None:
@@ -174,7 +177,8 @@ async def _finish(folder: AgentFolder, joining: _Joining) -> None:
     key = identity_of(joining.key)
     async with open_session() as session:
         enrolment, _ = await greet(session, joining.enrolment)
-        hub, site = enrolment.hub, enrolment.site
+        hub = enrolment.hub
+        site = enrolment.site
         signature = key.sign(join_statement(hub.id, site, joining.secret))
         message = Join(site=site, secret=joining.secret, key=key.public, signature=signature)
         told = {"event": "join", "federation": hub.federation, "hub": hub.key, "site": site, "key": key.public}

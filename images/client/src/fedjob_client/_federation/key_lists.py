@@ -56,7 +56,8 @@ class KeyReport(Answer):
 
 async def fetch_keys(link: HubLink) -> KeyRecord:
     """Check and store the hub's list; a refused one sets the record's alarm."""
-    folder, own = link.folder, OwnKey(link.folder)
+    folder = link.folder
+    own = OwnKey(link.folder)
     for _ in range(TRIES):
         before = folder.key_record(), own.secret()
         keys = parsed(KeyList, await link.send("GET", routes.KEYS_PATH))
@@ -86,7 +87,8 @@ def _store(folder: AgentFolder, own: OwnKey, before: KeyRecord, keys: KeyList) -
 
 def keep_invited(folder: AgentFolder, notice: Notice) -> None:
     """Store the invited sites for the commands. They cannot ask, since their poll would replace the agent."""
-    invited, file = _Invited(keys=notice.keys, names=notice.invited), folder.path / INVITED_FILE
+    invited = _Invited(keys=notice.keys, names=notice.invited)
+    file = folder.path / INVITED_FILE
     with suppress(SettingsError):  # a damaged copy is replaced
         if read_record(file, _Invited) == invited:
             return
@@ -151,7 +153,8 @@ def confirm_keys(folder: AgentFolder, code: str, *, agrees_to_plain_sums: bool) 
     keys, report = newest_keys(folder)
     if not keys.has_code(code):
         raise SettingsError(_wrong_code(folder, keys, code))
-    is_short, previous = len(keys.sites) < MIN_PARTIES, folder.key_record().previous
+    is_short = len(keys.sites) < MIN_PARTIES
+    previous = folder.key_record().previous
     if agrees_to_plain_sums and not is_short:
         found = f"--without-secure-aggregation is for fewer than {MIN_PARTIES} sites, but there are {len(keys.sites)}"
         raise SettingsError(

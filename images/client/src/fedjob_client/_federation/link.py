@@ -44,7 +44,8 @@ async def greet(session: aiohttp.ClientSession, enrolment: Enrolment) -> tuple[E
     Only a random number is sent. A new address counts once the hub answers there, so a mistyped one loses no site.
     """
     for _ in range(MAX_MOVES):
-        known, asked = enrolment.hub, ChallengeRequest(nonce=secrets.token_hex(16))
+        known = enrolment.hub
+        asked = ChallengeRequest(nonce=secrets.token_hex(16))
         answer = parsed(Challenge, await request(session, route_of(enrolment), "POST", routes.CHALLENGE_PATH, asked))
         hub = known.followed(answer.history)
         if not is_signed_by(hub.key, challenge_statement(hub.id, asked.nonce, answer.challenge), answer.signature):
@@ -71,7 +72,8 @@ class HubLink:
     """Sends the requests of a site that has joined, and logs in whenever that is needed."""
 
     def __init__(self, folder: AgentFolder, session: aiohttp.ClientSession) -> None:
-        self.folder, self._session = folder, session
+        self.folder = folder
+        self._session = session
         self._login: tuple[Enrolment, Route, str] | None = None
         self._logging_in = asyncio.Lock()
 
@@ -113,8 +115,11 @@ class HubLink:
             return self._login[1:]
 
     async def _log_in(self) -> tuple[Enrolment, Route, str]:
-        folder, own = self.folder, OwnKey(self.folder)
-        known, keys, refusals = folder.enrolment(), own.candidates(), []
+        folder = self.folder
+        own = OwnKey(self.folder)
+        known = folder.enrolment()
+        keys = own.candidates()
+        refusals = []
         for key in keys.values():
             try:
                 enrolment, credential = await log_in(self._session, known, key)

@@ -54,12 +54,19 @@ class Agent:
     """The agent of a site. ``published`` is the offer that the hub has, if that is known."""
 
     def __init__(self, link: HubLink, published: OfferSnapshot | None = None) -> None:
-        self._link, self._folder, self._desk = link, link.folder, Desk(link.folder)
-        self._wake, self._changed, self._reviewing = asyncio.Event(), asyncio.Condition(), asyncio.Lock()
-        self._members, self._status = Members(self._wake.set), StatusLog()
+        self._link = link
+        self._folder = link.folder
+        self._desk = Desk(link.folder)
+        self._wake = asyncio.Event()
+        self._changed = asyncio.Condition()
+        self._reviewing = asyncio.Lock()
+        self._members = Members(self._wake.set)
+        self._status = StatusLog()
         self._jobs = SiteJobs(self._folder, self._desk)
         self._boot_id, self._enrolment = secrets.token_hex(8), self._folder.enrolment()
-        self._published, self._review, self._next_poll = published, JobsReview(), 0.0
+        self._published = published
+        self._review = JobsReview()
+        self._next_poll = 0.0
         self._policy: SitePolicy | None = None
         self._snapshot = published
         self._notice: Notice | None = None
@@ -78,7 +85,8 @@ class Agent:
             "cannot fetch results, retrying": self._collect,
         }
         tasks = [asyncio.create_task(self._repeat(*each)) for each in steps.items()]
-        stopping, is_member = asyncio.create_task(self.stopping.wait()), True
+        stopping = asyncio.create_task(self.stopping.wait())
+        is_member = True
         try:
             done, _ = await asyncio.wait([stopping, *tasks], return_when=asyncio.FIRST_COMPLETED)
             if is_member := not self._folder.enrolment().has_left:
@@ -134,7 +142,8 @@ class Agent:
         self._next_poll = max(self._next_poll + 1, time.monotonic() - BURST_NOTICES)
         await asyncio.sleep(max(self._next_poll - time.monotonic(), 0))
         await self._link.connect()
-        state, is_new = self._state(), self._notice is None or NO_CONTACT in self._status
+        state = self._state()
+        is_new = self._notice is None or NO_CONTACT in self._status
         poll = asyncio.create_task(self._poll(state, 0 if is_new else POLL_SECONDS))
         news = asyncio.create_task(self._until(lambda: not is_new and self._state() != state))
         try:
@@ -170,14 +179,16 @@ class Agent:
                 with self._status.attempt(topic := f"cannot fetch job {job.name}, retrying"):
                     await self._receive(job)
                 if topic in self._status:
-                    self._seen, self._next_poll = None, time.monotonic()
+                    self._seen = None
+                    self._next_poll = time.monotonic()
         finally:
             self._notice = notice
             self._wake.set()
         await self._reconsider()
 
     async def _receive(self, job: JobNotice) -> None:
-        analysis, is_open = None, job.state not in ENDED
+        analysis = None
+        is_open = job.state not in ENDED
         if not is_open and not self._folder.job_folder(job.uid).exists():
             return
         if is_open and self._desk.lacks_analysis(job):
@@ -205,7 +216,8 @@ class Agent:
 
     def _file_stamp(self) -> object:
         """Return a value that changes when a person edits the policy or runs a command, or when the disk fills."""
-        folder, jobs = self._folder, self._notice.jobs if self._notice else ()
+        folder = self._folder
+        jobs = self._notice.jobs if self._notice else ()
         files = [folder.enrolment_file, folder.keys_file, folder.policy_file_of(self._enrolment)]
         files += [file for job in jobs if job.state not in ENDED for file in folder.job_folder(job.uid).glob("*.json")]
         return {file: file_version(file) for file in files}, folder.has_room()
@@ -214,7 +226,8 @@ class Agent:
         """Decide anew from the last notice and the site's files, also while the hub is away."""
         async with self._reviewing:
             self._wake.clear()
-            self._stamp, review = self._file_stamp(), JobsReview()
+            self._stamp = self._file_stamp()
+            review = JobsReview()
             with self._status.attempt("all jobs are stopped"):
                 self._read_site()
                 if self._notice and not self.stopping.is_set():
@@ -227,7 +240,8 @@ class Agent:
                     await asyncio.to_thread(self._jobs.tidy, self._notice.jobs, self._members.running)
 
     def _read_site(self) -> None:
-        enrolment, policy = self._folder.enrolment(), None
+        enrolment = self._folder.enrolment()
+        policy = None
         if enrolment.has_left:
             self.stopping.set()
         if enrolment.invitations != self._enrolment.invitations:  # it has joined again, perhaps at a new hub
@@ -275,7 +289,9 @@ class Agent:
 
     async def _collect(self) -> None:
         """Fetch the results of complete jobs. One that fails does not hold up the others."""
-        wanted, policy, errors = self._review.uncollected, self._policy, []
+        wanted = self._review.uncollected
+        policy = self._policy
+        errors = []
         for job, target in wanted:
             get = partial(self._piece, job)
             try:
@@ -317,7 +333,8 @@ async def publish_offer(link: HubLink, offer: SiteOffer) -> None:
 async def run_agent(folder: AgentFolder, published: OfferSnapshot | None) -> None:
     """Run the agent until SIGTERM or SIGINT."""
     async with open_link(folder) as link:
-        agent, loop = Agent(link, published), asyncio.get_running_loop()
+        agent = Agent(link, published)
+        loop = asyncio.get_running_loop()
 
         def stop() -> None:
             loop.call_soon_threadsafe(agent.stopping.set)

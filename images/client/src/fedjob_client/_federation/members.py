@@ -120,7 +120,8 @@ class Members:
             try:
                 code = await _run(launch, log, stop)
             except (OSError, ValueError) as error:
-                code, log.last = 1, str(error)
+                code = 1
+                log.last = str(error)
             if code is None:
                 return
             is_early = time.monotonic() - began < SETTLED_SECONDS
@@ -149,7 +150,9 @@ class _MemberLog:
     """Stores a member's output, and repeats its problems in the agent's log."""
 
     def __init__(self, file: Path, job: str) -> None:
-        self.file, self._job, self.last = file, job, ""
+        self.file = file
+        self._job = job
+        self.last = ""
         self._repeated: deque[str] = deque(maxlen=20)
 
     def add(self, output: bytes) -> None:
@@ -171,7 +174,8 @@ class _Child(asyncio.SubprocessProtocol):
     """Notices the exit itself. `Process.wait` also waits for the pipes, which a trainer's children may hold."""
 
     def __init__(self, log: _MemberLog) -> None:
-        self._log, self._rest = log, b""
+        self._log = log
+        self._rest = b""
         self.exited: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -225,7 +229,8 @@ def _terminate(process: asyncio.SubprocessTransport) -> None:
 
 def _prepare(launch: Launch) -> tuple[list[str], dict[str, str]]:
     """Write a member's files; return its command and environment."""
-    mandate, command = launch.mandate.folder / MANDATE_FILE, [sys.executable, "-P", "-m", "fedjob_client"]
+    mandate = launch.mandate.folder / MANDATE_FILE
+    command = [sys.executable, "-P", "-m", "fedjob_client"]
     write_durably(mandate, [launch.mandate.model_dump_json(by_alias=True).encode()])
     command += launch.options
     if launch.authorities:

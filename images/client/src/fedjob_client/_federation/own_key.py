@@ -21,7 +21,8 @@ class OwnKey:
 
     def __init__(self, folder: AgentFolder) -> None:
         self._folder = folder
-        self.file, self._next = folder.state_dir / "party.key", folder.path / "next.key"
+        self.file = folder.state_dir / "party.key"
+        self._next = folder.path / "next.key"
 
     def secret(self) -> str | None:
         """Return the current secret; ``None`` if it is missing or damaged."""

@@ -69,7 +69,8 @@ def _other_options(options: DraftOptions, policy: SitePolicy) -> Iterator[str]:
 
 
 def _other_settings(options: DraftOptions, policy: SitePolicy, file: Path) -> Iterator[str]:
-    stored, changes = parse_policy(read_text(file)) or {}, [absolute(read_change(text)) for text in options.settings]
+    stored = parse_policy(read_text(file)) or {}
+    changes = [absolute(read_change(text)) for text in options.settings]
     for at, change in enumerate(changes):
         wanted = stored if change.value is None else changed(stored, [change])
         for later in changes[at:]:
@@ -85,7 +86,8 @@ def _completes(stored: Any, wanted: Any, path: tuple[str, ...]) -> bool:
     """Compare documents, apart from the fields that a draft adds to a data set and to its columns."""
     if is_offer(path):
         with suppress(ValueError):
-            stored, wanted = by_name(stored), by_name(wanted)
+            stored = by_name(stored)
+            wanted = by_name(wanted)
     if not isinstance(stored, dict) or not isinstance(wanted, dict):
         return bool(stored == wanted)
     is_drafted = path[:-1] == ("data",) or is_offer(path[:-1])

@@ -56,7 +56,8 @@ class Route:
 
 def route_of(enrolment: Enrolment) -> Route:
     """Return the way to a site's hub; raise `SettingsError` if a member would refuse it."""
-    url, file = enrolment.hub.url.rstrip("/"), enrolment.server_ca
+    url = enrolment.hub.url.rstrip("/")
+    file = enrolment.server_ca
     if not url.isprintable() or set(url) & set(" ,?#@"):
         raise SettingsError(f"the hub's address {quote(url)} is not valid; tell the coordinator")
     Settings(server_urls=(url,), server_ca=str(file) if file else None, insecure=enrolment.insecure).check()

@@ -89,7 +89,8 @@ class KeyRecord(Answer):
 
 def differences(old: KeyList, new: KeyList) -> list[str]:
     """Describe the changes between two lists."""
-    before, after = old.parties, new.parties
+    before = old.parties
+    after = new.parties
     lines = [f"{name} has joined" for name in after if name not in before]
     lines += [f"{name} has left or was removed" for name in before if name not in after]
     for site in new.sites:

@@ -25,7 +25,8 @@ def offered_columns(entry: SiteData) -> Mapping[str, ColumnOffer]:
 
 def column_terms(site: SitePolicy, name: str) -> dict[str, ColumnTerms]:
     """Return what the policy states about the columns of a data set, by their keys."""
-    entry, min_cell = site.data[name], (site.statistics or Disclosure()).min_cell
+    entry = site.data[name]
+    min_cell = (site.statistics or Disclosure()).min_cell
     listed = listed_kinds(entry) if offered_columns(entry) else {}
     return {
         name_key(column): offer.terms(listed.get(name_key(column)), min_cell)
@@ -45,7 +46,8 @@ def narrowed(site: SitePolicy, data_name: str, columns: Iterable[str] | None) ->
     """Return a policy that offers at most these columns of a data set; with ``None``, the same policy."""
     if columns is None or data_name not in site.data:
         return site
-    data, names = dict(site.data), dict.fromkeys(columns, ColumnOffer())
+    data = dict(site.data)
+    names = dict.fromkeys(columns, ColumnOffer())
     entry = data.pop(data_name)
     # An empty offer would stand for all columns, and only a strict table has one. So the data set goes instead.
     if isinstance(entry, StrictData) and declared_format(site, data_name) == TABLE:

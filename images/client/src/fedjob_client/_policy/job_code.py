@@ -18,13 +18,13 @@ from typing import Final
 
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import quote, shortened
+from fedjob_protocol._codes.packages import OUR_PACKAGES
 from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._user_code.archive import unpack
 from fedjob_protocol._user_code.imports import Need, references
 from fedjob_protocol._user_code.settings import entry_modules
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol._codes.packages import OUR_PACKAGES
 
 _COMPILED: Final = (".pyc", ".pyo", ".pyd", ".so")
 """Python would import these in place of the source that a person has read."""

@@ -1,5 +1,4 @@
-"""Lock the files of a site's state folder that the clients of parallel jobs share, such as the audit log.
-"""
+"""Lock the files of a site's state folder that the clients of parallel jobs share, such as the audit log."""
 
 import sys
 from collections.abc import Iterator

@@ -76,7 +76,8 @@ def described(
 
 def undelivered(answer: MemberAnswer, cause: str) -> MemberAnswer:
     """Return a short answer that says why another one cannot be delivered, in the form that the operator expects."""
-    view, failure = _fields(answer.body), {"reason": Reason.TRANSFER_FAILED, "message": cause[:MAX_MESSAGE]}
+    view = _fields(answer.body)
+    failure = {"reason": Reason.TRANSFER_FAILED, "message": cause[:MAX_MESSAGE]}
     kept: dict[str, Any]
     if clients := view.get("answers") or (view.get("party") or {}).get("ready", {}).get("examples"):
         kept = {"purpose": view["purpose"], "round": view["round"], "state": TaskState.FAILED}
@@ -129,7 +130,8 @@ def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig 
             else:  # the routes of earlier releases name the round in the answer
                 named = view.get("sum") or view.get("base") or view
             text = str(named.get("round", matched.groupdict().get("round_number", "")))
-            number, task = int(text) if text.isdecimal() else None, routed
+            number = int(text) if text.isdecimal() else None
+            task = routed
             if routed == "train" and (statistic := STATISTICS.get(str(named.get("purpose")))):
                 task = statistic.audit_task
             elif routed == "train" and job is not None:
@@ -140,7 +142,8 @@ def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig 
 
 def _problem(about: Outgoing, request: MemberRequest, view: Mapping[str, Any]) -> Outgoing:
     """Describe an answer with an HTTP error as a refusal or as a failure."""
-    code, detail = view.get("code", ErrorCode.INTERNAL), view.get("detail", "")
+    code = view.get("code", ErrorCode.INTERNAL)
+    detail = view.get("detail", "")
     about = replace(about, told=None)
     if about.task == "join":  # the current job is another one
         try:

@@ -118,7 +118,8 @@ class Auditor:
 
     def __init__(self, file: Path | None, approved: JobScope | None = None) -> None:
         self._approval = {"approved": approved.digest, "code": approved.code} if approved else {}
-        self._file, self._audit_log = file, AuditLog(file)
+        self._file = file
+        self._audit_log = AuditLog(file)
         self.subject: Callable[[], dict[str, Any]] = lambda: {"job": NO_JOB}
         """Returns the fields that name the current job; each job has its own function."""
         self._writing = threading.Lock()
@@ -151,4 +152,5 @@ class Auditor:
                     _log.error("%s; nothing is sent until you free space or allow writing to %s", problem, self._file)
                 self._is_failing = True
                 raise TransferError(problem, retryable=True) from error
-            self._last_columns, self._is_failing = columns, False
+            self._last_columns = columns
+            self._is_failing = False

@@ -11,7 +11,8 @@ from fedjob_protocol.config import Role
 
 def data_info(loaded: Loaded) -> dict[str, Any]:
     """Return the fields of `ClientInfo` that describe a client's data."""
-    trainer, config = loaded.trainer, loaded.config
+    trainer = loaded.trainer
+    config = loaded.config
     order = loaded.context.column_order
     columns = {"columns": order.told(hides_names=loaded.context.disclosure is None)} if order else {}
     if columns and config.privacy is not None:  # the reader's guesses tell about the cells

@@ -67,7 +67,8 @@ class LoadedHost:
 
     def _count_some(self, turns: Turns, clients: Sequence[int]) -> None:
         """Count for the first client, and for further ones for a moment: a change of threads takes as long as one."""
-        end, self._follows = time.monotonic() + COUNTING_SECONDS, False
+        end = time.monotonic() + COUNTING_SECONDS
+        self._follows = False
         for client in filterfalse(self._counted.__contains__, clients):
             outcome = turns.take(client, "counting the examples", partial(self._data_info, client))
             fields = {} if isinstance(outcome, TrainerFailed) else outcome
@@ -76,7 +77,8 @@ class LoadedHost:
                 return
 
     def _data_info(self, client: int) -> dict[str, Any]:
-        follows, self._follows = self._follows, False
+        follows = self._follows
+        self._follows = False
         examples = self.clients.known_examples(client, follows=follows)
         self._follows = examples is not None
         return self.clients.call(client, data_info) if examples is None else {"examples": examples}

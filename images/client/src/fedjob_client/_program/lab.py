@@ -120,7 +120,8 @@ def train_simple(request: SimpleTrainRequest, *, index: int, device: Device = De
         params = trained
     with np.errstate(over="ignore", invalid="ignore"):
         metrics = trainer.evaluate(params, EvalConfig(round=1))
-    w, b = float(params["w"][0]), float(params["b"][0])
+    w = float(params["w"][0])
+    b = float(params["b"][0])
     if not all(math.isfinite(value) for value in (w, b, metrics["loss"])):
         raise Refusal(
             ErrorCode.BAD_REQUEST, f"the training diverged: a learning_rate of {learning_rate} is too large; try 0.01"
@@ -145,9 +146,11 @@ def train_simple(request: SimpleTrainRequest, *, index: int, device: Device = De
 def _trainer(request: SimpleTrainRequest, seed: int, device: Device) -> BuiltinTrainer:
     if request.model is SimpleModel.LINEAR:
         settings = LinearDataParameters(noise=request.noise)
-        examples, classes = linear_examples(settings, request.num_samples, random_generator(seed)), None
+        examples = linear_examples(settings, request.num_samples, random_generator(seed))
+        classes = None
     else:
-        examples, classes = logistic_examples(LogisticDataParameters(), request.num_samples, random_generator(seed)), 2
+        examples = logistic_examples(LogisticDataParameters(), request.num_samples, random_generator(seed))
+        classes = 2
     return BuiltinTrainer(make_model(request.model), Dataset.of(examples, examples, num_classes=classes), device=device)
 
 
@@ -175,7 +178,8 @@ class Lab:
         if self._is_training:
             raise Refusal(ErrorCode.TRAINING_IN_PROGRESS, "this client is training; try again later")
         self._is_training = True
-        index, device = service.settings.index or 0, service.settings.device
+        index = service.settings.index or 0
+        device = service.settings.device
         try:
             with service.recorder.training_seconds.time():
                 self._last = found = await service.worker.run(

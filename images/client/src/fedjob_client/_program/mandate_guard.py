@@ -23,9 +23,9 @@ from fedjob_client._program.approved_tasks import preparation_problems, roster_p
 from fedjob_client._program.pending_rows import PendingRows
 from fedjob_client._program.refusal_reporter import JobInUseError
 from fedjob_client._program.task_history import TaskHistory
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._tasks.work import Respondent, Work
 from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import RefusedError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
@@ -36,7 +36,6 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import printable
-from fedjob_client._training.wrappers import table_of
 
 MAX_PROBLEM: Final = 600
 
@@ -101,7 +100,8 @@ class MandateGuard:
 
     def check_model(self, trainer: Trainer, task: StepTask, model: LoadedModel | None) -> None:
         """Raise `RefusedError` unless the fetched model of a step fits the analysis."""
-        is_initial, approved = task.purpose is Purpose.UPDATE and task.round == 0, self._mandate.analysis.init_from
+        is_initial = task.purpose is Purpose.UPDATE and task.round == 0
+        approved = self._mandate.analysis.init_from
         if model and is_initial and model.digest != approved:
             _refuse([f"initFrom is {model.digest} instead of {approved}"])
         self.check_preparation(trainer, task.preparation)
@@ -123,8 +123,12 @@ class GuardedWork(Work):
     """A step that first shows the guard its fetched model, and enters the job's rows into the site's history."""
 
     def __init__(self, work: Work, guard: MandateGuard) -> None:
-        self._work, self._guard = work, guard
-        self.title, self.step, self.needs_state, self.progress = work.title, work.step, work.needs_state, work.progress
+        self._work = work
+        self._guard = guard
+        self.title = work.title
+        self.step = work.step
+        self.needs_state = work.needs_state
+        self.progress = work.progress
 
     @override
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Any:

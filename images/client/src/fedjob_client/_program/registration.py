@@ -155,7 +155,8 @@ class Membership:
 
     def _accept(self, registered: RegisteredAnswer) -> None:
         self._problem = self._round = None
-        self._transfer.token, self._index = registered.token, registered.client
+        self._transfer.token = registered.token
+        self._index = registered.client
         self._transfer.piece_bytes = registered.piece_bytes
         _log.info(
             "201: registered with the aggregator at %s as client %s; %d clients are registered there",
@@ -181,7 +182,8 @@ class Membership:
                 await asyncio.sleep(max(began + SHORTEST_POLL_SECONDS - loop.time(), 0.0))
             if self._problem is not None:
                 _log.info("%s answers again", self._transfer.server_url)
-            self._problem, self._transfer.piece_bytes = None, answer.piece_bytes
+            self._problem = None
+            self._transfer.piece_bytes = answer.piece_bytes
             received = tuple(request.id for request in taken)
             for request in taken:
                 task = asyncio.create_task(self._answer(request))
@@ -206,7 +208,8 @@ class Membership:
         seconds: float = TRY_SECONDS,
     ) -> Reply:
         """Send a message to the server, and return its answer; raise `TransferError`."""
-        body, url = message.model_dump_json(by_alias=True, exclude_none=True), self._transfer.server_url + path
+        body = message.model_dump_json(by_alias=True, exclude_none=True)
+        url = self._transfer.server_url + path
         raw = await self._transfer.send_json(
             method, url, body, headers, seconds=seconds, most=MAX_POLL_BYTES, about=None
         )
@@ -252,7 +255,8 @@ class Membership:
             _log.info("%s, %d clients are connected", round_text, answer.connected)
         if answer.status != self._status and self._status is not None:
             _log.info("the server's status is %s", answer.status)
-        self._round, self._status = (answer.round, answer.connected), answer.status
+        self._round = (answer.round, answer.connected)
+        self._status = answer.status
 
 
 def kept_secret(folder: Path) -> str:
@@ -282,7 +286,8 @@ async def call(app: ASGIApp, request: MemberRequest) -> tuple[int, bytes]:
         "query_string": query.encode(),
         "headers": [(b"content-type", b"application/json")] if body else [],
     }
-    status, blocks = 500, bytearray()
+    status = 500
+    blocks = bytearray()
 
     async def receive() -> Message:
         return {"type": "http.request", "body": body, "more_body": False}

@@ -74,7 +74,8 @@ async def reveal(request: Request) -> Response:
 @job_router.post(routes.HOST_COUNTS_PATH, **described(Counts, takes=CountRequest, parameters=[wait]))
 async def count(request: Request) -> Response:
     """Count the training examples of some clients of a host."""
-    service, asked = service_of(request), await read_message(request, CountRequest)
+    service = service_of(request)
+    asked = await read_message(request, CountRequest)
     if service.host is None:
         raise Refusal(ErrorCode.NOT_FOUND, f"this client is no host; {routes.INFO_PATH} has its examples")
     service.steps.check(asked.job_uid, asked.clients)
@@ -87,7 +88,8 @@ async def info(request: Request) -> Response:
     service = service_of(request)
     if service.host is not None:
         return answer(service.host.info)
-    loaded, index = service.loaded, service.settings.index or 0
+    loaded = service.loaded
+    index = service.settings.index or 0
     if service.last_info is not None and loaded is not None and loaded.current_trainer is None:
         return answer(service.last_info)
     config = None if loaded is None else loaded.config
@@ -121,7 +123,8 @@ async def take_job(request: Request) -> Response:
 @job_router.post(routes.DISMISSAL_PATH, **described(ClientInfo, takes=Dismissal))
 async def dismiss(request: Request) -> Response:
     """Notify a client that its job ended or continues without it. A pod or local process exits with code 1."""
-    service, notice = service_of(request), await read_message(request, Dismissal)
+    service = service_of(request)
+    notice = await read_message(request, Dismissal)
     if notice.model is not None:
         await service.keep_model(notice.model)
     if notice.reason == Reason.LATE_JOINER:

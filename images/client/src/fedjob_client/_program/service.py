@@ -151,7 +151,8 @@ class Service:
     def _take_steps(self, turns: Turns, config: ClientConfig, asked: ClientConfig, party: Party | None) -> None:
         self.worker.hides_details = self._hides_errors or config.privacy is not None
         self.transfer.job_uid = config.job_uid
-        site, handshake = self.settings.site, None
+        site = self.settings.site
+        handshake = None
         if party is not None:
             order = self.loaded.context.column_order if self.loaded else None
             handshake = Handshake(
@@ -174,7 +175,9 @@ class Service:
 
     def describer(self, request: MemberRequest) -> Callable[[MemberAnswer], Outgoing]:
         """Return a function that describes answers to a request. It names this job, even after the next began."""
-        job, secure, subject = self.loaded.config if self.loaded else None, self.handshake, self._auditor.subject
+        job = self.loaded.config if self.loaded else None
+        secure = self.handshake
+        subject = self._auditor.subject
 
         def describe(answer: MemberAnswer) -> Outgoing:
             about = described(request, answer, job, secure.proofs if secure else {})
@@ -249,7 +252,9 @@ class Service:
 
     async def _end_job(self) -> None:
         """End the current job. It takes no task meanwhile, whose result the audit log would give to the next job."""
-        steps, self._steps, self.loaded = self._steps, None, None
+        steps = self._steps
+        self._steps = None
+        self.loaded = None
         if steps is not None:
             await steps.close()
         await self.close()
@@ -260,7 +265,8 @@ class Service:
         """Fetch the final model of a member's job, for predictions and for the export of its own model."""
         if self.loaded is None or not self.is_outside or self.guard:  # an agent fetches it itself
             return
-        config, folder = self.loaded.config, self.loaded.context.state_folder
+        config = self.loaded.config
+        folder = self.loaded.context.state_folder
         source = model.model_copy(update={"max_model_bytes": config.max_model_bytes})
         try:
             final = await self.transfer.load_with_retries(source, seconds=FINAL_SECONDS)

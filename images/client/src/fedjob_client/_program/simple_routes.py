@@ -80,7 +80,8 @@ async def predict(request: Request) -> Response:
     content_type = request.headers.get("Content-Type", "")
     is_form = content_type.startswith("multipart/form-data")
     body = await read_body(request, _form_limit(service.loaded) if is_form else routes.MAX_JSON_BODY_BYTES)
-    kind, id_column = examples_kind(service), request.query_params.get("id")
+    kind = examples_kind(service)
+    id_column = request.query_params.get("id")
     if is_form and kind:
         return await predict_for_examples(service, request, PredictRequest(), listed_files(content_type, body))
     if is_form and service.loaded and service.loaded.context.column_order and "size" not in request.query_params:

@@ -92,7 +92,8 @@ class Steps:
 
     def check(self, job_uid: str, clients: Iterable[int] = ()) -> None:
         """Refuse a request for another job, or for clients of another process."""
-        own, indices = self.config.job_uid, self.turns.clients.indices
+        own = self.config.job_uid
+        indices = self.turns.clients.indices
         if job_uid != own:
             raise Refusal(ErrorCode.WRONG_JOB, f"this client belongs to job {own}, not to {job_uid}")
         if foreign := [index for index in clients if index not in indices]:
@@ -134,7 +135,8 @@ class Steps:
     def _check_masks(self, posted: StepTask) -> None:
         if self.handshake is None and posted.masked_attempt is None:
             return
-        privacy, statistic = self._party().job.config.privacy, STATISTICS.get(posted.purpose)
+        privacy = self._party().job.config.privacy
+        statistic = STATISTICS.get(posted.purpose)
         needs_masks = statistic.is_masked(privacy) if statistic else posted.round > 0
         if needs_masks and not posted.masked_attempt:
             raise Refusal(ErrorCode.FORBIDDEN, "this job has secure aggregation, so its clients take no plain tasks")
@@ -157,7 +159,8 @@ class Steps:
     def _with_own_seeds(self, posted: StepTask) -> StepTask:
         """Take the seeds from the job. With one of its choice, a server would learn the difference of two updates."""
         assert posted.config is not None
-        job, number = self._party().job, posted.round
+        job = self._party().job
+        number = posted.round
         if posted.sum_rule is None or any(
             seed != training_seed(seed=job.config.seed, round_number=number, index=at)
             for at, seed in posted.seeds.items()
@@ -204,7 +207,8 @@ class Steps:
         )
 
     def _upload_masked(self, session: Session, target: Destination) -> None:
-        runner, name = self.round, session.name
+        runner = self.round
+        name = session.name
         if runner is None or runner.posted.sum_name != name or not isinstance(runner.delivery, MaskedUpload):
             raise Refusal(
                 ErrorCode.NOT_FOUND, f"this party has no update for attempt {name.attempt} of round {name.round}"

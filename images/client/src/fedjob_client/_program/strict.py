@@ -26,6 +26,7 @@ from fedjob_client._tables.strict.row_sets import ANALYSED, RowSet
 from fedjob_client._tables.strict.used_rows import used_rows
 from fedjob_client._tables.strict.whole_file import WholeFile, _codes, of_examples, read_whole
 from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.wrappers import examples_of, table_of
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import RefusedError
@@ -34,7 +35,6 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._storage.object_urls import TEST_PATHS
 from fedjob_protocol._tables.summary import SURVEYED, Outcome
 from fedjob_protocol.config import ClientConfig, DataConfig
-from fedjob_client._training.wrappers import examples_of, table_of
 
 if TYPE_CHECKING:
     from fedjob_client._datasets.reading.options import Cell
@@ -51,7 +51,8 @@ def guard_rows(
     make_history: Callable[..., RowHistory] = RowHistory,
 ) -> None:
     """Check a job's rows, and add them to the history in a state folder; raise `ClientError`."""
-    offer, limits = offer_of(config.data), site.statistics or Disclosure()
+    offer = offer_of(config.data)
+    limits = site.statistics or Disclosure()
     if offer is None or offer.strict is None or record_demand(config):  # a refusal would tell what the noise hides
         return
     history = None

@@ -27,7 +27,8 @@ class TaskHistory:
 
     def admit(self, task: StepTask) -> bool:
         """Store a task durably; return false if its round has had too many others. Raises `OSError`."""
-        step, model = f"{task.purpose} {task.round}", task.origin.digest if task.origin else None
+        step = f"{task.purpose} {task.round}"
+        model = task.origin.digest if task.origin else None
         digest = digest_of("task", model, task.columns, task.question, task.config, task.preparation)
         known = self._digests[step]
         if digest in known:

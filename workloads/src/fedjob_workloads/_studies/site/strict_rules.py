@@ -11,19 +11,19 @@ from fedjob_client._datasets.offer import Offer
 from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._datasets.reading.table import Table
 from fedjob_client._datasets.table import TableParameters
+from fedjob_client._policy.refusal import refuse
 from fedjob_client._tables.cells import is_binary
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.functions import operands, unwrapped
-from fedjob_protocol._formula.terms import distinct, label
-from fedjob_protocol._formula.tree import SITE, Node
+from fedjob_protocol._formula.terms import distinct
+from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._schemas.study_parameters import Selection
 from fedjob_protocol._tables.patients import patient_total
 from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._studies.consent.rules import model_objections, short_names, site_estimate_refusals
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.policy import check_model
 from fedjob_workloads._studies.site.conditions import singling_subset, singling_variables
 from fedjob_workloads._studies.site.model_columns import ModelColumns
 from fedjob_workloads._studies.site.sample import Sample, expressions
@@ -105,7 +105,7 @@ class StrictRules:
         if self.offer.strict and parameters.model is None and formula.time is None:
             outcome = frame.values[formula.outcome.key]
             has_events = outcome.kind != "Number" or parameters.positive or np.isin(outcome.data, (0, 1)).all()
-            check_model(self.offer.strict.trainers, "logistic" if has_events else "linear")
+            refuse(model_objections(self.offer.strict.trainers, "logistic" if has_events else "linear"))
 
     def _check_outcome(self, table: Table, selection: Selection, sample: Sample) -> None:
         formula, study = selection.formula, selection.parameters
@@ -126,14 +126,11 @@ class StrictRules:
             raise RefusedError(f"data: positive is set by the site; {remedy}")
 
 
-def _named(texts: Iterable[str]) -> str:
-    """Shorten names, so that the remedy fits into a refusal."""
-    return shortened([text if len(text) <= 50 else f"{text[:47]}..." for text in dict.fromkeys(texts)], 3)
-
-
 def _refuse_singling(nodes: Iterator[Node], sample: Sample) -> None:
     if sample.cell > 1 and (texts := [node.text for node in nodes]):
-        found = f"{_named(texts)} could single out fewer than {sample.cell} {sample.unit}, or test for a rare value"
+        found = (
+            f"{short_names(texts)} could single out fewer than {sample.cell} {sample.unit}, or test for a rare value"
+        )
         remedy = "use wider groups, a threshold instead of a value, or a gentler function"
         raise RefusedError(f"statistics.allowSmallGroups: {found}; {remedy}, {_EXCEPTION}")
 
@@ -143,7 +140,7 @@ def _check_dates(variables: Iterable[Node], sample: Sample) -> None:
         dates = [each for each in operands(node) if each.kind == "Text" or sample.values(each).kind == "Date"]
         if len(dates) > 1 and any(_is_stated_date(each, sample) for each in dates):
             remedy = "subtract two columns, or add a column with the duration to the site's file"
-            raise RefusedError(f"data: {_named([node.text])} gives dates, which a job cannot use; {remedy}")
+            raise RefusedError(f"data: {short_names([node.text])} gives dates, which a job cannot use; {remedy}")
 
 
 def _is_stated_date(node: Node, sample: Sample) -> bool:
@@ -153,15 +150,9 @@ def _is_stated_date(node: Node, sample: Sample) -> bool:
 
 
 def _site_estimates(frame: Frame, limits: Disclosure) -> Iterator[str]:
-    """A site's own baseline is refused only where the policy says so, since most studies need one."""
-    formula, with_baseline = frame.selection.formula, limits.allow_site_estimates is False
-    terms = (term for term in formula.terms if any(at.key == SITE for at in term))
-    names = [label(term) for term in terms if len(term) > 1 or with_baseline]
-    if formula.has_random_intercept and with_baseline:
-        names.append(f"(1 | {SITE})")
-    if names and not frame.consent.site_estimates:
-        remedy = "remove the term, or write `statistics: {allowSiteEstimates: true}` in the site's policy"
-        yield f"statistics.allowSiteEstimates: {_named(names)} gives this site's own estimate; {remedy}"
+    """Refuse terms that give this site's own estimate; its own baseline only if the policy says so explicitly."""
+    if not frame.consent.site_estimates:
+        yield from site_estimate_refusals(frame.selection.formula, with_baseline=limits.allow_site_estimates is False)
 
 
 def _small_groups(frame: Frame, model: ModelColumns, small: Collection[str]) -> str | None:
@@ -171,12 +162,12 @@ def _small_groups(frame: Frame, model: ModelColumns, small: Collection[str]) -> 
     if cluster and cluster.columns:
         unit = "clusters"
         if frame.clusters.max() + 1 < cell:
-            return f"{_named([cluster.text])} gives fewer than {cell} clusters; remove cluster()"
+            return f"{short_names([cluster.text])} gives fewer than {cell} clusters; remove cluster()"
     if names := sorted(small) or [*model.small_tables()]:
         remedy = "join values, use fewer terms" + (", widen the subset" if frame.selection.parameters.subset else "")
         if not small and model.is_crossed_only_for_by(names):
             remedy = "`by` (--by) asks for these counts, so omit it, join values"
-        return f"fewer than {cell} {unit} have some value of {_named(names)}; {remedy}"
+        return f"fewer than {cell} {unit} have some value of {short_names(names)}; {remedy}"
     if model.isolates_rows():
         few = f"fewer than {cell} {model.sample.unit}"
         return f"together, the columns single out {few}; remove one that nearly follows from others"

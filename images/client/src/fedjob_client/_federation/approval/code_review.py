@@ -13,9 +13,12 @@ from fedjob_protocol._user_code.imports import Need
 
 def review_lines(mandate: Mandate) -> Iterator[str]:
     """Unpack a copy that never runs, and describe it; raise `RefusedError`."""
-    digest, config, copy = mandate.analysis.code, mandate.config, mandate.folder / "code"
+    digest = mandate.analysis.code
+    config = mandate.config
+    copy = mandate.folder / "code"
     assert digest is not None
-    files, code = code_files(mandate.folder, digest), outline(mandate.folder, digest, config)
+    files = code_files(mandate.folder, digest)
+    code = outline(mandate.folder, digest, config)
     write_files(files, copy)
     yield "There is no sandbox. Approved code can read all of this user's files, also withheld columns and keys."
     yield "It can send them anywhere, past the policy, secure aggregation and the audit log."

@@ -34,7 +34,8 @@ class Desk:
     """Decides on jobs. Methods raise `SettingsError` if the site's folder cannot be used."""
 
     def __init__(self, folder: AgentFolder) -> None:
-        self._folder, self._store = folder, JobStore(folder)
+        self._folder = folder
+        self._store = JobStore(folder)
         self._mismatched: dict[str, JobNotice] = {}
         """The notices whose fetched analysis had another digest, by the job's id."""
 
@@ -90,7 +91,8 @@ class Desk:
                 assessment = final_verdict(self._store, old)
             else:
                 assessment = assess(self._store, record, policy, trust)
-            mandate, approval = assessment.mandate if assessment.verdict is Verdict.APPROVED else None, record.approval
+            mandate = assessment.mandate if assessment.verdict is Verdict.APPROVED else None
+            approval = record.approval
             if mandate and (approval is None or approval.columns != mandate.columns):
                 by_policy = Approval(analysis=notice.analysis, columns=mandate.columns, at=utc_now(), by_person=False)
                 self._store.write(record.with_approval(by_policy))

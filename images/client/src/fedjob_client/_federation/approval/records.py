@@ -172,7 +172,8 @@ class JobStore:
 
     def keep_analysis(self, record: JobRecord, content: bytes) -> None:
         """Store the current analysis as it was sent, for a later version may read it. Drop unapproved earlier ones."""
-        uid, digest = record.notice.uid, record.notice.analysis
+        uid = record.notice.uid
+        digest = record.notice.analysis
         _store(self._analysis_file(uid, digest), content)
         approved = [approval.analysis for approval in (*record.approvals, record.expired) if approval]
         kept = {self._analysis_file(uid, needed) for needed in (digest, *approved, *record.earlier_runs)}

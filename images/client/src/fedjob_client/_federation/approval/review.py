@@ -34,7 +34,8 @@ class Review:
     """The jobs of a site, as the agent has stored them. The agent notices each change."""
 
     def __init__(self, folder: AgentFolder) -> None:
-        self._folder, self._store = folder, JobStore(folder)
+        self._folder = folder
+        self._store = JobStore(folder)
 
     def jobs(self) -> tuple[list[dict[str, Any]], list[str]]:
         """Return an entry for each job, oldest first, and the errors of those that cannot be read."""
@@ -66,14 +67,16 @@ class Review:
         """Approve a job's current analysis, and describe it."""
         policy = self._folder.policy()
         with self._changing(job) as record:
-            notice, prospect = record.notice, if_approved(self._store, record, policy, self._folder.trust())
+            notice = record.notice
+            prospect = if_approved(self._store, record, policy, self._folder.trust())
             if not record.is_open:
                 raise SettingsError(f"the job {notice.uid} has ended ({notice.state}), so there is nothing to approve")
             if prospect.mandate is None:
                 raise SettingsError(f"the job cannot be approved: {prospect.message}")
             self._check_seen(job, record, prospect.mandate, digest)
             lines = [*self._description(record, policy, prospect.mandate), *self._differences(record, prospect)]
-            columns, code = prospect.mandate.columns, prospect.mandate.analysis.code
+            columns = prospect.mandate.columns
+            code = prospect.mandate.analysis.code
             self._audit(record, Verdict.APPROVED, approved=notice.analysis, code=code, columns=columns)
             approval = Approval(analysis=notice.analysis, columns=columns, at=utc_now(), by_person=True)
             self._store.write(_as_shown(record.with_approval(approval), prospect.mandate))
@@ -110,7 +113,8 @@ class Review:
 
     def _check_seen(self, typed: str, record: JobRecord, mandate: Mandate, digest: str | None) -> None:
         """Raise `SettingsError` if the person would approve something other than what they have read."""
-        notice, shown = record.notice, record.shown
+        notice = record.notice
+        shown = record.shown
         remedy = f"read it with `{self._folder.command(f'show {notice.uid}')}`"
         if digest is not None:
             match = re.fullmatch(r"(?:sha256:)?([0-9a-f]{64})", digest.strip().lower())
@@ -145,7 +149,8 @@ class Review:
         self._folder.audit("decision", job=notice.name, job_uid=notice.uid, analysis=decided, **fields)
 
     def _entry(self, record: JobRecord, policy: SitePolicy) -> dict[str, Any]:
-        notice, results = record.notice, self._store.results_folder(record)
+        notice = record.notice
+        results = self._store.results_folder(record)
         assessment = assess(self._store, record, policy, self._folder.trust())
         ended_unanswered = not record.is_open and assessment.verdict is Verdict.AWAITING_APPROVAL
         return {
@@ -173,7 +178,8 @@ class Review:
         return f"{comparison.summary}; see `{command}`"
 
     def _heading(self, record: JobRecord, policy: SitePolicy) -> Iterator[str]:
-        entry, approval = self._entry(record, policy), record.approval
+        entry = self._entry(record, policy)
+        approval = record.approval
         yield _title(record)
         yield f"  Federation: {self._folder.hub.federation}; this site: {self._folder.site}"
         yield f"  State: {entry['state']}; here: {entry['verdict']}"
@@ -228,7 +234,8 @@ class Review:
     def _next_steps(self, record: JobRecord, policy: SitePolicy, prospect: Assessment) -> Iterator[str]:
         if not record.is_open:
             return
-        uid, current = record.notice.uid, assess(self._store, record, policy, self._folder.trust())
+        uid = record.notice.uid
+        current = assess(self._store, record, policy, self._folder.trust())
         yield ""
         if prospect.mandate is None:
             yield f"It cannot be approved: {prospect.message}"
@@ -242,7 +249,8 @@ class Review:
 
 
 def _as_shown(record: JobRecord, mandate: Mandate | None) -> JobRecord:
-    notice, columns = record.notice, mandate.columns if mandate else None
+    notice = record.notice
+    columns = mandate.columns if mandate else None
     shown = Reading(analysis=notice.analysis, columns=columns, name=notice.name, at=utc_now())
     return record.model_copy(update={"shown": shown})
 

@@ -85,7 +85,8 @@ def _changed(mapping: Any, change: Change, depth: int) -> Document:
             raise SettingsError(f"{dotted_key(*above)}: {error}") from None
     if not isinstance(mapping, dict | None):
         raise SettingsError(f"{change.key}: {dotted_key(*above) or 'the policy'} is not a mapping; set it as a whole")
-    copy, normalised = dict(mapping or {}), name_key if is_offer(above) else str
+    copy = dict(mapping or {})
+    normalised = name_key if is_offer(above) else str
     key = next((known for known in copy if normalised(known) == normalised(key)), key)
     if change.value is None and key not in copy:  # a misspelt column would stay offered
         raise SettingsError(f'{change.key} is not in the policy; correct it, and put a name with a dot in "quotes"')

@@ -12,7 +12,7 @@ from typing import Final
 
 from fedjob_client._datasets.reading.terms import CONTENTS
 from fedjob_client._federation.offer.catalogue import stated_offer, unavailable_data
-from fedjob_client._federation.offer.changes import dotted_key, Change
+from fedjob_client._federation.offer.changes import dotted_key
 from fedjob_client._federation.offer.profiles import FileProfile
 from fedjob_client._federation.offer.row_counts import published_rows
 from fedjob_client._federation.offer.warnings import DataWarnings, in_policy_terms
@@ -44,7 +44,9 @@ def described(
         "The coordinator sees:": _seen(without_personal_values(offer, profiles)),
         "Left out, and hidden from the coordinator and from jobs:": _left_out(policy, profiles, command),
         "Please check (this stays at your site):": (
-            f"{name}: {line}" for name in policy.data for line in DataWarnings(policy, name, command).of(profiles.get(name))
+            f"{name}: {line}"
+            for name in policy.data
+            for line in DataWarnings(policy, name, command).of(profiles.get(name))
         ),
     }
     lines = []

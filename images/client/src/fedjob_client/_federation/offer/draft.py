@@ -14,7 +14,7 @@ from typing import Any, Final
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.offer.catalogue import is_data_name, stated_offer
-from fedjob_client._federation.offer.changes import dotted_key, Change, changed, read_change
+from fedjob_client._federation.offer.changes import Change, changed, dotted_key, read_change
 from fedjob_client._federation.offer.consent import described
 from fedjob_client._federation.offer.examples import check_named_texts, example_format, with_classes, with_trainer
 from fedjob_client._federation.offer.profiles import NPZ, FileProfile, read_profiles
@@ -22,19 +22,23 @@ from fedjob_client._federation.offer.warnings import description, in_policy_term
 from fedjob_client._federation.offer.yaml_text import Document, is_offer, rewritten
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client._policy.columns import offered_columns
-from fedjob_client._policy.offers import EXAMPLES, OUTCOME, declared_format, has_parquet, is_built_in, set_parameters
+from fedjob_client._policy.offers import (
+    EXAMPLES,
+    OUTCOME,
+    declared_format,
+    has_examples,
+    has_parquet,
+    set_parameters,
+)
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
 from fedjob_client._policy.policy_file import check_record_rules, edited_policy, parse_policy
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode
-from fedjob_protocol._registry.builtin import MODEL_TRAITS
-from fedjob_protocol._schemas.study_parameters import ORDINAL
+from fedjob_protocol._policy.workload import all_policies, extra_models
+from fedjob_protocol._registry.builtin import MODEL_TRAITS, WORKLOAD_OF_MODEL
 from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
 from fedjob_protocol._storage.yaml_files import MAX_BYTES
 from fedjob_protocol._tables.summary import MIN_CELL, TABLE, Kind, Outcome
-from fedjob_client._policy.offers import has_examples
-from fedjob_protocol._policy.workload import all_policies, extra_models
-from fedjob_protocol._registry.builtin import WORKLOAD_OF_MODEL
 
 _WORKLOAD_COMMENTS: Final = "".join(f"# {policy.draft_comment}\n" for policy in all_policies() if policy.draft_comment)
 

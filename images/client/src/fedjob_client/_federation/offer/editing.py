@@ -16,7 +16,7 @@ from pathlib import Path
 
 from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._federation.folder import AgentFolder
-from fedjob_client._federation.offer.changes import dotted_key, Change, changed, read_change, read_removal
+from fedjob_client._federation.offer.changes import Change, changed, dotted_key, read_change, read_removal
 from fedjob_client._federation.offer.draft import Draft, absolute, check_data_names, checked, with_data
 from fedjob_client._federation.offer.profiles import FileProfile, read_profiles
 from fedjob_client._federation.offer.warnings import DataWarnings, in_policy_terms
@@ -34,7 +34,9 @@ class PolicyEditor:
     """One change of a policy, which may be invalid before it. Methods raise `ClientError`."""
 
     def __init__(self, folder: AgentFolder) -> None:
-        self._folder, self._file, self._federation = folder, folder.policy_file, folder.hub.federation
+        self._folder = folder
+        self._file = folder.policy_file
+        self._federation = folder.hub.federation
         self._text, self._document = read_document(self._file)
 
     def draft(self, data: Mapping[str, str], settings: Sequence[str]) -> Draft:
@@ -96,7 +98,8 @@ class PolicyEditor:
         """Write the audit line and the policy, and return the lines for the owner."""
         if text == self._text:
             return [f"{self._file} has these settings already"]
-        lines, backup = [f"changed {self._file}; the agent needs no restart"], self._folder.path / "site.yaml.old"
+        lines = [f"changed {self._file}; the agent needs no restart"]
+        backup = self._folder.path / "site.yaml.old"
         file = self._file.resolve()
         with self._folder.locked():
             if read_document(file)[0] != self._text:

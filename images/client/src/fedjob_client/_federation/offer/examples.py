@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path, PurePath
 from typing import Final
 
-from fedjob_client._federation.offer.changes import dotted_key, Change
+from fedjob_client._federation.offer.changes import Change, dotted_key
 from fedjob_client._federation.offer.profiles import FileProfile
 from fedjob_client._federation.offer.yaml_text import Document
 from fedjob_client._policy.examples import TEXT_COLUMNS
@@ -19,7 +19,20 @@ from fedjob_client.errors import SettingsError
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 
-_IMAGE_SUFFIXES: Final = (".jpg", ".jpeg", ".png", ".bmp", ".gif", ".tif", ".tiff", ".webp", ".jp2", ".avif", ".pgm", ".ppm")
+_IMAGE_SUFFIXES: Final = (
+    ".jpg",
+    ".jpeg",
+    ".png",
+    ".bmp",
+    ".gif",
+    ".tif",
+    ".tiff",
+    ".webp",
+    ".jp2",
+    ".avif",
+    ".pgm",
+    ".ppm",
+)
 """The usual suffixes of images. The reader, which has them all, would load NumPy into the agent."""
 _JSON_LINES: Final = frozenset({".jsonl", ".ndjson"})
 
@@ -42,7 +55,8 @@ def example_format(name: str, path: str, changes: Sequence[Change]) -> str | Non
 
 def check_named_texts(policy: SitePolicy, name: str) -> None:
     """Raise `SettingsError` unless the owner has named the texts: no draft can tell which may be trained on."""
-    parameters, key = set_parameters(policy.data[name].model_extra), dotted_key("data", name)
+    parameters = set_parameters(policy.data[name].model_extra)
+    key = dotted_key("data", name)
     if declared_format(policy, name) == TEXTS and parameters.keys().isdisjoint(TEXT_COLUMNS):
         raise SettingsError(
             f"{name}: texts are offered only if you name their column; add --set {key}.text=COLUMN, and for a "

@@ -14,11 +14,10 @@ from pydantic import TypeAdapter
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.reading.terms import ColumnTerms
 from fedjob_client._policy.columns import column_terms, listed_kinds
-from fedjob_client._policy.offers import CSV, EXAMPLES, declared_format, is_built_in
+from fedjob_client._policy.offers import CSV, declared_format, has_examples
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._tables.summary import TABLE, Kind
 from fedjob_protocol.wire import Line, Message
-from fedjob_client._policy.offers import has_examples
 
 NPZ: Final = "npz"
 READING_SECONDS: Final = 1800.0
@@ -132,7 +131,8 @@ def _is_readable(policy: SitePolicy, name: str) -> bool:
 
 def _in_child(queries: dict[str, FileQuery]) -> bytes:
     """Return the profiles as JSON. If the child process fails, each profile has that as its problem."""
-    command, body = [sys.executable, "-P", "-m", f"{__package__}.profiling"], QUERIES.dump_json(queries)
+    command = [sys.executable, "-P", "-m", f"{__package__}.profiling"]
+    body = QUERIES.dump_json(queries)
     try:
         return subprocess.run(command, input=body, capture_output=True, timeout=READING_SECONDS, check=True).stdout  # noqa: S603 - our module
     except subprocess.CalledProcessError as error:

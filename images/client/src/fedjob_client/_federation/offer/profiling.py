@@ -98,7 +98,9 @@ def _csv(query: FileQuery) -> FileProfile:
     parameters = query.parameters
     form = FileFormat(**{name: value for name, value in parameters.items() if name in FileFormat.model_fields})
     wanted = Wanted(only=frozenset(), allows_short_rows=True).with_roles(parameters.get("group"))
-    declared = {name_key(name) for name in (parameters.get("label"), *(parameters.get("features") or ())) if name is not None}
+    declared = {
+        name_key(name) for name in (parameters.get("label"), *(parameters.get("features") or ())) if name is not None
+    }
     try:
         grid = read_grid(Path(local_copy(query.path)), form, wanted, [])
         grid, likely = _with_patients(grid, form, wanted, declared, [])
@@ -140,7 +142,8 @@ def _classes(site: ExampleTable, patients: Array | None, query: FileQuery) -> Co
         sizes = patients_by_code(rows.label.values[numbers], patients_of(owners, numbers))
         return +Counter(dict(zip(rows.label.levels, sizes.tolist(), strict=False)))
 
-    train, test = site.train, site.test
+    train = site.train
+    test = site.test
     trained = counted(train, train.numbers, patients)
     examples = counted(train, train.numbers, None) + counted(test, test.numbers, None)
     if patients is None:
@@ -231,7 +234,9 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
     )
 
 
-def _for_recoding(wanted: Wanted, query: FileQuery, settings: TableParameters, terms: Mapping[str, ColumnTerms]) -> Wanted:
+def _for_recoding(
+    wanted: Wanted, query: FileQuery, settings: TableParameters, terms: Mapping[str, ColumnTerms]
+) -> Wanted:
     """Tell the reader which columns the policy's recoding has to cover, and which of them hold numbers."""
     only = None
     if query.only_counts:  # the catalogue needs only the columns whose values it lists
@@ -358,7 +363,8 @@ def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, m
     )
     if column.kind not in (Kind.NUMBER, Kind.CATEGORY):
         return profile
-    values, is_number = column.values[~gaps(column)], column.kind is Kind.NUMBER
+    values = column.values[~gaps(column)]
+    is_number = column.kind is Kind.NUMBER
     has_levels = not is_number or (not (values % 1).any() and len(np.unique(values)) <= MAX_CODES)
     listed = (terms and terms.categories) or ()
     counts = value_counts(column, grid.patients) if has_levels or listed else {}
@@ -367,7 +373,9 @@ def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, m
         "unit": _unit(grid, place, column) if is_number else None,
         "common": tuple(_spelt(column, key) for key, count in counts.items() if count >= min_cell),
         "has_rare": any(count < min_cell for count in counts.values()),
-        "rarely_used": tuple(name for name in listed if counts.get(key_among(value_key(name), counts), min_cell) < min_cell),
+        "rarely_used": tuple(
+            name for name in listed if counts.get(key_among(value_key(name), counts), min_cell) < min_cell
+        ),
         "has_small_group": patient_total(len(values), patients) < min_cell or singles_out(values, min_cell, patients),
         "personal_values": _personal_values(listed, value_counts(column, None), counts, min_cell) if listed else (),
         "likely_missing_codes": _likely_missing_codes(values) if is_number and not column.is_worded else (),

@@ -49,7 +49,9 @@ def published_rows(
     return published
 
 
-def _steady_counts(profiles: Mapping[str, FileProfile], file: Path | None, cell: int, *, remembers: bool) -> dict[str, int]:
+def _steady_counts(
+    profiles: Mapping[str, FileProfile], file: Path | None, cell: int, *, remembers: bool
+) -> dict[str, int]:
     """Return the remembered numbers of rows, replacing those that are off by half a step; raise `SettingsError`."""
     stored = read_record(file, _Counts) if file else None
     remembered = stored.rows if stored else {}

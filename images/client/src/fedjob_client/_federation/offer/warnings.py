@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fedjob_client._datasets.reading.keys import name_key, value_key
-from fedjob_client._federation.offer.changes import dotted_key, Change
+from fedjob_client._federation.offer.changes import dotted_key
 from fedjob_client._federation.offer.profiles import ColumnProfile, FileProfile, min_cell
 from fedjob_client._federation.offer.withholding import patient_warnings
 from fedjob_client._federation.offer.yaml_text import flow
@@ -50,7 +50,8 @@ class DataWarnings:
 
     def of(self, profile: FileProfile | None) -> Iterator[str]:
         """Yield a line for each warning, given the profile of the file if it was read."""
-        reader, offer = declared_format(self.policy, self.name), offered_columns(self.policy.data[self.name])
+        reader = declared_format(self.policy, self.name)
+        offer = offered_columns(self.policy.data[self.name])
         if not is_built_in(self.policy, self.name):
             remedy = f"name its format, as in {self._set_in_entry('mnist', 'name')}, or list your trainer in trainers"
             yield f"the policy does not say how it is read; {remedy}"
@@ -103,7 +104,9 @@ class DataWarnings:
             yield "the names of the folders are the classes, which jobs see; make sure that they name no patient"
         if parameters.keys().isdisjoint({"group", "groupPattern", "testPath"}):
             is_folder = reader == IMAGES and "label" not in parameters
-            remedy = self._set_in_entry("PATTERN", "groupPattern") if is_folder else self._set_in_entry("COLUMN", "group")
+            remedy = (
+                self._set_in_entry("PATTERN", "groupPattern") if is_folder else self._set_in_entry("COLUMN", "group")
+            )
             yield f"if a patient has several examples, keep them together when some are held out: {remedy}"
         if profile and profile.rows is not None:
             yield from self._classes(profile, class_names(parameters.get("classes")))
@@ -136,7 +139,8 @@ class DataWarnings:
             yield f"jobs that use {name!r} are refused: {problem}{self._repair(name, offer, column)}"
         if column.likely_missing_codes and offer.factor == 1 and not offer.shift:
             remedy = self._set_in_entry([*offer.missing, *column.likely_missing_codes], "offer", name, "missingValues")
-            yield f"in {name!r}, {' or '.join(map(str, column.likely_missing_codes))} may stand for a gap; if so: {remedy}"
+            codes = " or ".join(map(str, column.likely_missing_codes))
+            yield f"in {name!r}, {codes} may stand for a gap; if so: {remedy}"
         elif column.likely_missing_codes:
             remedy = self._set_in_entry([*offer.missing, "CODE"], "offer", name, "missingValues")
             yield f"{name!r} seems to have a code for a gap; if so: {remedy}"

@@ -7,7 +7,7 @@ with the *profile*, or summary, of its file. The owner is warned of whatever is 
 from collections.abc import Iterator, Mapping
 
 from fedjob_client._datasets.reading.keys import name_key
-from fedjob_client._federation.offer.changes import dotted_key, Change
+from fedjob_client._federation.offer.changes import dotted_key
 from fedjob_client._federation.offer.profiles import ColumnProfile, FileProfile
 from fedjob_client._policy.columns import offered_columns
 from fedjob_client._policy.policy import SitePolicy

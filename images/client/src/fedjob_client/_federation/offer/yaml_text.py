@@ -99,7 +99,8 @@ def _edits(text: str, node: yaml.Node, old: Document, new: Document, path: tuple
         key = "<<" if key_node.value == "<<" else parse_policy(text[key_node.start_mark.index : _end(key_node)])
         if key not in old or (key in new and _is_same(old[key], new[key])):
             continue
-        start, end = key_node.start_mark.index - indent, _pair_end(key_node, value_node)
+        start = key_node.start_mark.index - indent
+        end = _pair_end(key_node, value_node)
         if key not in new:
             yield start, text.index("\n", end - 1) + 1, ""
         elif _is_block(value_node) and isinstance(old[key], dict) and isinstance(new[key], dict) and new[key]:
@@ -114,7 +115,8 @@ def _edits(text: str, node: yaml.Node, old: Document, new: Document, path: tuple
 def _lines(mapping: Document, above: tuple[Any, ...], indent: int) -> Iterator[str]:
     """Give each data set a block, and each column a line."""
     for key, value in mapping.items():
-        path, start = (*above, key), f"{' ' * indent}{flow(key)}:"
+        path = (*above, key)
+        start = f"{' ' * indent}{flow(key)}:"
         needs_block = is_offer(path) or (path[0] == "data" and len(path) < 3)
         if needs_block and value and isinstance(value, dict):
             yield f"{start}\n"
