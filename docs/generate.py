@@ -27,6 +27,7 @@ from generator.reliability import reliability
 from generator.resource import federated_job
 from generator.strategies import strategies
 from generator.trainers import trainers
+from generator.what_leaves import what_leaves
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 
@@ -40,6 +41,7 @@ FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
         "charts/fedjob/files/federations.fedjob.dev.yaml": federation_definition,
         "charts/fedjob/files/board.json": board,
         "docs/concepts/reliability.md": reliability,
+        "docs/consortium/what-leaves.md": what_leaves,
         "docs/reference/state-machine.md": state_machine,
         "docs/reference/aggregator.openapi.json": aggregator_api,
         "docs/reference/algorithms.md": algorithms,

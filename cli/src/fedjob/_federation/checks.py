@@ -123,9 +123,9 @@ class CatalogueComparison:
         spec = self.job.spec
         can_hide = len(sites_of(spec)) + len(self._left_out) >= MIN_PARTIES
         for site, offer in self.offers.items():
-            for refusal in refusals(spec, self.config, offer, sent):
+            for refusal in refusals(self.config, offer, sent, can_hide=can_hide):
                 yield site, refusal
-            for refusal in sum_refusals(spec, self.config, offer, can_hide=can_hide):
+            for refusal in sum_refusals(spec, self.config, offer):
                 yield site, refusal
         if is_secure(spec):
             yield from self._differing_allowances()

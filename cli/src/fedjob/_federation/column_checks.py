@@ -10,10 +10,11 @@ from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
 from fedjob._federation.findings import Findings
-from fedjob._federation.offered_values import ColumnBySite, has_words, name_of, spellings
+from fedjob._federation.offered_values import ColumnBySite, name_of
 from fedjob._manifest.workload import Drafting
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._federation.offered_values import has_words, spellings
 from fedjob_protocol._federation.units import listed_keys, offered_columns, other_units, used_columns
 from fedjob_protocol._tables.keys import is_number, key_among, name_key, near_names
 from fedjob_protocol._tables.summary import Kind

@@ -10,7 +10,7 @@ from typing import Any
 
 from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._federation.checks import CatalogueComparison
-from fedjob._federation.offered_values import ColumnBySite, all_values, is_textual, is_usable, name_of, spellings
+from fedjob._federation.offered_values import ColumnBySite, all_values, is_textual, is_usable, name_of
 from fedjob._federation.site_group import set_secure_weighting
 from fedjob._federation.table_draft import (
     declare_columns,
@@ -34,6 +34,7 @@ from fedjob._observer import option
 from fedjob_operator._api.resolve import is_secure
 from fedjob_operator._validation.rules import builtin_problems
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.units import OUTCOME, listed_keys, used_columns
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.keys import key_among, name_key, value_key

@@ -4,28 +4,16 @@ In the catalogue, each site lists only the values that are common in its own fil
 matched by their *key*, which ignores such differences: ``Male`` and ``male`` have the same.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import TypeAlias
 
 from fedjob_protocol._federation.catalogue import OfferedColumn
+from fedjob_protocol._federation.offered_values import has_words, spellings
 from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import is_number, short_answers, value_key
-from fedjob_protocol._tables.summary import UNUSABLE, Kind
+from fedjob_protocol._tables.summary import UNUSABLE
 
 ColumnBySite: TypeAlias = Mapping[str, OfferedColumn]
 """The description of one column by each site that offers it."""
-
-
-def spellings(values: Iterable[str] | None) -> dict[str, str]:
-    """Return some values by the keys under which a site compares them."""
-    names = {value_key(value): value for value in values or ()}
-    answers = short_answers(names)
-    return {answers.get(key, key): name for key, name in names.items()}
-
-
-def has_words(offered: OfferedColumn) -> bool:
-    """Return whether a site reads a column as categories by itself."""
-    return offered.kind is Kind.CATEGORY or not all(map(is_number, spellings(offered.categories)))
 
 
 def all_values(column: ColumnBySite) -> list[str]:

@@ -13,11 +13,12 @@ from fedjob._errors import UsageError
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.findings import MAX_NAMED
 from fedjob._federation.overview import data_names
-from fedjob._federation.policy_checks import UNEQUAL_WEIGHTS, allows
+from fedjob._federation.policy_checks import allows
 from fedjob._manifest.request import CatalogueSource, Offers
 from fedjob._observer import option
 from fedjob_operator._api.resolve import traits
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._policy.sum_rules import UNEQUAL_WEIGHTS
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 
 

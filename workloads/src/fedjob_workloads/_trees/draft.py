@@ -11,7 +11,7 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob._errors import UsageError
-from fedjob._federation.offered_values import ColumnBySite, all_values, is_textual, spellings
+from fedjob._federation.offered_values import ColumnBySite, all_values, is_textual
 from fedjob._manifest.declared_columns import declare_inputs, needs_declarations
 from fedjob._manifest.document import check_privacy, table_document
 from fedjob._manifest.rehearsal_result import Rehearsal
@@ -24,6 +24,7 @@ from fedjob_operator._api.types import as_object
 from fedjob_operator._validation.rules import builtin_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.units import Columns, listed_keys
 from fedjob_protocol._survey.open_label import UNSTATED, are_classes
 from fedjob_protocol._tables.keys import is_number, name_key

@@ -12,8 +12,7 @@ from typing import Any
 from fedjob._errors import DataError
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.findings import MAX_NAMED
-from fedjob._federation.offered_values import all_values, is_textual, is_usable, name_of, spellings
-from fedjob._federation.policy_checks import withholds_curves
+from fedjob._federation.offered_values import all_values, is_textual, is_usable, name_of
 from fedjob._federation.site_group import set_secure_weighting
 from fedjob._federation.table_draft import (
     declare_columns,
@@ -27,11 +26,13 @@ from fedjob._manifest.request import CatalogueSource, FederationDraft, TablesReq
 from fedjob._observer import option
 from fedjob_operator._api.resolve import is_secure
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.units import OUTCOME, listed_keys, used_columns
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import name_key
+from fedjob_workloads._studies.consent.rules import withholds_curves
 from fedjob_workloads._studies.design.outcome import outcome_of
 from fedjob_workloads._studies.drafting.declarations import factor_keys
 from fedjob_workloads._studies.drafting.document import formula_document
