@@ -1,4 +1,9 @@
-"""R's model formulas, from text to the values of their variables. Nothing here evaluates text as code.
+"""Model formulas in R's notation, such as ``ill ~ arm * sex + log(crp)``, from their text to their terms.
 
-Only `values`, `evaluation` and `splines` import NumPy; the operator uses the others.
+`parser` turns the text into a `tree`, `functions` checks it against a closed list, and `terms` expands it. A *variable*
+is an expression with a value in each row, such as ``log(crp)``. A *term* is a variable, or an interaction of several.
+Nothing evaluates text as code, and nothing here sees data.
+
+The tree travels to the sites, so this folder belongs to the protocol. It imports only ``_tables`` and ``wire``, and no
+NumPy, since the operator validates formulas. Start with `tree`.
 """

@@ -1,4 +1,13 @@
-"""The closed list of functions, and what their arguments say without any data."""
+"""The closed list of functions that a model formula may call, and all that their arguments say without any data.
+
+Each function works row by row, so that a site computes the same values as R would on the pooled table. That is why the
+knots of a spline and the breaks of ``cut`` have to be stated. `check` runs when a manifest is validated; the sites and
+the aggregator use the other functions to read a call.
+
+In ``cut(age, c(0, 50, 100))``, ``age`` is the *operand*, which has a value in each row, and the numbers are *literals*.
+The result is a *factor*, a categorical variable, with the *levels* ``(0,50]`` and ``(50,100]``. The first level is the
+*reference*. A *key* is the normalised spelling of a column's name or of a value.
+"""
 
 import math
 from collections.abc import Callable, Iterator
@@ -15,6 +24,7 @@ COMPARISONS: Final = ("==", "!=", "<", "<=", ">", ">=")
 FACTORS: Final = ("factor", "as.factor", "ordered")
 WRAPPERS: Final = ("(", "I")
 DAYS: Final = {"secs": 1 / 86400, "mins": 1 / 1440, "hours": 1 / 24, "days": 1.0, "weeks": 7.0}
+"""The days in each unit of ``difftime``."""
 MAX_KNOTS: Final = 20
 SIGNATURES: Final = {
     **dict.fromkeys((*WRAPPERS, "log2", "log10", "log1p", "sqrt", "exp", "abs", "is.na", "as.Date", "as.factor"), "x"),
@@ -32,6 +42,9 @@ SIGNATURES: Final = {
 }
 """R's arguments in R's order. One with ``?`` is optional, and one with ``!`` is not supported."""
 _OUTER_SIGNATURES: Final = {"Surv": "time time2? event?", "offset": "object", "cluster": "x"}
+"""The functions that structure a formula, and cannot stand inside an expression."""
+_ROW_OPERATORS: Final = frozenset({*PRECEDENCE, "!"} - {"~", ":", "%in%"})
+_OPERAND_NAMES: Final = ("x", "y", "base", "test", "yes", "no", "time1", "time2")
 _SPLINE: Final = "state all knots, as in ns(age, knots = c(50, 65), Boundary.knots = c(30, 85))"
 _REMEDIES: Final = {
     **dict.fromkeys(("ns", "bs", "rcs", "s", "pspline"), _SPLINE),
@@ -47,13 +60,19 @@ _REMEDIES: Final = {
 
 
 def bound(call: Node) -> dict[str, Node]:
-    """Return the arguments of a function by name, as R matches them."""
-    words = (SIGNATURES.get(call.name) or _OUTER_SIGNATURES[call.name]).split()
-    given = list(zip(call.keywords, call.arguments, strict=True))
-    free = (name for word in words if (name := word.rstrip("?!")) not in call.keywords)
-    arguments = {keyword or next(free, ""): argument for keyword, argument in given}
-    allowed = [word.rstrip("?") for word in words if not word.endswith("!")]
-    if len(arguments) < len(given) or not {*words} & {*allowed} <= arguments.keys() <= {*allowed}:
+    """Return the arguments of a call by name. As in R, positional ones fill the names that no keyword has taken."""
+    signature = (SIGNATURES.get(call.name) or _OUTER_SIGNATURES[call.name]).split()
+    names = [entry.rstrip("?!") for entry in signature]
+    allowed = [entry.rstrip("?") for entry in signature if not entry.endswith("!")]
+    required = {entry for entry in signature if not entry.endswith(("?", "!"))}
+
+    free_names = (name for name in names if name not in call.keywords)
+    arguments = {}
+    for keyword, argument in zip(call.keywords, call.arguments, strict=True):
+        name = keyword or next(free_names, "")
+        arguments[name] = argument
+    has_duplicate = len(arguments) < len(call.arguments)
+    if has_duplicate or not required <= arguments.keys() <= set(allowed):
         raise _refusal(call, f"{call.name} takes the arguments {', '.join(allowed)}", "correct them")
     return arguments
 
@@ -68,6 +87,7 @@ def check(node: Node, *, is_term: bool = False) -> None:
         raise FormulaError(f"{node.text} has several columns; use it only as a term")
     for operand in operands(node):
         check(operand)
+    # Reading the literals checks them.
     if node.is_call("ns"):
         knots(node)
     elif node.is_call("%in%"):
@@ -82,13 +102,13 @@ def operands(call: Node) -> list[Node]:
     """Return the arguments that have a value for each row."""
     if call.is_call("%in%") and len(call.arguments) == 2:
         return [call.arguments[0]]
-    if call.name in {*PRECEDENCE, "!"} - {"~", ":", "%in%"}:
+    if call.name in _ROW_OPERATORS:
         return [*call.arguments]
     if call.name not in SIGNATURES:
         known = ", ".join(sorted(SIGNATURES.keys() - {"("}))
         raise _refusal(call, f"{call.name} cannot be used here", f"the functions are {known}")
     arguments = bound(call)
-    return [arguments[name] for name in ("x", "y", "base", "test", "yes", "no", "time1", "time2") if name in arguments]
+    return [arguments[name] for name in _OPERAND_NAMES if name in arguments]
 
 
 def literals(node: Node) -> list[float | str]:
@@ -97,15 +117,16 @@ def literals(node: Node) -> list[float | str]:
         elements = [element for argument in node.arguments for element in literals(argument)]
     elif node.is_call("-") and len(node.arguments) == 1:
         elements = [-number for number in _numbers(node.arguments[0])]
-    elif node.is_call(":") and len(ends := [end for side in node.arguments for end in _numbers(side)]) == 2:
-        span = ends[1] - ends[0]
-        elements = [ends[0] + math.copysign(step, span) for step in range(int(min(MAX_LEVELS, abs(span))) + 1)]
+    elif node.is_call(":"):
+        elements = [*_sequence(node)]
     elif node.kind == "Text" or node.is_constant(*LOGICAL_LEVELS):
         elements = [node.name]
-    elif node.kind == "Number" or node.is_constant("Inf"):
-        elements = [math.inf if node.name else node.number]
+    elif node.is_constant("Inf"):
+        elements = [math.inf]
+    elif node.kind == "Number":
+        elements = [node.number]
     else:
-        raise FormulaError(f'{node.text}: expected stated values, such as c(1, 2) or c("a", "b")')
+        raise _no_literals(node)
     if len(elements) > MAX_LEVELS:
         raise FormulaError(f"{node.text}: has more than {MAX_LEVELS} values; list fewer")
     return elements
@@ -113,9 +134,12 @@ def literals(node: Node) -> list[float | str]:
 
 def knots(call: Node) -> list[float]:
     """Return the knots of ``ns`` in order, with the two at its boundary."""
-    inner, outer = (sorted(_numbers(bound(call)[name])) for name in ("knots", "Boundary.knots"))
-    points = [outer[0], *inner, outer[-1]]
-    if len(outer) != 2 or len(inner) > MAX_KNOTS or not all(0 < b - a < math.inf for a, b in pairwise(points)):
+    arguments = bound(call)
+    inner = sorted(_numbers(arguments["knots"]))
+    boundary = sorted(_numbers(arguments["Boundary.knots"]))
+    points = [boundary[0], *inner, boundary[-1]]
+    are_rising = all(0 < high - low < math.inf for low, high in pairwise(points))
+    if len(boundary) != 2 or len(inner) > MAX_KNOTS or not are_rising:
         raise _refusal(call, f"needs up to {MAX_KNOTS} different knots between two boundary knots")
     return points
 
@@ -123,17 +147,19 @@ def knots(call: Node) -> list[float]:
 def breaks(call: Node) -> list[float]:
     """Return the breaks of ``cut`` in order."""
     points = sorted(_numbers(bound(call)["breaks"]))
-    if len({*points}) < max(len(points), 2):
+    if len(points) < 2 or len(set(points)) < len(points):
         raise _refusal(call, "needs at least two breaks, which all differ")
     return points
 
 
 def flag(call: Node, name: str, *, default: bool) -> bool:
     """Return an argument that is TRUE or FALSE."""
-    given = bound(call).get(name)
-    if given is not None and given.text not in (*LOGICAL_LEVELS, "T", "F"):
-        raise FormulaError(f"{call.text}: {name} is {given.text}; write TRUE or FALSE")
-    return default if given is None else given.text.startswith("T")
+    argument = bound(call).get(name)
+    if argument is None:
+        return default
+    if argument.text not in (*LOGICAL_LEVELS, "T", "F"):
+        raise FormulaError(f"{call.text}: {name} is {argument.text}; write TRUE or FALSE")
+    return argument.text.startswith("T")
 
 
 def days_per_unit(call: Node) -> float:
@@ -153,10 +179,11 @@ def labels(call: Node) -> list[str]:
         names = _names(arguments["levels"])
     else:
         raise FormulaError(f"{call.text}: its levels are not known; state them, as in levels = c(1, 2, 3)")
-    given = _names(arguments["labels"]) if "labels" in arguments else names
-    if not len(given) == len(names) == len({*map(value_key, names)}):
+    shown_names = _names(arguments["labels"]) if "labels" in arguments else names
+    has_duplicate = len(set(map(value_key, names))) < len(names)
+    if has_duplicate or len(shown_names) != len(names):
         raise FormulaError(f"{call.text}: has {len(names)} levels; name each once, and give each one label")
-    return given
+    return shown_names
 
 
 def unwrapped(node: Node) -> Node:
@@ -165,7 +192,7 @@ def unwrapped(node: Node) -> Node:
 
 
 def source_column(node: Node) -> str | None:
-    """Return the key of the column whose own values an expression has."""
+    """Return the key of the column whose unchanged values an expression has: for ``factor(x)``, but not ``log(x)``."""
     if node.is_call(*WRAPPERS, "relevel") or (node.is_call(*FACTORS) and len(node.arguments) == 1):
         return source_column(bound(node)["x"])
     return name_key(node.name) if node.kind == "Column" else None
@@ -184,27 +211,49 @@ def levels(node: Node, of_column: Callable[[str], Levels | None]) -> Levels | No
         inner = levels(node.arguments[0], of_column)
         if inner is not None or source_column(node):
             return inner or ()
-    return tuple({value_key(name): name for name in labels(node)}.values()) if node.is_call(*FACTORS, "cut") else None
+    if not node.is_call(*FACTORS, "cut"):
+        return None
+    label_by_key = {value_key(name): name for name in labels(node)}  # equal labels join their levels
+    return tuple(label_by_key.values())
 
 
 def _relevelled(call: Node, names: Levels) -> Levels:
-    keys, (reference, *_) = [*map(value_key, names)], literals(bound(call)["ref"])
-    # As in R, a number is a position.
-    places = [key_among(value_key(reference), keys) == key for key in keys]
-    places = places if isinstance(reference, str) else [at + 1 == reference for at in range(len(keys))]
-    if not any(places):
+    """Move the level that ``ref`` names to the front."""
+    keys = [value_key(name) for name in names]
+    reference = literals(bound(call)["ref"])[0]
+    if isinstance(reference, str):
+        reference_key = key_among(value_key(reference), keys)
+        is_reference = [key == reference_key for key in keys]
+    else:  # as in R, a number is a position
+        is_reference = [position == reference for position in range(1, len(keys) + 1)]
+    if not any(is_reference):
         raise FormulaError(f"{call.text}: ref is none of the levels {', '.join(names[:10])}; name one in quotes")
-    first = places.index(True)
+    first = is_reference.index(True)
     return (names[first], *names[:first], *names[first + 1 :])
 
 
 def _intervals(call: Node) -> Iterator[str]:
+    """Yield R's name for each interval of ``cut``."""
     points = [f"{point:.15g}".replace("inf", "Inf") for point in breaks(call)]
-    is_right, has_end = flag(call, "right", default=True), flag(call, "include.lowest", default=False)
+    is_right_closed = flag(call, "right", default=True)
+    includes_ends = flag(call, "include.lowest", default=False)
     for low, high in pairwise(points):
-        opening = "[" if not is_right or (has_end and low == points[0]) else "("
-        closing = "]" if is_right or (has_end and high == points[-1]) else ")"
+        includes_low = not is_right_closed or (includes_ends and low == points[0])
+        includes_high = is_right_closed or (includes_ends and high == points[-1])
+        opening = "[" if includes_low else "("
+        closing = "]" if includes_high else ")"
         yield f"{opening}{low},{high}{closing}"
+
+
+def _sequence(call: Node) -> list[float]:
+    """Return the numbers of ``1:3`` or ``3:1``, but at most one more than a factor may have levels."""
+    ends = [end for side in call.arguments for end in _numbers(side)]
+    if len(ends) != 2:
+        raise _no_literals(call)
+    first, last = ends
+    span = last - first
+    count = int(min(MAX_LEVELS, abs(span))) + 1
+    return [first + math.copysign(step, span) for step in range(count)]
 
 
 def _names(node: Node) -> list[str]:
@@ -216,6 +265,10 @@ def _numbers(node: Node) -> list[float]:
     if any(isinstance(element, str) for element in elements):
         raise FormulaError(f"{node.text}: expected numbers; remove the words and quotes")
     return [*map(float, elements)]
+
+
+def _no_literals(node: Node) -> FormulaError:
+    return FormulaError(f'{node.text}: expected stated values, such as c(1, 2) or c("a", "b")')
 
 
 def _refusal(call: Node, problem: str, remedy: str = "") -> FormulaError:

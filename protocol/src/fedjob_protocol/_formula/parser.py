@@ -1,6 +1,10 @@
-"""Read an expression in R's notation, by precedence climbing.
+"""Parse a model formula or a condition in R's notation into a tree of `Node`.
 
-formulaic and patsy read Python inside a call, where ``^``, ``&`` and ``!`` mean something else than in R.
+The parameters of a study call `parse` for the user's text, and `verified` for a tree from the network. The libraries
+formulaic and patsy do not serve: they read Python inside a call, where ``^``, ``&`` and ``!`` mean something else.
+
+The method is precedence climbing. In ``a + b * c``, the parser reads ``a`` and ``+``. It then calls itself for all that
+binds more tightly than ``+``, which is ``b * c``. A chain such as ``a + b + c`` becomes one call with three arguments.
 """
 
 import math
@@ -28,10 +32,13 @@ _HINTS: Final = {
     **dict.fromkeys("\"'`", "close the quotes"),
     "": "complete it, and close each parenthesis",
 }
+"""The advice for some unexpected tokens. The empty one is the end of the text."""
+_END: Final = ""
 
 
 class _Token(NamedTuple):
     kind: str
+    """The name of the group of `_TOKEN` that has matched."""
     text: str
     position: int
 
@@ -40,9 +47,9 @@ def parse(text: str) -> Node:
     """Return the tree of an expression; raise `FormulaError`. It does not check functions."""
     if len(text) > MAX_CHARACTERS:
         raise FormulaError(f"has {len(text)} characters, more than {MAX_CHARACTERS}; shorten it")
-    parser = _Parser([*_tokens(text), _Token("sign", "", len(text))])
-    tree = parser.expression(0, 0)
-    parser.expect("")
+    parser = _Parser([*_tokens(text), _Token("sign", _END, len(text))])
+    tree = parser.expression(weakest=0, depth=0)
+    parser.expect(_END)
     _check_size(tree)
     return tree
 
@@ -56,9 +63,12 @@ def verified(tree: Node) -> Node:
 
 
 def _check_size(tree: Node) -> None:
-    level, nodes = [tree], 0
+    """Count the nodes level by level, since recursion would fail on a tree that is too deep."""
+    level = [tree]
+    nodes = 0
     for _ in range(MAX_DEPTH):
-        if (nodes := nodes + len(level)) > MAX_NODES:
+        nodes += len(level)
+        if nodes > MAX_NODES:
             raise FormulaError(f"has more than {MAX_NODES} names, numbers and operators; shorten it")
         level = [argument for node in level for argument in node.arguments]
     if level:
@@ -78,6 +88,8 @@ def _tokens(text: str) -> Iterator[_Token]:
 
 
 class _Parser:
+    """A stack of the unread tokens, with the next one on top, and a method for each rule of the grammar."""
+
     def __init__(self, tokens: list[_Token]) -> None:
         self._tokens = tokens[::-1]
 
@@ -86,50 +98,90 @@ class _Parser:
         if depth > MAX_DEPTH:
             raise _too_deep()
         left = self._operand(depth + 1)
-        while (precedence := PRECEDENCE.get(sign := self._tokens[-1].text, 0)) > weakest:
-            operands = [left]
-            while self._accept(sign):
-                operands.append(self.expression(precedence - (sign == "^"), depth + 1))
-            is_chain = len(operands) > 2 or PRECEDENCE.get(self._tokens[-1].text) == precedence
-            if precedence == PRECEDENCE["<"] and is_chain:
-                raise FormulaError("chains two comparisons; join them with &, as in a < x & x < b")
-            left = Node(kind="Call", name=sign, arguments=tuple(operands))
+        while self._next_precedence() > weakest:
+            left = self._chain(left, depth + 1)
         return left
 
     def expect(self, sign: str) -> None:
+        """Consume a sign, or raise `FormulaError` if another token is next."""
         if not self._accept(sign):
             raise _unexpected(self._tokens[-1])
 
     def _accept(self, sign: str) -> bool:
-        return self._tokens[-1].text == sign and bool(self._tokens.pop())
+        """Consume a sign if it is next, and return whether it was."""
+        if self._tokens[-1].text != sign:
+            return False
+        self._tokens.pop()
+        return True
+
+    def _next_precedence(self) -> int:
+        return PRECEDENCE.get(self._tokens[-1].text, 0)
+
+    def _chain(self, first: Node, depth: int) -> Node:
+        """Read the next operator and its operand, as often as that operator repeats."""
+        operator = self._tokens[-1].text
+        precedence = PRECEDENCE[operator]
+        weakest = precedence - 1 if operator == "^" else precedence  # a^b^c means a^(b^c)
+        operands = [first]
+        while self._accept(operator):
+            operands.append(self.expression(weakest, depth))
+        is_comparison = precedence == PRECEDENCE["<"]
+        is_repeated = len(operands) > 2 or self._next_precedence() == precedence
+        if is_comparison and is_repeated:
+            raise FormulaError("chains two comparisons; join them with &, as in a < x & x < b")
+        return Node(kind="Call", name=operator, arguments=tuple(operands))
 
     def _operand(self, depth: int) -> Node:
-        kind, text, _ = token = self._tokens.pop()
-        if kind == "number" and math.isfinite(number := float(text.removesuffix("L"))):
+        token = self._tokens.pop()
+        kind, text, _ = token
+        if kind == "number":
+            number = float(text.removesuffix("L"))
+            if not math.isfinite(number):
+                raise _unexpected(token)
             return Node(kind="Number", number=number)
-        if kind in ("text", "column"):
-            return Node(kind="Text" if kind == "text" else "Column", name=re.sub(r"\\(.)", r"\1", text[1:-1]))
-        if text == "(" or (kind == "name" and self._accept("(")):
-            return self._call(text, depth)
+        if kind == "text":
+            return Node(kind="Text", name=_unquoted(text))
+        if kind == "column":
+            return column(_unquoted(text))
         if kind == "name":
+            if self._accept("("):
+                return self._call(text, depth)
             return Node(kind="Constant", name=text) if text in CONSTANTS else column(text)
+        if text == "(":
+            inner = self.expression(0, depth)
+            self.expect(")")
+            return Node(kind="Call", name="(", arguments=(inner,), keywords=("",))
         if text in PREFIX_PRECEDENCE:
-            return Node(kind="Call", name=text, arguments=(self.expression(PREFIX_PRECEDENCE[text], depth),))
+            operand = self.expression(PREFIX_PRECEDENCE[text], depth)
+            return Node(kind="Call", name=text, arguments=(operand,))
         raise _unexpected(token)
 
     def _call(self, name: str, depth: int) -> Node:
-        arguments, keywords = list[Node](), []
-        while not arguments or (name != "(" and self._accept(",")):
-            is_named = name != "(" and self._tokens[-1].kind == "name" and self._tokens[-2].text == "="
-            keywords.append(self._tokens.pop().text if is_named else "")
-            if is_named:
-                self.expect("=")
+        """Read the arguments of a function, of which there is at least one, and the closing parenthesis."""
+        keywords = [self._keyword()]
+        arguments = [self.expression(0, depth)]
+        while self._accept(","):
+            keywords.append(self._keyword())
             arguments.append(self.expression(0, depth))
         self.expect(")")
         return Node(kind="Call", name=name, arguments=tuple(arguments), keywords=tuple(keywords))
 
+    def _keyword(self) -> str:
+        """Consume the ``name =`` of an argument and return the name; for a positional one, an empty text."""
+        if self._tokens[-1].kind != "name" or self._tokens[-2].text != "=":
+            return ""
+        keyword = self._tokens.pop().text
+        self.expect("=")
+        return keyword
+
+
+def _unquoted(text: str) -> str:
+    return re.sub(r"\\(.)", r"\1", text[1:-1])
+
 
 def _unexpected(token: _Token) -> FormulaError:
-    problem = f"has an unexpected {token.text[:40]!r} at position {token.position + 1}" if token.text else "ends early"
-    usual = "write a formula as outcome ~ a + b, and a name with blanks or signs in backticks"
-    return FormulaError(f"{problem}; {_HINTS.get(token.text, usual)}")
+    usual_hint = "write a formula as outcome ~ a + b, and a name with blanks or signs in backticks"
+    hint = _HINTS.get(token.text, usual_hint)
+    if token.text == _END:
+        return FormulaError(f"ends early; {hint}")
+    return FormulaError(f"has an unexpected {token.text[:40]!r} at position {token.position + 1}; {hint}")

@@ -1,8 +1,20 @@
-"""Expand a formula to its terms, as R's ``terms.formula`` does."""
+"""Expand the tree of a model formula to its terms, as R's ``terms.formula`` does.
+
+A *variable* is an expression with a value in each row, such as ``log(crp)``. A *term* is a set of variables, and the
+operators after the ``~`` are an algebra of such sets::
+
+    a * b            a + b + a:b
+    a / b            a + a:b
+    (a + b + c)^2    a + b + c + a:b + a:c + b:c
+    a * b - a - 1    b + a:b, without an intercept
+
+The *specials* ``offset()``, ``strata()``, ``cluster()`` and ``(1 | .site)`` are written as terms, but have no
+coefficient. `expand` runs when a manifest is validated, and again when the columns that ``.`` stands for are known.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from functools import cached_property, reduce
+from functools import cached_property
 from typing import Final, TypeAlias
 
 from fedjob_protocol._formula.functions import bound, check
@@ -13,6 +25,7 @@ Term: TypeAlias = tuple[Node, ...]
 """A variable, or an interaction of several."""
 _Terms: TypeAlias = list[frozenset[str]]
 MAX_ORDER: Final = 6
+"""The most variables in one interaction."""
 _SPECIALS: Final = ("offset", "strata", "cluster", "|")
 
 
@@ -21,18 +34,20 @@ class Formula:
     """The parts of a formula. ``.site`` can be a variable of a term, a stratum, or the cluster."""
 
     outcome: Node
-    """With ``Surv``: the event."""
+    """The left side; with ``Surv``, only its event."""
     start: Node | None
+    """The time of entry in ``Surv(start, stop, event)``."""
     time: Node | None
+    """The time of the event or of censoring; ``None`` without ``Surv``."""
     terms: tuple[Term, ...]
-    """Main effects first."""
+    """The terms that get coefficients, with the main effects first."""
     has_intercept: bool
     offsets: tuple[Node, ...]
     strata: tuple[Node, ...]
     cluster: Node | None
     has_random_intercept: bool
     removed: tuple[Node, ...]
-    """Variables that are in no term. R still leaves out the rows in which they have gaps."""
+    """The variables that are in no term. R still leaves out the rows in which they are missing."""
 
     @cached_property
     def variables(self) -> tuple[Node, ...]:
@@ -48,7 +63,7 @@ class Formula:
 
 
 def distinct(nodes: Iterable[Node | None]) -> tuple[Node, ...]:
-    """Return the first of each expression that reads a column."""
+    """Remove repeated expressions, ``None``, and expressions that read no column, and keep the order."""
     first: dict[str, Node] = {}
     for node in nodes:
         if node is not None and node.columns:
@@ -66,21 +81,26 @@ def expand(tree: Node, columns: Iterable[str] = ()) -> Formula:
     if not tree.is_call("~") or len(tree.arguments) != 2:
         raise FormulaError("needs one ~; write it as outcome ~ a + b")
     left, right = tree.arguments
-    start, time, outcome = _survival(left) if left.is_call("Surv") else (None, None, left)
+    start, time, outcome = _left_side(left)
     for node in filter(None, (start, time, outcome)):
         _check_variable(node)
+
     expansion = _Expansion([column(key) for key in columns if key not in left.columns])
-    sets = sorted(expansion.terms(right), key=len)
-    known = expansion.variables
-    terms = [tuple(node for key, node in known.items() if key in keys) for keys in sets]
+    key_sets = sorted(expansion.terms(right), key=len)
+    terms = [expansion.term_of(keys) for keys in key_sets]
     for term in terms:
         _check_term(term, left)
+
+    used_keys = {key for keys in key_sets for key in keys}
     # Sorted, since only the sites know where the dot would have put them.
-    removed = [node for key, node in sorted(known.items()) if not any(key in keys for keys in sets)]
-    if lost := [node for node in removed if node.is_call(*_SPECIALS)]:
-        raise FormulaError(f"{lost[0].text} is subtracted; leave it out instead")
-    special = {name: [term[0] for term in terms if term[0].is_call(name)] for name in _SPECIALS}
-    if len(special["cluster"]) > 1 or (special["strata"] and time is None):
+    removed = [node for key, node in sorted(expansion.variables.items()) if key not in used_keys]
+    for node in removed:
+        if node.is_call(*_SPECIALS):
+            raise FormulaError(f"{node.text} is subtracted; leave it out instead")
+
+    clusters = _calls(terms, "cluster")
+    strata = {node.key: node for call in _calls(terms, "strata") for node in call.arguments}
+    if len(clusters) > 1 or (strata and time is None):
         raise FormulaError("can have one cluster(), and strata() only with Surv(); remove the others")
     return Formula(
         outcome=outcome,
@@ -88,20 +108,30 @@ def expand(tree: Node, columns: Iterable[str] = ()) -> Formula:
         time=time,
         terms=tuple(term for term in terms if not term[0].is_call(*_SPECIALS)),
         has_intercept=expansion.has_intercept,
-        offsets=tuple(bound(call)["object"] for call in special["offset"]),
-        strata=tuple({node.key: node for call in special["strata"] for node in call.arguments}.values()),
-        cluster=next((bound(call)["x"] for call in special["cluster"]), None),
-        has_random_intercept=bool(special["|"]),
+        offsets=tuple(bound(call)["object"] for call in _calls(terms, "offset")),
+        strata=tuple(strata.values()),
+        cluster=bound(clusters[0])["x"] if clusters else None,
+        has_random_intercept=bool(_calls(terms, "|")),
         removed=distinct(removed),
     )
 
 
-def _survival(call: Node) -> tuple[Node | None, Node, Node]:
-    given = bound(call)
-    parts = [given[name] for name in ("time", "time2", "event") if name in given]
-    if len(parts) == 1:
-        raise FormulaError(f"{call.text} has no event; write Surv(time, event)")
-    return parts[0] if len(parts) == 3 else None, parts[-2], parts[-1]
+def _calls(terms: Iterable[Term], special: str) -> list[Node]:
+    return [term[0] for term in terms if term[0].is_call(special)]
+
+
+def _left_side(node: Node) -> tuple[Node | None, Node | None, Node]:
+    """Return the start, the time and the outcome. Only ``Surv`` has the first two."""
+    if not node.is_call("Surv"):
+        return None, None, node
+    arguments = bound(node)
+    match [arguments[name] for name in ("time", "time2", "event") if name in arguments]:
+        case [start, time, event]:
+            return start, time, event
+        case [time, event]:
+            return None, time, event
+        case _:
+            raise FormulaError(f"{node.text} has no event; write Surv(time, event)")
 
 
 def _check_term(term: Term, outcome: Node) -> None:
@@ -136,40 +166,60 @@ def _check_special(call: Node) -> None:
 
 
 class _Expansion:
-    """Terms are sets of the keys of `variables`, which are in the order of their first use."""
+    """A walk over the right side, which collects its variables. A term here is the set of its variables' keys."""
 
-    def __init__(self, others: Sequence[Node]) -> None:
-        self._others, self.variables, self.has_intercept = others, dict[str, Node](), True
+    def __init__(self, dot_columns: Sequence[Node]) -> None:
+        self._dot_columns = dot_columns
+        self.variables: dict[str, Node] = {}
+        self.has_intercept = True
+
+    def term_of(self, keys: frozenset[str]) -> Term:
+        """Return the variables with some keys, in the order of their first use."""
+        return tuple(node for key, node in self.variables.items() if key in keys)
 
     def terms(self, node: Node, *, adds: bool = True) -> _Terms:
+        """Return the terms of an expression. ``adds`` is false after a minus, which reverses what 0 and 1 mean."""
         if node.kind == "Number" and node.number in (0, 1):
             self.has_intercept = bool(node.number) == adds
             return []
         if node.is_constant(DOT):
-            return [self._variable(other) for other in self._others]
+            return [self._variable(other) for other in self._dot_columns]
         if node.is_call("-"):
-            first, *rest = node.arguments
-            kept = self.terms(first, adds=adds) if rest else []
-            dropped = {term for each in rest or [first] for term in self.terms(each, adds=not adds)}
-            return [term for term in kept if term not in dropped]
+            return self._difference(node, adds=adds)
         if node.is_call("^"):
             return self._power(node, adds=adds)
         if node.is_call("(", "+", ":", "*", "/", "%in%"):
-            if not node.is_call("(", "+") and any(
-                each.kind == "Number" or each.is_call("c") for each in node.arguments
-            ):
-                raise FormulaError(f"{node.text}: in a formula, {node.name} combines terms; write I({node.text})")
-            parts = [self.terms(argument, adds=adds) for argument in node.arguments]
-            return reduce(lambda left, right: _combined(node.name, left, right), parts)
+            return self._combination(node, adds=adds)
         return [self._variable(node)]
+
+    def _difference(self, node: Node, *, adds: bool) -> _Terms:
+        first, *subtracted = node.arguments
+        if not subtracted:  # a leading minus has no terms to remove, but perhaps the intercept
+            self.terms(first, adds=not adds)
+            return []
+        terms = self.terms(first, adds=adds)
+        dropped = {term for argument in subtracted for term in self.terms(argument, adds=not adds)}
+        return [term for term in terms if term not in dropped]
+
+    def _combination(self, node: Node, *, adds: bool) -> _Terms:
+        has_literal = any(argument.kind == "Number" or argument.is_call("c") for argument in node.arguments)
+        if has_literal and not node.is_call("(", "+"):
+            raise FormulaError(f"{node.text}: in a formula, {node.name} combines terms; write I({node.text})")
+        terms, *others = [self.terms(argument, adds=adds) for argument in node.arguments]
+        for other in others:
+            terms = _combined(node.name, terms, other)
+        return terms
 
     def _power(self, node: Node, *, adds: bool) -> _Terms:
         base, power = node.arguments
         terms = self.terms(base, adds=adds)
-        has_dot = any(each.is_constant(DOT) for each in base.walk())
+        has_dot = any(inner.is_constant(DOT) for inner in base.walk())
         if power.number not in range(2, MAX_ORDER + 1) or (len(terms) < 2 and not has_dot):
             raise FormulaError(f"{node.text}: in a formula, ^ crosses terms; for a power, write I({node.text})")
-        return reduce(lambda left, _: _combined(":", terms, left), range(1, int(power.number)), terms)
+        crossed = terms
+        for _ in range(1, int(power.number)):
+            crossed = _combined(":", terms, crossed)
+        return crossed
 
     def _variable(self, node: Node) -> frozenset[str]:
         if node.is_call(*_SPECIALS):
@@ -180,17 +230,20 @@ class _Expansion:
         return frozenset({node.key})
 
 
-def _combined(sign: str, left: _Terms, right: _Terms) -> _Terms:
-    if sign == "+":
+def _combined(operator: str, left: _Terms, right: _Terms) -> _Terms:
+    """Apply a binary operator to two lists of terms."""
+    if operator == "+":
         terms = left + right
     elif len(left) * len(right) > 4 * MAX_PARAMETERS:
         raise _too_many()
-    elif sign == "/":
+    elif operator == "/":
         terms = left + [term.union(*left) for term in right]
-    elif sign == "%in%":
+    elif operator == "%in%":
         terms = [term.union(*right) for term in left]
     else:
-        terms = (left + right if sign == "*" else []) + [first | second for first in left for second in right]
+        terms = [first | second for first in left for second in right]
+        if operator == "*":
+            terms = left + right + terms
     terms = list(dict.fromkeys(terms))
     if len(terms) > MAX_PARAMETERS or any(len(term) > MAX_ORDER for term in terms):
         raise _too_many()

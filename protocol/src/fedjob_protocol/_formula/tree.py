@@ -1,4 +1,9 @@
-"""An expression as a tree. Sites receive this, and not the text that the user wrote."""
+"""The syntax tree of a model formula or of a condition, and its way back to text.
+
+The parser builds the tree, and sites receive it in place of the text that the user wrote. ``log(Age) + 1`` is a call of
+``+`` with two arguments: a call of ``log`` on the column ``Age``, and the number 1. The *key* of a column is its
+normalised name, here ``age``, under which sites with different spellings agree.
+"""
 
 import re
 from collections.abc import Iterator
@@ -9,7 +14,9 @@ from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Message
 
 SITE: Final = ".site"
+"""The variable that stands for the site of a row."""
 DOT: Final = "."
+"""The term that stands for all other columns."""
 NAME: Final = re.compile(r"(?:[^\W\d]|\.(?!\d))[\w.]*")
 CONSTANTS: Final = frozenset({"TRUE", "FALSE", "Inf", "NA", SITE, DOT})
 PRECEDENCE: Final = {
@@ -23,7 +30,7 @@ PRECEDENCE: Final = {
     ":": 9,
     "^": 11,
 }
-"""Of binary operators, as in R's ``?Syntax``."""
+"""The binding strength of each binary operator, as in R's ``?Syntax``."""
 PREFIX_PRECEDENCE: Final = {"!": 4, "+": 10, "-": 10}
 
 
@@ -55,19 +62,19 @@ class Node(Message):
 
     @cached_property
     def columns(self) -> frozenset[str]:
-        """The keys of the columns that it reads."""
+        """The keys of the columns that the expression reads."""
         return frozenset(name_key(node.name) for node in self.walk() if node.kind == "Column")
 
     def is_call(self, *names: str) -> bool:
-        """Return whether it calls one of some functions or operators."""
+        """Return whether this node calls one of some functions or operators."""
         return self.kind == "Call" and self.name in names
 
     def is_constant(self, *names: str) -> bool:
-        """Return whether it is one of some `CONSTANTS`."""
+        """Return whether this node is one of some `CONSTANTS`."""
         return self.kind == "Constant" and self.name in names
 
     def walk(self) -> Iterator["Node"]:
-        """Yield itself and all nodes below it."""
+        """Yield this node and all nodes below it, from left to right."""
         yield self
         for argument in self.arguments:
             yield from argument.walk()
@@ -75,22 +82,35 @@ class Node(Message):
     def _written(self, *, as_key: bool) -> str:
         if self.kind == "Column":
             name = name_key(self.name) if as_key else self.name
-            return name if NAME.fullmatch(name) and name not in CONSTANTS else _quoted(name, "`")
+            needs_backticks = name in CONSTANTS or not NAME.fullmatch(name)
+            return _quoted(name, "`") if needs_backticks else name
         if self.kind == "Text":
             return _quoted(self.name, '"')
         if self.kind != "Call":
             return self.name or repr(self.number).removesuffix(".0")
-        parts = [argument.key if as_key else argument.text for argument in self.arguments]
+        arguments = [argument.key if as_key else argument.text for argument in self.arguments]
         if self.name in PRECEDENCE or self.name in PREFIX_PRECEDENCE:
-            sign = self.name if self.name in (":", "^", "/") else f" {self.name} "
-            return self.name + parts[0] if len(parts) == 1 else sign.join(parts)
-        named = (f"{word} = {part}" if word else part for word, part in zip(self.keywords, parts, strict=False))
-        return f"{self.name.removesuffix('(')}({', '.join(named)})"
+            return _operation_text(self.name, arguments)
+        return _call_text(self.name, self.keywords, arguments)
 
 
 def column(name: str) -> Node:
     """Return the node of a column."""
     return Node(kind="Column", name=name)
+
+
+def _operation_text(operator: str, operands: list[str]) -> str:
+    if len(operands) == 1:
+        return operator + operands[0]
+    if operator in (":", "^", "/"):
+        return operator.join(operands)
+    return f" {operator} ".join(operands)
+
+
+def _call_text(function: str, keywords: tuple[str, ...], arguments: list[str]) -> str:
+    pairs = zip(keywords, arguments, strict=False)
+    listed = ", ".join(f"{keyword} = {argument}" if keyword else argument for keyword, argument in pairs)
+    return f"{function.removesuffix('(')}({listed})"
 
 
 def _quoted(text: str, mark: str) -> str:

@@ -1,0 +1,6 @@
+"""The parameters, messages and results of a *study*, which is a job with a model formula.
+
+They are in the protocol, and not with the studies' code, because manifests, messages and round logs contain them. So a
+field is never renamed, and the docstrings of their classes and fields appear in the generated references. These modules
+import ``_formula`` and the folders below it, and no NumPy. Start with `study_parameters`.
+"""

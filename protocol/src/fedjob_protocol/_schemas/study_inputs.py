@@ -1,4 +1,9 @@
-"""List the inputs of a study that the survey does not see. Operator and sites derive the list alike."""
+"""List the *inputs* of a study: the values that decide its result, but which the survey of tables does not compare.
+
+Before round 1, the survey compares the sites' plain columns in the analysed rows. It would not notice that one site
+has ``age`` in months if only the subset ``age >= 18`` reads it, nor a wrong date in ``I(end - start)``. So each site
+also describes these inputs. Operator and sites derive the list alike from the study's parameters.
+"""
 
 from collections.abc import Iterator
 from enum import StrEnum
@@ -52,6 +57,7 @@ def study_inputs(selection: Selection) -> dict[StudyInput, Node]:
 
 
 def _expressions(selection: Selection) -> Iterator[tuple[InputKind, Node]]:
+    """Yield the inputs of the subset, then the event, then those of each computed variable of the formula."""
     # The subset's own arithmetic is left out: by shifting a column, jobs could undo the rounding of its figures.
     if subset := selection.parameters.subset:
         yield from ((InputKind.SUBSET_COLUMN, column) for column in _columns(subset))
@@ -85,6 +91,7 @@ def _durations(expression: Node) -> Iterator[Node]:
 
 
 def _named_values(subset: Node, column: Node) -> Iterator[str]:
+    """Yield the values for which a subset tests a column, such as ``a`` and ``b`` in ``arm %in% c("a", "b")``."""
     for node in subset.walk():
         if not node.is_call("==", "!=", "%in%"):
             continue
@@ -96,6 +103,7 @@ def _named_values(subset: Node, column: Node) -> Iterator[str]:
 
 
 def _follow_up_columns(formula: Formula) -> frozenset[str]:
+    """Return the columns in ``Surv()`` and in offsets, which depend on how long a site has followed its patients."""
     event = formula.outcome if formula.time else None
     times = distinct([formula.start, formula.time, event, *formula.offsets])
     return frozenset(key for node in times for key in node.columns)

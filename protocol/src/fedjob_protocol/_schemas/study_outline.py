@@ -1,7 +1,9 @@
-"""All that a site tells about the inputs of a study.
+"""The *outline*: the message in which a site describes the inputs of a study, so that sites can be compared.
 
-The survey has exact sums over the rows of the subset. Sums or counts of values over all rows would differ from these
-by the excluded rows, which may be few. So an outline has neither, but only flags and rounded quartiles.
+The *inputs* are the columns of the study's subset, its dates, and its computed terms. A site sends its outline before
+round 1, and the operator warns of different units or codes. The survey of tables has exact sums over the rows of the
+subset. Sums or counts of values over all rows would differ from these by the excluded rows, which may be few. So an
+outline has neither, but only flags and rounded quartiles.
 """
 
 from collections.abc import Iterator
@@ -72,7 +74,7 @@ def value_hash(key: str) -> int:
 
 def outline_in_words(selection: Selection, *, allows_quantiles: bool) -> Iterator[str]:
     """Tell a site's owner what the outline of a study has."""
-    kinds = {each.kind for each in study_inputs(selection)}
+    kinds = {study_input.kind for study_input in study_inputs(selection)}
     if InputKind.SUBSET_COLUMN in kinds:
         yield (
             "to compare the sites, of the subset's columns in all rows, also the excluded ones: "

@@ -1,4 +1,10 @@
-"""The settings of a study, and the columns and expressions that follow from them."""
+"""The settings of a study (a job with a model formula), and the columns and expressions that follow from them.
+
+The operator validates a manifest with `StudyParameters`, and the sites receive them. A `Selection` tells a site which
+columns to read, and which *variables* to compute. For ``ill ~ log(crp)`` with the subset ``age >= 18``, it reads
+``ill``, ``crp`` and ``age``, and a row is left out if ``ill`` or ``log(crp)`` is missing. Columns are named by their
+*keys*, which are normalised spellings.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -22,6 +28,11 @@ ORDINAL: Final = "ordinal"
 MAX_DESCRIBED: Final = 200
 
 
+def _parsed(value: object) -> object:
+    """Parse the text of a manifest. Sites receive a tree instead."""
+    return parse(value) if isinstance(value, str) else value
+
+
 def _checked_formula(tree: Node) -> Node:
     expand(tree)
     return tree
@@ -36,7 +47,7 @@ def _checked_subset(tree: Node) -> Node:
 
 _Expression: TypeAlias = Annotated[
     Node,
-    BeforeValidator(lambda given: parse(given) if isinstance(given, str) else given),
+    BeforeValidator(_parsed),
     AfterValidator(verified),
     WithJsonSchema({"type": "string"}),
 ]
@@ -70,26 +81,26 @@ class StudyParameters(Message):
         formula = expand(self.formula)
         models = sorted({*REGRESSION_NAMES, ORDINAL})
         is_survival = formula.time is not None
-        is_mixed = formula.has_random_intercept
-        problems = {
-            f"model is {self.model}; use one of {', '.join(models)}": self.model not in (None, *models),
-            "the model cox, and only that, needs Surv(time, event) before the ~; change one of them": (
-                self.model is not None and (self.model == COX) != is_survival
-            ),
-            "(1 | .site) is for linear and logistic models; use .site, or with Surv() strata(.site)": (
-                is_mixed and (is_survival or self.model not in (None, "linear", "logistic"))
-            ),
-            "(1 | .site) has no robust or clustered errors; remove one of them": (
-                is_mixed and (self.robust or formula.cluster is not None)
-            ),
-            "positive needs a single column as the outcome, and no ordinal model; remove it": (
-                bool(self.positive) and (formula.outcome.kind != "Column" or self.model == ORDINAL)
-            ),
-            "timeGrid needs Surv(time, event) before the ~; remove it": self.time_grid and not is_survival,
-            "siteEstimates needs by; name the column of the treatment": self.site_estimates and self.by is None,
-        }
-        if problem := next((text for text, applies in problems.items() if applies), None):
-            raise ValueError(problem)
+        if self.model is not None:
+            if self.model not in models:
+                raise ValueError(f"model is {self.model}; use one of {', '.join(models)}")
+            if (self.model == COX) != is_survival:
+                raise ValueError(
+                    "the model cox, and only that, needs Surv(time, event) before the ~; change one of them"
+                )
+        if formula.has_random_intercept:
+            if is_survival or self.model not in (None, "linear", "logistic"):
+                raise ValueError(
+                    "(1 | .site) is for linear and logistic models; use .site, or with Surv() strata(.site)"
+                )
+            if self.robust or formula.cluster is not None:
+                raise ValueError("(1 | .site) has no robust or clustered errors; remove one of them")
+        if self.positive and (formula.outcome.kind != "Column" or self.model == ORDINAL):
+            raise ValueError("positive needs a single column as the outcome, and no ordinal model; remove it")
+        if self.time_grid and not is_survival:
+            raise ValueError("timeGrid needs Surv(time, event) before the ~; remove it")
+        if self.site_estimates and self.by is None:
+            raise ValueError("siteEstimates needs by; name the column of the treatment")
         return self
 
     @property
@@ -115,19 +126,24 @@ class Selection:
 
     @cached_property
     def by(self) -> Node | None:
-        """The column of the groups."""
+        """The column that defines the groups of Table 1 and of the survival curves."""
         return None if self.parameters.by is None else column(self.parameters.by)
+
+    @property
+    def has_coded_outcome(self) -> bool:
+        """True if the parameters make a category of the outcome, even if it has numbers."""
+        return bool(self.parameters.positive) or self.parameters.model == ORDINAL
 
     @cached_property
     def required(self) -> tuple[Node, ...]:
-        """The expressions whose gaps leave out a row."""
+        """The expressions in which a missing value leaves out the row."""
         return distinct([*self.formula.variables, self.formula.cluster, *self.formula.removed])
 
     @cached_property
     def variables(self) -> tuple[Node, ...]:
-        """Those of the formula, then each column that they read or that is described."""
-        inner = (node for variable in self.formula.variables for node in variable.walk() if node.kind == "Column")
-        return distinct([*self.formula.variables, *inner, self.by, *map(column, self.parameters.describe)])
+        """The variables of the formula, then each column that they read or that Table 1 describes."""
+        columns = (node for variable in self.formula.variables for node in variable.walk() if node.kind == "Column")
+        return distinct([*self.formula.variables, *columns, self.by, *map(column, self.parameters.describe)])
 
     @cached_property
     def surveyed(self) -> frozenset[str]:
@@ -137,29 +153,31 @@ class Selection:
     @cached_property
     def read(self) -> frozenset[str]:
         """The columns whose values are needed."""
-        others = distinct([self.parameters.subset, *(node for node in self.formula.removed if node.kind == "Call")])
+        removed_calls = [node for node in self.formula.removed if node.kind == "Call"]
+        others = distinct([self.parameters.subset, *removed_calls])
         return self.surveyed.union(*(node.columns for node in others))
 
     @cached_property
     def grouping(self) -> frozenset[str]:
-        """The columns of which only gaps and equal cells matter."""
+        """The columns of which it only matters which cells are missing and which are equal, such as a cluster's id."""
         nodes = distinct([self.formula.cluster, *self.formula.removed])
         return frozenset(name_key(node.name) for node in nodes if node.kind == "Column")
 
     @cached_property
     def categorical(self) -> frozenset[str]:
         """The columns whose levels are needed, even if they are numbers."""
-        formula = self.formula
-        parameters = self.parameters
-        factors = (node for node in parameters.formula.walk() if node.is_call(*functions.FACTORS, "relevel"))
-        outcome = formula.outcome if parameters.positive or parameters.model == ORDINAL else None
-        keys = map(functions.source_column, distinct([*factors, *formula.strata, self.by, outcome]))
+        factors = (node for node in self.parameters.formula.walk() if node.is_call(*functions.FACTORS, "relevel"))
+        nodes = [*factors, *self.formula.strata, self.by]
+        if self.has_coded_outcome:
+            nodes.append(self.formula.outcome)
+        keys = map(functions.source_column, distinct(nodes))
         return frozenset(key for key in keys if key in self.surveyed)
 
     @cached_property
     def plain(self) -> frozenset[str]:
         """The columns that are in the model as they are, so that their own kind decides how they are coded."""
         variables = [variable for term in self.formula.terms for variable in term]
-        outcome = [] if self.parameters.positive or self.parameters.model == ORDINAL else [self.formula.outcome]
-        nodes = map(functions.unwrapped, [*variables, *outcome])
+        if not self.has_coded_outcome:
+            variables.append(self.formula.outcome)
+        nodes = map(functions.unwrapped, variables)
         return frozenset(name_key(node.name) for node in nodes if node.kind == "Column")

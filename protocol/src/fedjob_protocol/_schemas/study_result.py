@@ -1,6 +1,8 @@
-"""The results of a study, as the round log stores them. Counts are true here; the report hides small ones.
+"""The results of a study (a job with a model formula), as the aggregator writes them into the round log.
 
-Columns and their levels appear as keys, and sites as `site_level`. The report spells them as the survey does.
+`StudyResult`, at the end, is the whole; reports and the Python API read it. Counts are true here, and the report hides
+small ones. Columns and their levels appear as *keys*, which are normalised spellings, and sites as `site_level`. The
+report replaces both by the names that the sites use.
 """
 
 import re
@@ -41,8 +43,16 @@ class Part(Answer):
 
 def term_name(parts: Sequence[Part]) -> str:
     """Return the name of a coefficient, such as ``arm=b:age``."""
-    names = (f"{each.variable}{each.basis or ''}{'' if each.level is None else f'={each.level}'}" for each in parts)
-    return ":".join(names) or INTERCEPT
+    return ":".join(map(_part_name, parts)) or INTERCEPT
+
+
+def _part_name(part: Part) -> str:
+    name = part.variable
+    if part.basis:
+        name += str(part.basis)
+    if part.level is not None:
+        name += f"={part.level}"
+    return name
 
 
 class Effect(Answer):

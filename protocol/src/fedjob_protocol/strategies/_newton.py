@@ -1,8 +1,15 @@
-"""Exact regression by Newton's method, from the sums of all sites' scores and information matrices.
+"""The strategy Newton: an exact regression on tables, which takes one step of Newton's method in each round.
 
-The likelihood of the pooled rows is the product of the sites' likelihoods, so each step is the one that a program with
-all rows would take (McCullagh and Nelder, "Generalized Linear Models", 1989, section 2.5). Coefficients are those of
-the standardised inputs, with the intercept last.
+The likelihood of the pooled rows is the product of the sites' likelihoods. So each site sends three sums over its rows:
+the *loss* (half the deviance), the *score* of the shape ``(p,)``, and the *information* of the shape ``(p, p)``. The
+aggregator solves ``information @ step = score``, which is the step that a program with all rows would take (McCullagh
+and Nelder, "Generalized Linear Models", 1989, section 2.5). A step that raises the loss is halved in the next round.
+
+Take a logistic model with only an intercept, and 30 events in 40 rows. At 0, each row has the probability 1/2, so the
+score is 30 - 20 and the information is 40 / 4. The first step leads to 1, the next to 1.096, and the limit is log 3.
+
+The *preparation* says how the tables' columns became standardised inputs. The p coefficients are those of these inputs,
+with the intercept last. Studies with a formula have their own loop, since released digests depend on this one.
 """
 
 from collections.abc import Mapping
@@ -13,12 +20,17 @@ from pydantic import Field, Strict
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._numerics.estimability import LONGEST_STEP, STALLED, are_unbounded, basis_of, newton_step
+from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.estimability import (
+    are_unbounded,
+    basis_of,
+    capped,
+    has_stalled,
+    newton_step,
+)
 from fedjob_protocol._numerics.tensors import DType, TensorSchema, TensorSpec
 from fedjob_protocol._tables.fit import MAX_PARAMETERS, Estimate, Fit, FitState, Inestimable
-from fedjob_protocol._tables.patients import (
-    patient_total,
-)
+from fedjob_protocol._tables.patients import patient_total
 from fedjob_protocol._tables.preparation import INTERCEPT, Preparation
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms import (
@@ -34,7 +46,6 @@ from fedjob_protocol.algorithms import (
 )
 from fedjob_protocol.declaration import built_in
 from fedjob_protocol.strategies._diagnostics import OVERDISPERSED, SEPARATED, aliasing_reasons
-from fedjob_protocol.strategies.strategy import Floats
 from fedjob_protocol.wire import MAX_MESSAGE, Message, Number
 
 SINGULAR: Final = 1e-11
@@ -76,7 +87,7 @@ class Accepted(Message):
 
 
 class Step(NamedTuple):
-    """Result of a round."""
+    """The result of a round: the next coefficients, the point to fall back on, and the state of the fit."""
 
     coefficients: Floats
     accepted: Accepted | None
@@ -86,7 +97,8 @@ class Step(NamedTuple):
 def sums_schema(parameters: int, preparation: Preparation) -> TensorSchema:
     """Return the tensors that a site sends. ``variance``, that of the score, is only needed with class weights."""
     shapes = {"rows": (), "loss": (), "score": (parameters,), "information": (parameters, parameters)}
-    shapes |= {"variance": (parameters, parameters)} if preparation.class_weights else {}
+    if preparation.class_weights:
+        shapes["variance"] = (parameters, parameters)
     return TensorSchema.of(TensorSpec(name=name, dtype=DType.F64, shape=shape) for name, shape in shapes.items())
 
 
@@ -103,15 +115,10 @@ class Newton(NewtonParameters, Analysis):
 
     @override
     def ask(self, state: State) -> Mapping[str, Channel]:
-        if state.preparation is not None:
-            shapes = {name: tensor.shape for name, tensor in state.model.items()}
-            weights = {"w": (len(state.preparation.terms),)}
-            if shapes in (weights, weights | {"b": (1,)}) and (size := len(as_vector(state.model))) <= MAX_PARAMETERS:
-                return {
-                    spec.name: Sum(spec.shape, about=_ABOUT[spec.name])
-                    for spec in sums_schema(size, state.preparation).tensors
-                }
-        raise AlgorithmError("strategy Newton needs the data set table, and a regression as its model")
+        if state.preparation is None or not _is_regression(state.model, state.preparation):
+            raise AlgorithmError("strategy Newton needs the data set table, and a regression as its model")
+        schema = sums_schema(len(as_vector(state.model)), state.preparation)
+        return {spec.name: Sum(spec.shape, about=_ABOUT[spec.name]) for spec in schema.tensors}
 
     @override
     def check_disclosure(self, state: State, site: Site) -> None:
@@ -136,52 +143,68 @@ class Newton(NewtonParameters, Analysis):
     def update(self, state: State, totals: Totals) -> State:
         assert state.preparation is not None
         before = Accepted.model_validate_json(state.notes["newton"]) if state.notes else None
-        at = as_vector(state.model)
+        current = as_vector(state.model)
         arrays = state.arrays
         if self.omit_inestimable and not self.ridge:
-            (coefficients, accepted, fit), arrays = _estimable_step(
-                at, totals.values, before, state.preparation, arrays
-            )
+            step, arrays = _estimable_step(current, totals.values, before, state.preparation, arrays)
         else:
-            coefficients, accepted, fit = self.step(at, totals.values, before, state.preparation)
-        parts = dict(zip("wb", np.split(coefficients, [state.model["w"].size]), strict=True))
-        notes = {"newton": accepted.model_dump_json()} if accepted else {}
-        return state.replace(model={name: parts[name] for name in state.model}, arrays=arrays, notes=notes, fit=fit)
+            step = self.step(current, totals.values, before, state.preparation)
+        weights, intercept = np.split(step.coefficients, [state.model["w"].size])
+        tensors = {"w": weights, "b": intercept}
+        model = {name: tensors[name] for name in state.model}
+        notes = {"newton": step.accepted.model_dump_json()} if step.accepted else {}
+        return state.replace(model=model, arrays=arrays, notes=notes, fit=step.fit)
 
     def step(self, at: Floats, sums: Mapping[str, Floats], before: Accepted | None, preparation: Preparation) -> Step:
-        """Return the next coefficients, given the sums of all sites at the current ones."""
+        """Return the next coefficients, given the sums of all sites at the current ones, ``at``."""
         names = _names(preparation)
-        penalty = self.ridge * (np.arange(len(at)) < len(names) - 1)
+        is_input = np.arange(len(at)) < len(preparation.terms)  # the intercept has no penalty
+        penalty = self.ridge * is_input
         loss = float(sums["loss"] + penalty @ at**2 / 2)
         if halved := _halved(at, loss, before, names):
             return halved
+
         score = sums["score"] - penalty * at
         information = sums["information"] + np.diag(penalty)
-        if (flat := _flat_directions(information)).any():
+        flat = _flat_directions(information)
+        if flat.any():
+            # Collinear columns lack information from the start. Separating ones lose it as their coefficients grow.
             state = FitState.COLLINEAR if before is None else FitState.SEPARATED
             return Step(at, before, Fit(state=state, message=_largest(flat, names, 1e-3)))
-        step = np.linalg.solve(information, score).astype(np.float64)
-        gain = float(score @ step)
-        length = float(np.abs(step).max())
-        fit = Fit(state=FitState.MOVING, message=_largest(step, names))
+
+        change = np.linalg.solve(information, score).astype(np.float64)
+        gain = float(score @ change)
+        length = float(np.abs(change).max())
+        keeps_moving = before is not None and length > max(LONG_STEP, before.step / 2)
+        fit = Fit(state=FitState.MOVING, message=_largest(change, names))
         if gain < CONVERGED and length < LONG_STEP:
             covariance = np.linalg.inv(information).astype(np.float64)
-            fit = _converged(at + step, covariance, sums, preparation)
-            fit = _penalised(fit, self.ridge * np.diagonal(covariance), sums, preparation) if self.ridge else fit
-        elif gain < FLAT and not self.ridge and before is not None and length > max(LONG_STEP, before.step / 2):
+            fit = _converged(at + change, covariance, sums, preparation)
+            if self.ridge:
+                fit = _penalised(fit, self.ridge * np.diagonal(covariance), sums, preparation)
+        elif gain < FLAT and keeps_moving and not self.ridge:
             fit = Fit(state=FitState.SEPARATED, message=fit.message)
-        return Step(at + step, Accepted(coefficients=tuple(at), loss=loss, step=length), fit)
+        return Step(at + change, Accepted(coefficients=tuple(at), loss=loss, step=length), fit)
+
+
+def _is_regression(model: Mapping[str, Any], preparation: Preparation) -> bool:
+    """Return whether a model is one weight for each input and perhaps an intercept, and is not too wide."""
+    shapes = {name: tensor.shape for name, tensor in model.items()}
+    only_weights = {"w": (len(preparation.terms),)}
+    with_intercept = only_weights | {"b": (1,)}
+    return shapes in (only_weights, with_intercept) and len(as_vector(model)) <= MAX_PARAMETERS
 
 
 def _names(preparation: Preparation) -> list[str]:
     return [*(term.name for term in preparation.terms), INTERCEPT]
 
 
-def _halved(at: Floats, loss: float, before: Accepted | None, names: list[str]) -> Step | None:
+def _halved(current: Floats, loss: float, before: Accepted | None, names: list[str]) -> Step | None:
+    """Go half the way back if the last step has raised the loss by more than rounding; otherwise return ``None``."""
     if before is None or not loss > before.loss + 1e-10 * (1 + abs(before.loss)):
         return None
-    half = (at - before.coefficients) / 2
-    return Step(at - half, before, Fit(state=FitState.MOVING, message=_largest(half, names)))
+    half = (current - before.coefficients) / 2
+    return Step(current - half, before, Fit(state=FitState.MOVING, message=_largest(half, names)))
 
 
 def _basis(sums: Mapping[str, Floats], preparation: Preparation) -> dict[str, Floats]:
@@ -192,50 +215,66 @@ def _basis(sums: Mapping[str, Floats], preparation: Preparation) -> dict[str, Fl
 
 
 def _estimable_step(
-    at: Floats, sums: Mapping[str, Floats], before: Accepted | None, preparation: Preparation, kept: Mapping[str, Any]
+    current: Floats,
+    sums: Mapping[str, Floats],
+    before: Accepted | None,
+    preparation: Preparation,
+    arrays: Mapping[str, Any],
 ) -> tuple[Step, Mapping[str, Any]]:
     """Take a step in the directions that the rows determine; return it with the arrays to keep for the next one."""
-    names = _names(preparation)[: len(at)]
+    names = _names(preparation)[: len(current)]
     loss = float(sums["loss"])
-    if not kept and at.any():  # only at 0 does every row have the same weight
-        return Step(np.zeros_like(at), None, Fit(state=FitState.MOVING, message=_largest(at, names))), kept
-    if halved := _halved(at, loss, before, names):
-        return halved, kept
-    kept = kept or _basis(sums, preparation)
-    change, gain, covariance, flat = newton_step(kept["directions"], sums["score"], sums["information"])
-    fit = Fit(state=FitState.MOVING, message=_largest(change, names))
+    if not arrays and current.any():  # the basis is found at 0, where every row has the same weight
+        restart = Fit(state=FitState.MOVING, message=_largest(current, names))
+        return Step(np.zeros_like(current), None, restart), arrays
+    if halved := _halved(current, loss, before, names):
+        return halved, arrays
+    if not arrays:
+        arrays = _basis(sums, preparation)
+
+    directions = arrays["directions"]
+    change, gain, covariance, flat = newton_step(directions, sums["score"], sums["information"])
     length = float(np.abs(change).max())
-    if gain < CONVERGED or kept.get("gain", np.inf) * 0.7 < gain < STALLED:
-        unbounded = are_unbounded(kept["directions"], flat, _to_units(preparation, len(at)))
+    if gain < CONVERGED or has_stalled(gain, float(arrays.get("gain", np.inf))):
+        unbounded = are_unbounded(directions, flat, _to_units(preparation, len(current)))
         reasons = dict.fromkeys(np.flatnonzero(unbounded).tolist(), SEPARATED)
-        reasons |= aliasing_reasons(names, kept["directions"], kept["causes"])
-        fit = _with_reasons(_converged(at + change, covariance, sums, preparation), reasons)
-        others = tuple(item for position, item in enumerate(fit.estimates) if position not in reasons)
-        fit = fit.model_copy(update={"estimates": others})
+        reasons |= aliasing_reasons(names, directions, arrays["causes"])
+        fit = _with_reasons(_converged(current + change, covariance, sums, preparation), reasons)
+        estimable = tuple(estimate for position, estimate in enumerate(fit.estimates) if position not in reasons)
+        fit = fit.model_copy(update={"estimates": estimable})
     else:
-        change *= min(1.0, max(LONGEST_STEP, 2 * np.abs(at).max()) / length)
-    return Step(at + change, Accepted(coefficients=tuple(at), loss=loss, step=length), fit), {**kept, "gain": gain}
+        fit = Fit(state=FitState.MOVING, message=_largest(change, names))
+        change = capped(change, current)
+    accepted = Accepted(coefficients=tuple(current), loss=loss, step=length)
+    return Step(current + change, accepted, fit), {**arrays, "gain": gain}
 
 
 def _penalised(fit: Fit, shares: Floats, sums: Mapping[str, Floats], preparation: Preparation) -> Fit:
     """Mark the coefficients that the penalty decides, given its share in the information about each."""
     basis = _basis(sums, preparation)
     names = _names(preparation)[:-1]
-    is_open = np.asarray(~basis["directions"].any(axis=1) | basis["causes"].any(axis=0))[: len(names)]
-    if weak := [name[:60] for at, name in enumerate(names) if shares[at] > 0.5 and not is_open[at]]:
-        doubt = f"the ridge penalty, more than the rows, decides the estimate of {shortened(weak, 6)}"
-        fit = fit.model_copy(update={"doubt": "; ".join(filter(None, (doubt, fit.doubt)))})
+    is_aliased = ~basis["directions"].any(axis=1)
+    is_cause = basis["causes"].any(axis=0)
+    is_collinear = np.asarray(is_aliased | is_cause)[: len(names)]
+    is_weak = (shares[: len(names)] > 0.5) & ~is_collinear
+    if is_weak.any():
+        weak = [names[position][:60] for position in np.flatnonzero(is_weak)]
+        warning = f"the ridge penalty, more than the rows, decides the estimate of {shortened(weak, 6)}"
+        if fit.doubt:
+            warning += f"; {fit.doubt}"
+        fit = fit.model_copy(update={"doubt": warning})
     reason = "it is constant or follows from other columns (collinear), so only the penalty would give it a value"
-    return _with_reasons(fit, dict.fromkeys(np.flatnonzero(is_open).tolist(), reason))
+    return _with_reasons(fit, dict.fromkeys(np.flatnonzero(is_collinear).tolist(), reason))
 
 
 def _with_reasons(fit: Fit, reasons: Mapping[int, str]) -> Fit:
-    found = tuple(
-        Inestimable(column=item.column, level=item.level, reason=reasons[position][:MAX_MESSAGE])
-        for position, item in enumerate(fit.estimates)
+    """List the coefficients that have no estimate, given the reasons by position."""
+    inestimable = tuple(
+        Inestimable(column=estimate.column, level=estimate.level, reason=reasons[position][:MAX_MESSAGE])
+        for position, estimate in enumerate(fit.estimates)
         if position in reasons
     )
-    return fit.model_copy(update={"inestimable": found or None})
+    return fit.model_copy(update={"inestimable": inestimable or None})
 
 
 def _flat_directions(information: Floats) -> Floats:
@@ -243,45 +282,61 @@ def _flat_directions(information: Floats) -> Floats:
     diagonal = np.diagonal(information)
     is_known = diagonal > 1e-14 * max(diagonal.max(), 1.0)
     scale = is_known / np.sqrt(np.where(is_known, diagonal, 1.0))
-    values, vectors = np.linalg.eigh(information * np.outer(scale, scale))
-    return np.asarray(np.linalg.norm(vectors[:, values < SINGULAR], axis=1))
+    eigenvalues, eigenvectors = np.linalg.eigh(information * np.outer(scale, scale))
+    return np.asarray(np.linalg.norm(eigenvectors[:, eigenvalues < SINGULAR], axis=1))
 
 
 def _largest(sizes: Floats, names: list[str], share: float = 0.1) -> str:
     """Name the inputs with the largest values first, and the intercept only if it is alone."""
     sizes = np.abs(sizes)
-    large = [names[at] for at in np.argsort(-sizes.round(6), kind="stable") if sizes[at] >= share * sizes.max()]
-    return shortened([name[:60] for name in large if name != INTERCEPT] or large, 12)
+    descending = np.argsort(-sizes.round(6), kind="stable")
+    large = [names[position] for position in descending if sizes[position] >= share * sizes.max()]
+    inputs = [name[:60] for name in large if name != INTERCEPT]
+    return shortened(inputs or large, 12)
 
 
 def _to_units(preparation: Preparation, parameters: int) -> Floats:
-    terms = preparation.terms
-    to_units = np.diag([*(1 / term.feature.scale for term in terms), *[1.0] * (parameters - len(terms))])
-    to_units[len(terms) :, : len(terms)] = [-term.feature.mean / term.feature.scale for term in terms]
+    """Return the ``(p, p)`` matrix that converts coefficients of standardised inputs to the units of the files."""
+    features = [term.feature for term in preparation.terms]
+    inputs = len(features)
+    to_units = np.eye(parameters)
+    to_units[:inputs, :inputs] = np.diag([1 / feature.scale for feature in features])
+    to_units[inputs:, :inputs] = [-feature.mean / feature.scale for feature in features]  # the intercept, if any
     return to_units
 
 
 def _converged(coefficients: Floats, covariance: Floats, sums: Mapping[str, Floats], preparation: Preparation) -> Fit:
-    doubt = None
-    freedom = None
-    terms = preparation.terms
+    """Return the finished fit. For a linear model, this scales ``covariance`` in place by the residual variance."""
+    deviance = 2 * sums["loss"]
     if "variance" in sums:  # weights are not counts of rows: White, Econometrica 50, 1982, theorem 3.2
         covariance = covariance @ sums["variance"] @ covariance
+    residual_degrees = None
     if preparation.design.outcome is Outcome.VALUES and not preparation.has_fixed_dispersion:
-        fitted = float(np.trace(covariance @ sums["information"]))  # with a penalty, less than the parameters
-        freedom = round(float(sums["rows"]) - fitted)
-        if freedom < 1:
+        effective_parameters = float(np.trace(covariance @ sums["information"]))  # fewer with a penalty
+        residual_degrees = round(float(sums["rows"]) - effective_parameters)
+        if residual_degrees < 1:
             return Fit(state=FitState.COLLINEAR, message="all of them, as there are no more rows than parameters")
-        covariance *= 2 * sums["loss"] / freedom
-    if preparation.has_fixed_dispersion and 2 * sums["loss"] > OVERDISPERSED * (sums["rows"] - len(coefficients) + 10):
-        doubt = _OVERDISPERSION
-    has_intercept = len(coefficients) > len(terms)
+        covariance *= deviance / residual_degrees
+    warning = None
+    if preparation.has_fixed_dispersion and deviance > OVERDISPERSED * (sums["rows"] - len(coefficients) + 10):
+        warning = _OVERDISPERSION
+    estimates = _estimates(coefficients, covariance, preparation)
+    return Fit(state=FitState.CONVERGED, estimates=estimates, degrees_of_freedom=residual_degrees, doubt=warning)
+
+
+def _estimates(coefficients: Floats, covariance: Floats, preparation: Preparation) -> tuple[Estimate, ...]:
+    """Return each coefficient with its standard error, in the units of the files."""
+    terms = preparation.terms
     to_units = _to_units(preparation, len(coefficients))
-    errors = preparation.scale * np.sqrt(np.maximum(np.diagonal(to_units @ covariance @ to_units.T), 0))
-    values = preparation.in_units(coefficients[: len(terms)].tolist(), coefficients[-1] if has_intercept else None)
-    places = [*((term.feature.key, term.level) for term in terms), *[(None, None)] * has_intercept]
-    estimates = tuple(
+    variances = np.diagonal(to_units @ covariance @ to_units.T)
+    errors = preparation.scale * np.sqrt(np.maximum(variances, 0))
+    labels: list[tuple[str | None, str | None]] = [(term.feature.key, term.level) for term in terms]
+    intercept = None
+    if len(coefficients) > len(terms):
+        intercept = coefficients[-1]
+        labels.append((None, None))
+    values = preparation.in_units(coefficients[: len(terms)].tolist(), intercept)
+    return tuple(
         Estimate(column=column, level=level, estimate=value, standard_error=error)
-        for (column, level), value, error in zip(places, values, errors, strict=True)
+        for (column, level), value, error in zip(labels, values, errors, strict=True)
     )
-    return Fit(state=FitState.CONVERGED, estimates=estimates, degrees_of_freedom=freedom, doubt=doubt)
