@@ -1,4 +1,11 @@
-"""The analyses of a study with a formula. `fedjob_workloads._studies.algorithm` runs them as one algorithm.
+"""Studies: a regression from a formula in R's notation, with the figures that R gives for the pooled rows.
 
-`parameters`, `result` and `distributions` import no NumPy, since the operator and the command line use them.
+One algorithm runs the whole study. Its first round is a *census* of rows and levels. After that, *sections* such as
+Table 1 and the regression list their *tasks*, and each round takes one step of every open task. Tasks ask only for
+sums, so secure aggregation changes no result.
+
+The algorithm's folders import only downwards: ``sections``; ``survival``, ``mixed`` and ``table_one``; ``regression``;
+``rounds``; ``design``. They import no program. Around them, ``site`` reads and guards a site's table, ``inputs``
+compares the sites before round 1, and ``paper`` writes the report. Each other file may import the program that loads
+it. Formulas, parameters and results are sent and stored, so they are in the protocol. Start with `algorithm`.
 """

@@ -1,11 +1,16 @@
-"""A study: the analyses that a formula asks for, with the figures that R gives for the pooled rows.
+"""The algorithm Study, which runs all analyses that a model formula asks for side by side.
 
-The first round is the census. After it, each round takes one step of every task that has not ended.
+In each round, the aggregator calls `Study.ask`, every site `Study.contribute`, and the aggregator `Study.update` with
+the totals. The first round is the *census* of rows and levels. After it, each *section* of the results lists its
+*tasks*, such as a fit, and a round takes one step of every task that has not ended.
+
+The whole state is the tasks' *memories*, in ``state.arrays``. Their entries and their sums carry the name of the task:
+the sum ``score`` of the task ``model`` travels as ``model.score``.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 import numpy as np
 from typing_extensions import override
@@ -18,15 +23,30 @@ from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol.algorithms import AlgorithmError, Analysis, Channel, Result, Site, State, Sum, Totals
 from fedjob_protocol.declaration import built_in
-from fedjob_workloads._studies.design.model_frame import FramedRows
+from fedjob_workloads._studies.design.model_frame import Frame, FramedRows
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.plan import CENSUS, Plan, Section
 from fedjob_workloads._studies.rounds.task import Memory, Task, prefixed
 from fedjob_workloads._studies.sections.order import SECTIONS
 
 
+class _OpenTask(NamedTuple):
+    """A task that takes a step in the current round."""
+
+    name: str
+    task: Task
+    memory: Memory
+    sums: Mapping[str, Sum]
+
+    def contribute(self, frame: Frame) -> Memory:
+        if not len(frame):
+            return {name: np.zeros(channel.shape) for name, channel in self.sums.items()}
+        return self.task.contribute(self.memory, frame)
+
+
 @contextmanager
-def _refusing() -> Iterator[None]:
+def _as_algorithm_errors() -> Iterator[None]:
+    """Report a fault of the formula as an error of the job, without a traceback."""
     try:
         yield
     except FormulaError as error:
@@ -38,15 +58,14 @@ class Study(StudyParameters, Analysis):
     """Fit a formula to the rows without missing values, and compute the descriptive statistics for a paper."""
 
     @override
-    @_refusing()
+    @_as_algorithm_errors()
     def ask(self, state: State) -> Mapping[str, Channel]:
         if not state.arrays:
             return prefixed(CENSUS, self._census(state).ask())
-        asked = {name: sums for name, _, _, sums in self._steps(state)}
-        return _joined(asked)
+        return _joined({task.name: task.sums for task in self._open_tasks(state)})
 
     @override
-    @_refusing()
+    @_as_algorithm_errors()
     def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
         frame = cast("FramedRows", site.table).frame
         if differing := sorted(frame.selection.surveyed ^ self._selection(state).surveyed):
@@ -54,27 +73,26 @@ class Study(StudyParameters, Analysis):
             raise AlgorithmError(f"{problem}; list that in data.parameters.ignore")
         if not state.arrays:
             return prefixed(CENSUS, self._census(state).contribute(frame))
-        return _joined(
-            {
-                name: task.contribute(memory, frame) if len(frame) else {at: np.zeros(sums[at].shape) for at in sums}
-                for name, task, memory, sums in self._steps(state)
-            }
-        )
+        return _joined({task.name: task.contribute(frame) for task in self._open_tasks(state)})
 
     @override
-    @_refusing()
+    @_as_algorithm_errors()
     def update(self, state: State, totals: Totals) -> State:
-        memories, answers = _split(state.arrays), _split(totals.values)
+        memories = _by_task(state.arrays)
+        totals_by_task = _by_task(totals.values)
         if not state.arrays:
-            memories[CENSUS] = self._census(state).update(answers[CENSUS], totals.weights)
+            memories[CENSUS] = self._census(state).update(totals_by_task[CENSUS], totals.weights)
         else:
-            memories |= {name: task.update(memory, answers[name]) for name, task, memory, _ in self._steps(state)}
+            for name, task, memory, _ in self._open_tasks(state):
+                memories[name] = task.update(memory, totals_by_task[name])
         arrays = {name: np.array(value, dtype=np.float64, order="C") for name, value in _joined(memories).items()}
         state = state.replace(arrays=arrays)
-        return state if next(self._steps(state), None) else state.complete("the study has its results")
+        if next(self._open_tasks(state), None) is None:
+            return state.complete("the study has its results")
+        return state
 
     @override
-    @_refusing()
+    @_as_algorithm_errors()
     def report(self, state: State) -> Sequence[Result]:
         sections = self._sections(state)
         fields = {name: value for section in sections for name, value in section.results().items()}
@@ -93,27 +111,36 @@ class Study(StudyParameters, Analysis):
         return Census(selection, state.preparation)
 
     def _sections(self, state: State) -> list[Section]:
-        plan = Plan(self._census(state), _split(state.arrays))
+        plan = Plan(self._census(state), _by_task(state.arrays))
         return [section(plan) for section in SECTIONS]
 
-    def _steps(self, state: State) -> Iterator[tuple[str, Task, Memory, Mapping[str, Sum]]]:
-        """Yield the open tasks with their sums. Those that an upload has no room for wait for a later round."""
-        sections, room = self._sections(state), MAX_EXACT
+    def _open_tasks(self, state: State) -> Iterator[_OpenTask]:
+        """Yield the tasks of this round. Those that an upload has no room for wait for a later one."""
+        sections = self._sections(state)
         plan = sections[0].plan
-        for name, task in {name: task for section in sections for name, task in section.tasks().items()}.items():
-            if not plan.is_done(name):
-                sums = task.ask(plan.memory(name))
-                size = sum(int(np.prod(each.shape)) for each in sums.values())
-                if size <= room or room == MAX_EXACT:
-                    room -= size
-                    yield name, task, plan.memory(name), sums
+        tasks: dict[str, Task] = {}
+        for section in sections:
+            tasks.update(section.tasks())  # two sections may need the same task
+
+        upload_size = 0
+        for name, task in tasks.items():
+            if plan.is_done(name):
+                continue
+            memory = plan.memory(name)
+            sums = task.ask(memory)
+            size = sum(int(np.prod(channel.shape)) for channel in sums.values())
+            if upload_size == 0 or upload_size + size <= MAX_EXACT:
+                upload_size += size
+                yield _OpenTask(name, task, memory, sums)
 
 
 def _joined(by_task: Mapping[str, Memory]) -> dict[str, Any]:
+    """Turn ``{"model": {"score": x}}`` into ``{"model.score": x}``."""
     return {name: value for task, entries in by_task.items() for name, value in prefixed(task, entries).items()}
 
 
-def _split(entries: Memory) -> dict[str, Memory]:
+def _by_task(entries: Memory) -> dict[str, Memory]:
+    """Turn ``{"model.score": x}`` into ``{"model": {"score": x}}``."""
     by_task: dict[str, dict[str, Any]] = {}
     for full_name, value in entries.items():
         task, _, name = full_name.partition(".")

@@ -1,4 +1,9 @@
-"""Compute a checked expression for the rows of a site, with R's rules for gaps."""
+"""Compute an expression of a formula, such as ``log(crp)`` or ``age >= 18``, for all rows of a site.
+
+A site calls `evaluate` once for each variable of a study; the tree has been checked before. A missing value is NaN, and
+follows R's rules: ``NA > 1`` is missing, but ``NA & FALSE`` is false. A column is *worded* if its file has yes and no,
+which are read as 1 and 0. Comparisons that would silently match no row, such as a word with numeric codes, are refused.
+"""
 
 from collections.abc import Callable, Mapping
 from datetime import date
@@ -36,16 +41,19 @@ _BINARY: Final[Mapping[str, Callable[[Floats, Floats], Floats]]] = {
     "pmax": np.maximum,
     "log": lambda x, base: np.log(x) / np.log(base),
 }
-_COMPARISONS: Final = dict(
-    zip(
-        functions.COMPARISONS,
-        (np.equal, np.not_equal, np.less, np.less_equal, np.greater, np.greater_equal),
-        strict=True,
-    )
-)
+_COMPARISONS: Final[Mapping[str, np.ufunc]] = {
+    "==": np.equal,
+    "!=": np.not_equal,
+    "<": np.less,
+    "<=": np.less_equal,
+    ">": np.greater,
+    ">=": np.greater_equal,
+}
 
 
 class _Operand(NamedTuple):
+    """The values of an argument, with its expression for messages."""
+
     node: Node
     values: Values
 
@@ -57,7 +65,8 @@ class _Operand(NamedTuple):
 
     @property
     def days(self) -> Floats:
-        if self.values.kind == "Date" or np.isnan(self.values.data).all():
+        """The days since 1970, of a column of dates or of a text such as ``"2024-01-31"``."""
+        if self.is_date or self.is_empty:
             return self.values.data
         try:
             day = date.fromisoformat(self.node.name if self.node.kind == "Text" else "")
@@ -69,6 +78,11 @@ class _Operand(NamedTuple):
     def is_date(self) -> bool:
         return self.values.kind == "Date"
 
+    @property
+    def is_empty(self) -> bool:
+        """True if all values are missing, so that they do not show their kind."""
+        return bool(np.isnan(self.values.data).all())
+
 
 def evaluate(node: Node, columns: Mapping[str, Values]) -> Values:
     """Return the values of an expression, given those of its columns by key; raise `FormulaError`."""
@@ -78,7 +92,7 @@ def evaluate(node: Node, columns: Mapping[str, Values]) -> Values:
         case "Text":
             return Values(np.zeros(()), "Category", (value_key(node.name),))
         case "Call":
-            operands = [_Operand(each, evaluate(each, columns)) for each in functions.operands(node)]
+            operands = [_Operand(operand, evaluate(operand, columns)) for operand in functions.operands(node)]
             with np.errstate(all="ignore"):  # as in R, the result is NaN or infinite
                 return _FUNCTIONS.get(node.name, _arithmetic)(node, *operands)
         case _:
@@ -89,45 +103,60 @@ def evaluate(node: Node, columns: Mapping[str, Values]) -> Values:
 def _arithmetic(call: Node, first: _Operand, *others: _Operand) -> Values:
     if not others:
         return Values(_UNARY[call.name](first.numbers))
+    result = first
+    for other in others:
+        result = _Operand(call, _binary(call.name, result, other))
+    return result.values
 
-    def applied(left: _Operand, right: _Operand) -> _Operand:
-        function, has_date = _BINARY[call.name], left.is_date or right.is_date
-        if call.name == "-" and has_date and (right.is_date or np.isnan(right.values.data).all()):
-            return _Operand(call, Values(left.days - right.days))
-        if call.name in ("+", "-") and left.is_date:
-            return _Operand(call, Values(function(left.days, right.numbers), "Date"))
-        if call.name in ("pmin", "pmax") and has_date:
-            return _Operand(call, Values(function(left.days, right.days), "Date"))
-        return _Operand(call, Values(function(left.numbers, right.numbers)))
 
-    return reduce(applied, others, first).values
+def _binary(name: str, left: _Operand, right: _Operand) -> Values:
+    """Apply an operator. The difference of two dates is a number of days, and a date plus days is a date."""
+    function = _BINARY[name]
+    has_date = left.is_date or right.is_date
+    if name == "-" and has_date and (right.is_date or right.is_empty):
+        return Values(left.days - right.days)
+    if name in ("+", "-") and left.is_date:
+        return Values(function(left.days, right.numbers), "Date")
+    if name in ("pmin", "pmax") and has_date:
+        return Values(function(left.days, right.days), "Date")
+    return Values(function(left.numbers, right.numbers))
 
 
 def _compare(call: Node, left: _Operand, right: _Operand) -> Values:
+    tests_equality = call.name in ("==", "!=")
     for one, other in ((left, right), (right, left)):
-        if one.node.kind == "Column" and np.isnan(one.values.data).all():  # an empty column does not show its kind
+        if one.node.kind == "Column" and one.is_empty:
             return Values(one.values.data, "Logical")
-        if call.name in ("==", "!=") and other.node.kind in ("Text", "Number"):
+        if tests_equality and other.node.kind in ("Text", "Number"):
             _check_answers(call, one, functions.literals(other.node))
     if left.is_date or right.is_date:
-        first, second = left.days, right.days
-    elif call.name in ("==", "!=") and "Category" in (left.values.kind, right.values.kind):
-        left, right = (left, right) if left.node.columns else (right, left)
-        category = right.values.as_category(right.node)
-        if not right.node.columns:
-            _check_codes(call, left, category.levels)
-        places = np.nan_to_num(left.values.positions(left.node, category.levels), nan=-1)
-        first, second = np.where(np.isnan(left.values.data), np.nan, places), category.data
+        first = left.days
+        second = right.days
+    elif tests_equality and "Category" in (left.values.kind, right.values.kind):
+        if left.node.columns:
+            first, second = _common_codes(call, left, right)
+        else:
+            first, second = _common_codes(call, right, left)
     else:
-        first, second = left.numbers, right.numbers
-    is_gap = np.isnan(first) | np.isnan(second)
-    return Values(np.where(is_gap, np.nan, _COMPARISONS[call.name](first, second)), "Logical")
+        first = left.numbers
+        second = right.numbers
+    is_missing = np.isnan(first) | np.isnan(second)
+    return Values(np.where(is_missing, np.nan, _COMPARISONS[call.name](first, second)), "Logical")
+
+
+def _common_codes(call: Node, tested: _Operand, other: _Operand) -> tuple[Floats, Floats]:
+    """Return both sides as positions among the levels of ``other``, with -1 for a value that it lacks."""
+    category = other.values.as_category(other.node)
+    if not other.node.columns:
+        _check_codes(call, tested, category.levels)
+    positions = np.nan_to_num(tested.values.positions(tested.node, category.levels), nan=-1)
+    return np.where(np.isnan(tested.values.data), np.nan, positions), category.data
 
 
 def _check_codes(call: Node, operand: _Operand, keys: tuple[str, ...]) -> None:
     """Refuse words for a column of numbers and the reverse: in R, no row of this site would match."""
     values = operand.values
-    if values.is_worded or np.isnan(values.data).all():
+    if values.is_worded or operand.is_empty:
         return
     has_numbers = values.kind != "Category" or all(map(is_number, values.levels))
     if has_numbers and not any(is_number(key) or key in ("y", "n") for key in keys):
@@ -137,24 +166,25 @@ def _check_codes(call: Node, operand: _Operand, keys: tuple[str, ...]) -> None:
 
 
 def _check_answers(call: Node, operand: _Operand, wanted: list[float | str]) -> None:
-    """Yes is read as 1, which among the codes 1 and 2 may mean no."""
+    """Refuse to compare yes and no with numeric codes. Yes is read as 1, which among the codes 1 and 2 may mean no."""
     values = operand.values
     if operand.node.kind != "Column" or operand.is_date:
         return
-    has_codes = any(is_number(str(each)) for each in wanted)
-    has_answers = any(str(each).isalpha() and value_key(each) in (NO, YES, "y", "n") for each in wanted)
+    wants_codes = any(is_number(str(literal)) for literal in wanted)
+    wants_answers = any(str(literal).isalpha() and value_key(literal) in (NO, YES, "y", "n") for literal in wanted)
     if values.is_worded:
-        if has_codes and not has_answers and not any(map(is_number, {*values.levels} - {NO, YES})):
+        if wants_codes and not wants_answers and not any(map(is_number, {*values.levels} - {NO, YES})):
             raise FormulaError(
                 f"{call.text}: {operand.node.text} has yes and no, not codes; write 'yes' or 'no', or recode it"
             )
-    elif has_answers:
+    elif wants_answers:
         levels = {*values.as_category(operand.node).levels}
         if all(map(is_number, levels)) and not levels <= {NO, YES}:
             raise FormulaError(f"{call.text}: {operand.node.text} has codes, not yes and no; use them, or recode it")
 
 
 def _among(call: Node, operand: _Operand) -> Values:
+    """Compute ``%in%``. As in R, a missing value gives false."""
     wanted = functions.literals(call.arguments[1])
     _check_answers(call, operand, wanted)
     _check_codes(call, operand, tuple(map(value_key, wanted)))
@@ -162,16 +192,24 @@ def _among(call: Node, operand: _Operand) -> Values:
 
 
 def _logic(call: Node, *operands: _Operand) -> Values:
-    """With a gap as one half, R's logic of three values is minimum and maximum."""
-    truths = [np.where(np.isnan(each.numbers), 0.5, each.numbers != 0) for each in operands]
-    truth = 1 - truths[0] if call.name == "!" else reduce(np.minimum if call.name == "&" else np.maximum, truths)
+    """Compute ``!``, ``&`` or ``|``. With one half for a missing value, the last two are minimum and maximum."""
+    truths = [np.where(np.isnan(operand.numbers), 0.5, operand.numbers != 0) for operand in operands]
+    if call.name == "!":
+        truth = 1 - truths[0]
+    elif call.name == "&":
+        truth = reduce(np.minimum, truths)
+    else:
+        truth = reduce(np.maximum, truths)
     return Values(np.where(truth == 0.5, np.nan, truth), "Logical")
 
 
-def _choose(call: Node, test: _Operand, yes: _Operand, no: _Operand) -> Values:
-    if not test.node.columns or any(each.node.kind == "Text" or each.values.kind == "Logical" for each in (yes, no)):
+def _ifelse(call: Node, test: _Operand, yes: _Operand, no: _Operand) -> Values:
+    gives_category = any(branch.node.kind == "Text" or branch.values.kind == "Logical" for branch in (yes, no))
+    if gives_category or not test.node.columns:
         raise FormulaError(f"{call.text}: ifelse chooses between numbers by a column; use the comparison itself")
-    return Values(np.where(np.isnan(test.numbers), np.nan, np.where(test.numbers != 0, yes.numbers, no.numbers)))
+    condition = test.numbers
+    chosen = np.where(condition != 0, yes.numbers, no.numbers)
+    return Values(np.where(np.isnan(condition), np.nan, chosen))
 
 
 def _factor(call: Node, operand: _Operand) -> Values:
@@ -181,17 +219,24 @@ def _factor(call: Node, operand: _Operand) -> Values:
 
 
 def _cut(call: Node, operand: _Operand) -> Values:
-    x, points, is_right = operand.numbers, functions.breaks(call), functions.flag(call, "right", default=True)
-    places = np.searchsorted(points, x, side="left" if is_right else "right") - 1
+    x = operand.numbers
+    breaks = functions.breaks(call)
+    last_interval = len(breaks) - 2
+    is_right_closed = functions.flag(call, "right", default=True)
+    intervals = np.searchsorted(breaks, x, side="left" if is_right_closed else "right") - 1
     if functions.flag(call, "include.lowest", default=False):
-        places = np.where(x == points[0], 0, np.where(x == points[-1], len(points) - 2, places))
-    return _labelled(call, np.where((places < 0) | (places > len(points) - 2), np.nan, places))
+        intervals = np.where(x == breaks[-1], last_interval, intervals)
+        intervals = np.where(x == breaks[0], 0, intervals)
+    is_outside = (intervals < 0) | (intervals > last_interval)
+    return _labelled(call, np.where(is_outside, np.nan, intervals))
 
 
-def _labelled(call: Node, places: Floats) -> Values:
-    keys = [*map(value_key, functions.labels(call))]
+def _labelled(call: Node, positions: Floats) -> Values:
+    """Return the category of ``cut`` or ``factor``, given positions among its labels. Equal labels are one level."""
+    keys = [value_key(label) for label in functions.labels(call)]
     levels = tuple(dict.fromkeys(keys))
-    return Values(Values(places).mapped([*map(levels.index, keys)]), "Category", levels)
+    level_of_label = [levels.index(key) for key in keys]
+    return Values(Values(positions).mapped(level_of_label), "Category", levels)
 
 
 _FUNCTIONS: Final[Mapping[str, Callable[..., Values]]] = {
@@ -200,7 +245,7 @@ _FUNCTIONS: Final[Mapping[str, Callable[..., Values]]] = {
     **dict.fromkeys(("&", "|", "!"), _logic),
     **dict.fromkeys((*functions.FACTORS, "relevel"), _factor),
     "%in%": _among,
-    "ifelse": _choose,
+    "ifelse": _ifelse,
     "cut": _cut,
     "is.na": lambda _, x: Values(np.isnan(x.values.data) * 1.0, "Logical"),
     "as.Date": lambda _, x: Values(np.floor(x.days), "Date"),

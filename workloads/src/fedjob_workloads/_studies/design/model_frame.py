@@ -1,4 +1,10 @@
-"""A site's model frame: the values of a study's variables in the rows that are analysed."""
+"""A site's *model frame*, as R calls it: the values of a study's variables in the rows that are analysed.
+
+A site builds it once from its table, and computes every sum of the study from it. Rows narrow in two steps: of 100
+*offered* rows, 80 may be *eligible* by the subset ``age >= 18``, and the 75 of these without a missing value are
+*analysed*. The survey of tables sees only the analysed rows too, since the difference between its sums and the model's
+would otherwise show the incomplete ones. Columns and variables are found by their *keys*, their normalised spellings.
+"""
 
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field
@@ -10,10 +16,7 @@ from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._schemas.study_parameters import Selection
 from fedjob_protocol._tables.keys import name_key
-from fedjob_protocol._tables.patients import (
-    patients_by_value,
-    patients_of,
-)
+from fedjob_protocol._tables.patients import patients_by_value, patients_of
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
@@ -35,11 +38,11 @@ class Consent:
     min_cell: int = 1
     """The fewest patients that a group may have."""
     event_times: bool = True
-    """Sums by the exact time of an event."""
+    """True if sums by the exact time of an event may leave the site."""
     site_estimates: bool = True
-    """An estimate from this site's rows alone, under its name."""
+    """True if an estimate from this site's rows alone may appear under its name."""
     quantiles: bool = True
-    """Counts of the values below thresholds that the server chooses."""
+    """True if the site counts its values below thresholds that the aggregator chooses."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -48,27 +51,29 @@ class Frame:
 
     selection: Selection
     rows: Any
-    """Their positions among the rows that the site has offered."""
+    """The positions of the analysed rows among the offered ones."""
     values: Mapping[str, Values]
-    """Of `Selection.variables`, by key. Only those that the model does not need have gaps."""
+    """The analysed values of each variable, by key. Only variables outside the model can have missing ones."""
     clusters: Any
-    """A number from 0 for each row, or ``None`` without ``cluster()``."""
+    """The cluster of each row, numbered from 0; ``None`` without ``cluster()``."""
     offered: int
+    """The number of rows before the subset."""
     is_partial: bool = False
     """True if the file has rows that no client offers."""
     eligible: int
-    """The rows of the subset, with their gaps."""
+    """The number of rows in the subset, complete or not."""
     missing: tuple[int, ...]
-    """For each of `Selection.required`: the eligible rows in which it has a gap."""
+    """For each of `Selection.required`: the number of eligible rows in which it is missing."""
     undefined: tuple[int, ...]
-    """Those of them whose columns have no gap, as with the logarithm of a negative number."""
+    """The part of `missing` in which all columns have values, as with the logarithm of a negative number."""
     columns: Mapping[str, Values]
-    """Of all offered rows."""
+    """The columns that the study reads, with all offered rows."""
     offered_patients: Any = None
     """A hash of the patient of each offered row; ``None`` if each row is another patient."""
     client: int
     consent: Consent
     family: Callable[[str], Family]
+    """Looks up a built-in regression by its name, such as ``logistic``."""
     _cache: dict[Hashable, Any] = field(default_factory=dict, init=False)
 
     def __len__(self) -> int:
@@ -84,14 +89,14 @@ class Frame:
         return self.once(("numbers", variable.key), lambda: self.values[variable.key].numbers(variable))
 
     def codes(self, variable: Node, levels: tuple[str, ...]) -> Any:
-        """Return each row's position among the levels of all sites, or -1 for a gap."""
+        """Return each row's position among the levels of all sites, or -1 for a missing value."""
 
         def compute() -> Any:
             values = self.values[variable.key]
-            places = values.positions(variable, levels)
-            if (np.isnan(places) & ~np.isnan(values.data)).any():
+            positions = values.positions(variable, levels)
+            if (np.isnan(positions) & ~np.isnan(values.data)).any():
                 raise FormulaError(f"{variable.text} has a value that the survey lacks; start a new job")
-            return np.nan_to_num(places, nan=-1).astype(np.int32)
+            return np.nan_to_num(positions, nan=-1).astype(np.int32)
 
         return self.once(("codes", variable.key, levels), compute)
 
@@ -110,7 +115,7 @@ class Frame:
 
 
 class FramedRows(Protocol):
-    """``site.table`` in a study."""
+    """The type of ``site.table`` in a study."""
 
     @property
     def frame(self) -> Frame:
@@ -126,28 +131,40 @@ def model_frame(
     consent: Consent,
     family: Callable[[str], Family],
 ) -> Frame:
-    """Select the rows, given `Selection.read` and `Selection.grouping` by key; raise `FormulaError`."""
+    """Compute the variables and select the rows; raise `FormulaError`.
+
+    ``columns`` are those whose values the study reads. ``groups`` are those of which it only matters which cells are
+    missing or equal, such as the id of a cluster.
+    """
     formula = selection.formula
     values = {variable.key: evaluate(variable, columns) for variable in selection.variables}
+    all_columns = {**groups, **columns}
     is_eligible = _subset(selection.parameters.subset, columns)
-    is_used, missing, undefined, cells = is_eligible.copy(), [], [], {**groups, **columns}
+    is_analysed = is_eligible.copy()
+    missing = []
+    undefined = []
     for node in selection.required:
-        is_gap = np.isnan((values.get(node.key) or evaluate(node, cells)).data)
+        required = values[node.key] if node.key in values else evaluate(node, all_columns)
+        is_missing = np.isnan(required.data)
         if formula.start and formula.time and node.key == formula.time.key:
-            is_gap |= values[formula.start.key].numbers(formula.start) >= values[node.key].numbers(node)
-        lost = np.flatnonzero(is_gap & is_eligible)
-        is_used[lost] = False
-        missing.append(len(lost))
-        undefined.append(len(lost) - int(np.any([np.isnan(cells[key].data[lost]) for key in node.columns], 0).sum()))
-    rows = np.flatnonzero(is_used)
-    values = values if is_used.all() else {key: each.of(rows) for key, each in values.items()}
+            # R's Surv() makes a stop that is not after its start a missing value.
+            is_missing |= values[formula.start.key].numbers(formula.start) >= required.numbers(node)
+        excluded = np.flatnonzero(is_missing & is_eligible)
+        is_analysed[excluded] = False
+        lacks_a_cell = np.any([np.isnan(all_columns[key].data[excluded]) for key in node.columns], axis=0)
+        missing.append(len(excluded))
+        undefined.append(len(excluded) - int(lacks_a_cell.sum()))
+
+    rows = np.flatnonzero(is_analysed)
+    if not is_analysed.all():
+        values = {key: offered.of(rows) for key, offered in values.items()}
     _check_values(selection, values)
     return Frame(
         selection=selection,
         rows=rows,
         values=values,
         clusters=_clusters(formula.cluster, groups, rows),
-        offered=len(is_used),
+        offered=len(is_analysed),
         eligible=int(is_eligible.sum()),
         missing=tuple(missing),
         undefined=tuple(undefined),
@@ -159,19 +176,23 @@ def model_frame(
 
 
 def _subset(condition: Node | None, columns: Mapping[str, Values]) -> Any:
+    """Return for each row whether the condition is true. A missing one counts as false."""
     if condition is None:
-        return np.ones(len(next(iter(columns.values())).data), dtype=bool)
+        any_column = next(iter(columns.values()))
+        return np.ones(len(any_column.data), dtype=bool)
     values = evaluate(condition, columns)
-    if values.kind != "Logical" and not (values.is_worded and {*values.levels} <= {NO, YES}):
+    is_yes_or_no = values.is_worded and set(values.levels) <= {NO, YES}
+    if values.kind != "Logical" and not is_yes_or_no:
         raise FormulaError(f"the subset {condition.text} is no condition; compare it, as in age >= 18")
     return values.numbers(condition) == 1
 
 
 def _check_values(selection: Selection, values: Mapping[str, Values]) -> None:
+    """Refuse infinite numbers and negative times."""
     formula = selection.formula
     for variable in formula.variables:
-        own = values[variable.key]
-        if own.kind != "Category" and np.isinf(own.numbers(variable)).any():
+        analysed = values[variable.key]
+        if analysed.kind != "Category" and np.isinf(analysed.numbers(variable)).any():
             remedy = "leave them out with a subset, or change the term, as in log(x + 1)"
             raise FormulaError(f"{variable.text} is infinite in some rows; {remedy}")
     for time in filter(None, (formula.start, formula.time)):
@@ -180,9 +201,10 @@ def _check_values(selection: Selection, values: Mapping[str, Values]) -> None:
 
 
 def _clusters(cluster: Node | None, groups: Mapping[str, Values], rows: Any) -> Any:
+    """Number the cluster of each analysed row. With ``cluster(.site)``, all rows of the site are one."""
     if cluster is None:
         return None
     codes = groups[name_key(cluster.name)].data[rows] if cluster.columns else np.zeros(len(rows))
     # Numbered by their first rows, so that the order of sums does not depend on how a file was saved.
-    _, first, numbers = np.unique(codes, return_index=True, return_inverse=True)
-    return np.argsort(np.argsort(first))[numbers]
+    _, first_rows, cluster_of_row = np.unique(codes, return_index=True, return_inverse=True)
+    return np.argsort(np.argsort(first_rows))[cluster_of_row]

@@ -1,4 +1,16 @@
-"""The columns of a model, as R's ``model.matrix`` builds them with treatment contrasts."""
+"""The columns of a regression, as R's ``model.matrix`` builds them with treatment contrasts.
+
+With the arms a and b, the formula ``~ arm * age`` has four columns::
+
+    arm  age      intercept  arm=b  age  arm=b:age
+    a    40       1          0      40   0
+    b    60       1          1      60   60
+
+A `Column` is a product, and a `Factor` is one of its operands. A *contrast* is a level that is compared with the first,
+the reference. A `Design` lists the columns, and is the same at the aggregator and all sites. A site computes their
+values from its *frame*, its analysed rows, in blocks and anew in each round. Its memory then follows the size of its
+file, and not the number of categories.
+"""
 
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -19,7 +31,7 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.splines import natural_spline
 
 BLOCK_ROWS: Final = 16_384
-"""Rows of the matrix that exist at a time, so that memory does not grow with the number of categories."""
+"""The rows of the matrix that exist at a time."""
 
 
 class Factor(NamedTuple):
@@ -28,11 +40,12 @@ class Factor(NamedTuple):
     variable: Node
     levels: Levels = ()
     position: int = 0
+    """The position of its level, or of its function of the spline."""
     is_contrast: bool = False
 
     @property
     def part(self) -> Part:
-        """Its description in a result."""
+        """The description of this factor in a result."""
         return Part(
             variable=label((self.variable,)),
             column=source_column(self.variable),
@@ -42,7 +55,7 @@ class Factor(NamedTuple):
         )
 
     def values(self, frame: Frame, rows: Any) -> Any:
-        """Return its values in some rows."""
+        """Return the factor's values in some rows. A level of ``.site`` has a single one for all."""
         variable = self.variable
         if variable.is_constant(SITE):
             return self.levels[self.position] == site_level(frame.client)
@@ -63,17 +76,17 @@ class Column(NamedTuple):
 
     @property
     def term(self) -> Term:
-        """The term that it belongs to."""
+        """The term of the formula that this column belongs to."""
         return tuple(factor.variable for factor in self.factors)
 
     @property
     def parts(self) -> tuple[Part, ...]:
-        """Its description in a result."""
+        """The description of this column in a result."""
         return tuple(factor.part for factor in self.factors)
 
     @property
     def name(self) -> str:
-        """Its name in a message."""
+        """The name of this column in a message, such as ``arm=b:age``."""
         return term_name(self.parts)
 
 
@@ -89,12 +102,15 @@ class Design:
 
     @property
     def has_intercept(self) -> bool:
-        """True if it has that column."""
+        """True if the first column is the intercept."""
         return bool(self.columns) and not self.columns[0].factors
 
     @property
     def to_units(self) -> Floats:
-        """The matrix that converts coefficients of the standardised columns to the units of the files."""
+        """The square matrix that converts coefficients of the standardised columns to the units of the files.
+
+        With the centre 50 and the scale 10, ``1 + 2 * (age - 50) / 10`` becomes ``-9 + 0.2 * age``.
+        """
         matrix = np.diag([1 / column.scale for column in self.columns])
         if self.has_intercept:
             matrix[0] -= [column.centre / column.scale for column in self.columns]
@@ -111,10 +127,10 @@ class Design:
             yield rows, self.matrix(frame, rows)
 
     def matrix(self, frame: Frame, rows: Any = slice(None)) -> Floats:
-        """Return the standardised columns of some rows."""
+        """Return the standardised values of some rows, as ``(rows, columns)``."""
         x = np.empty((len(self), len(frame.rows[rows])))
-        for at, column in enumerate(self.columns):
-            out = x[at]
+        for position, column in enumerate(self.columns):
+            out = x[position]
             out[:] = column.factors[0].values(frame, rows) if column.factors else 1.0
             for factor in column.factors[1:]:
                 out *= factor.values(frame, rows)
@@ -128,7 +144,8 @@ class Design:
 
     def predictors(self, frame: Frame, coefficients: Floats) -> Floats:
         """Return the linear predictor of each row, with its offset."""
-        return np.concatenate([np.zeros(0), *(x @ coefficients for _, x in self.blocks(frame))]) + self.offset(frame)
+        by_block = (x @ coefficients for _, x in self.blocks(frame))
+        return np.concatenate([np.zeros(0), *by_block]) + self.offset(frame)
 
 
 def coded_columns(
@@ -140,33 +157,40 @@ def coded_columns(
     for each level (Chambers and Hastie, "Statistical Models in S", 1992, section 2.4.1).
 
     Args:
-        terms: In R's order.
-        levels: Those of each variable that is a factor, by its key.
+        terms: The terms in R's order, with the main effects first.
+        levels: The levels of each variable that is a factor, by its key.
         has_intercept: Without one, the first factor has a column for each level.
         worded: Keys of the numbers that stand for yes and no. As a contrast, they keep their plain name.
     """
-    columns = list[Column]()
-    earlier = [set[str]()]
+    columns: list[Column] = []
+    earlier_terms: list[set[str]] = [set()]
+    spans_constant = has_intercept
     for term in terms:
         keys = {variable.key for variable in term}
-        choices = []
+        factors_by_variable = []
         for variable in term:
-            is_contrast = any(keys - {variable.key} <= other for other in earlier)
-            if not has_intercept and (variable.key in levels or variable.key in worded):
-                has_intercept = True
+            rest_of_term = keys - {variable.key}
+            is_contrast = any(rest_of_term <= earlier for earlier in earlier_terms)
+            if not spans_constant and (variable.key in levels or variable.key in worded):
                 is_contrast = False
-            own = levels.get(variable.key) or (("no", "yes") if variable.key in worded and not is_contrast else ())
-            choices.append(_factors(variable, own, is_contrast=is_contrast))
-        if len(columns) + math.prod(map(len, choices)) >= MAX_PARAMETERS:
+                spans_constant = True
+            variable_levels = levels.get(variable.key) or ()
+            if not variable_levels and variable.key in worded and not is_contrast:
+                variable_levels = ("no", "yes")
+            factors_by_variable.append(_factors(variable, variable_levels, is_contrast=is_contrast))
+        if len(columns) + math.prod(map(len, factors_by_variable)) >= MAX_PARAMETERS:
             raise FormulaError(f"with {label(term)}, the model has {MAX_PARAMETERS} columns or more; join some levels")
-        columns += [Column(factors[::-1]) for factors in product(*choices[::-1])]
-        earlier.append(keys)
+        # Reversed twice, since in R the levels of the first variable change fastest.
+        columns += [Column(factors[::-1]) for factors in product(*factors_by_variable[::-1])]
+        earlier_terms.append(keys)
     return tuple(columns)
 
 
 def _factors(variable: Node, levels: Levels, *, is_contrast: bool) -> list[Factor]:
     if not levels:
-        return [Factor(variable, (), at) for at in range(len(knots(variable)) - 1 if variable.is_call("ns") else 1)]
+        count = len(knots(variable)) - 1 if variable.is_call("ns") else 1
+        return [Factor(variable, (), position) for position in range(count)]
     # A single level keeps its constant column, so that the result says why the term has no estimate.
     is_contrast = is_contrast and len(levels) > 1
-    return [Factor(variable, levels, at, is_contrast) for at in range(is_contrast, len(levels))]
+    first = 1 if is_contrast else 0
+    return [Factor(variable, levels, position, is_contrast) for position in range(first, len(levels))]

@@ -1,4 +1,10 @@
-"""Choose the model, and the values of the outcome that count as the event."""
+"""Choose a study's kind of regression from its outcome, and the values of the outcome that count as the event.
+
+In round 1, each site tells the *levels* of a categorical outcome, or the *codes* of a numeric one. `outcome_of` decides
+from those of all sites. The codes 0 and 1 give a logistic model, and other numbers a linear one. Of two levels, the
+second is the event. The codes 1 and 2 are refused unless the parameter ``positive`` names the event, except in
+``Surv()``, where R takes the 2.
+"""
 
 from collections.abc import Collection
 from dataclasses import dataclass
@@ -28,7 +34,7 @@ class Outcome:
     variable: Node
     model: str
     levels: Levels = ()
-    """Of a category, or of a number with two codes."""
+    """The values of a category, or of a number with two codes; empty for other numbers."""
     events: Levels = ()
     """The levels that count as 1, while the others count as 0."""
 
@@ -41,55 +47,80 @@ class Outcome:
 
 
 def outcome_codes(frame: Frame) -> Floats:
-    """Return a flag for each of `OUTCOME_CODES`."""
+    """Return a site's 0 or 1 for each of `OUTCOME_CODES`."""
     values = frame.values[frame.selection.formula.outcome.key]
     y = values.data if values.kind == "Number" else np.zeros(0)
     has_other = not np.isin(y, (0, 1, 2)).all()
-    codes = [not has_other and (y == code).any() for code in range(3)]
-    return np.array([*codes, has_other, (y < 0).any(), (y % 1).any()], dtype=float)
+    has_code = [not has_other and (y == code).any() for code in range(3)]
+    has_negative = (y < 0).any()
+    has_fraction = (y % 1).any()
+    return np.array([*has_code, has_other, has_negative, has_fraction], dtype=float)
 
 
 def outcome_of(selection: Selection, levels: Levels | None, codes: Collection[str]) -> Outcome:
-    """Decide as R does, or raise `FormulaError` where R would join or order values without a word."""
-    variable, model = selection.formula.outcome, COX if selection.formula.time else selection.parameters.model
+    """Choose model and events as R does, or raise `FormulaError` where R would silently join or order values."""
+    variable = selection.formula.outcome
+    model = COX if selection.formula.time else selection.parameters.model
     if model == ORDINAL:
         return _ordinal(variable, levels)
     if levels is not None:
         return Outcome(variable, model or "logistic", levels, _events(selection, levels))
-    if {*codes} == {"0", "1"} or (model == COX and {*codes} in ({"1"}, {"2"}, {"1", "2"})):
-        return Outcome(variable, model or "logistic", tuple(sorted(codes)), (max(codes),))
-    name, traits = f"the outcome {variable.text}", model_traits(model)
-    if len(codes) == 1 and "other" not in codes:
-        raise FormulaError(f"{name} has one value in all rows, so there is nothing to estimate; check the subset")
-    if model == COX or traits.is_binary or (model is None and "other" not in codes):
-        numbers = "other numbers than 0 and 1" if "other" in codes else f"the codes {', '.join(sorted(codes))}"
-        remedy = "list those that count as the event in positive" + ("" if model else ", or name the model")
-        raise FormulaError(f"{name} has {numbers}; {remedy}")
-    if traits.minimum == 0 and "negative" in codes:
-        raise FormulaError(f"{name} is negative in some rows, which the model {model} does not allow; correct them")
+    is_binary = set(codes) == {"0", "1"}
+    is_survival_status = model == COX and set(codes) in ({"1"}, {"2"}, {"1", "2"})
+    if is_binary or is_survival_status:
+        return Outcome(variable, model or "logistic", levels=tuple(sorted(codes)), events=(max(codes),))
+    _check_numeric(variable, model, codes)
     return Outcome(variable, model or "linear")
 
 
+def _check_numeric(variable: Node, model: str | None, codes: Collection[str]) -> None:
+    """Refuse an outcome whose numbers cannot be taken as measurements or counts."""
+    name = f"the outcome {variable.text}"
+    traits = model_traits(model)
+    has_only_codes = "other" not in codes
+    if has_only_codes and len(codes) == 1:
+        raise FormulaError(f"{name} has one value in all rows, so there is nothing to estimate; check the subset")
+    needs_events = model == COX or traits.is_binary
+    is_ambiguous = model is None and has_only_codes
+    if needs_events or is_ambiguous:
+        numbers = f"the codes {', '.join(sorted(codes))}" if has_only_codes else "other numbers than 0 and 1"
+        remedy = "list those that count as the event in positive"
+        if not model:
+            remedy += ", or name the model"
+        raise FormulaError(f"{name} has {numbers}; {remedy}")
+    if traits.minimum == 0 and "negative" in codes:
+        raise FormulaError(f"{name} is negative in some rows, which the model {model} does not allow; correct them")
+
+
 def _events(selection: Selection, levels: Levels) -> Levels:
-    by_key, is_survival = {value_key(level): level for level in levels}, selection.formula.time is not None
+    """Return the levels that count as the event: those in ``positive``, or else the conventional one."""
+    by_key = {value_key(level): level for level in levels}
+    is_survival = selection.formula.time is not None
     problem = f"the outcome {selection.formula.outcome.text} has the values {shortened(levels, 8)}"
-    positive = [key_among(value_key(value), by_key) for value in selection.parameters.positive]
-    if unknown := [key for key in positive if key not in by_key]:
-        raise FormulaError(f"{problem}, but positive lists {unknown[0]!r}; correct it")
-    if not positive and is_survival and by_key.keys() <= {NO, YES}:
+    if selection.parameters.positive:
+        positive = [key_among(value_key(value), by_key) for value in selection.parameters.positive]
+        if unknown := [key for key in positive if key not in by_key]:
+            raise FormulaError(f"{problem}, but positive lists {unknown[0]!r}; correct it")
+    elif is_survival and by_key.keys() <= {NO, YES}:
         positive = [YES]
-    elif not positive:
-        if len(levels) > 2 or (is_survival and by_key.keys() != {"1", "2"}):
-            others = "" if is_survival else ", leave some out with a subset, or use the model ordinal"
-            raise FormulaError(f"{problem}; list those that count as the event in positive{others}")
-        positive = ["2"] if is_survival else [*by_key][1:]
+    elif is_survival and len(levels) == 2 and by_key.keys() == {"1", "2"}:
+        positive = ["2"]
+    elif not is_survival and len(levels) <= 2:
+        positive = list(by_key)[1:]
+    else:
+        alternatives = "" if is_survival else ", leave some out with a subset, or use the model ordinal"
+        raise FormulaError(f"{problem}; list those that count as the event in positive{alternatives}")
+
     events = tuple(level for key, level in by_key.items() if key in positive)
-    if not events or (events == levels and not is_survival):
-        raise FormulaError(f"{problem}, so {'every' if events else 'no'} row has the event; check positive and subset")
+    if not events:
+        raise FormulaError(f"{problem}, so no row has the event; check positive and subset")
+    if events == levels and not is_survival:
+        raise FormulaError(f"{problem}, so every row has the event; check positive and subset")
     return events
 
 
 def _ordinal(variable: Node, levels: Levels | None) -> Outcome:
+    """Return an outcome with ordered levels. Numbers have an order, but that of words must be stated."""
     if levels is None or (source_column(variable) and not all(map(is_number, levels))):
         name = next((node for node in variable.walk() if node.kind == "Column"), variable).text
         remedy = f'state its order, as in ordered({name}, levels = c("low", "middle", "high"))'

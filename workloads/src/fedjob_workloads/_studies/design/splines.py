@@ -1,4 +1,11 @@
-"""The natural cubic spline in the basis of R's ``ns``, so that single coefficients are R's too."""
+"""The columns of ``ns(x, knots, Boundary.knots)``: a natural cubic spline, in the basis that R uses.
+
+Such a spline is a cubic polynomial between its *knots*, and a straight line beyond the outer two. Any basis gives the
+same curve, but only R's gives R's single coefficients. A site computes it when it builds its model matrix.
+
+The knots 30, 50, 65 and 85 have six cubic B-splines. One is dropped for the intercept, and two more dimensions go to
+the condition that the curvature is 0 at 30 and at 85. That leaves three columns, which are all 0 at 30.
+"""
 
 from collections.abc import Sequence
 
@@ -8,17 +15,28 @@ from fedjob_protocol._numerics.array_types import Floats
 
 
 def natural_spline(x: Floats, knots: Sequence[float]) -> Floats:
-    """Return a row for each function of the basis. ``knots`` include the two beyond which the spline is linear."""
-    padded, ends = np.array([*[knots[0]] * 3, *knots, *[knots[-1]] * 3]), np.array([knots[0], knots[-1]])
-    inside = np.clip(x, knots[0], knots[-1])
-    basis = _b_splines(inside, padded, 0) + _b_splines(ends, padded, 1)[:, (x > inside).astype(int)] * (x - inside)
+    """Return the basis at some values, as ``(len(knots) - 1, len(x))``. ``knots`` include the outer two."""
+    low = knots[0]
+    high = knots[-1]
+    ends = np.array([low, high])
+    padded_knots = np.array([low, low, low, *knots, high, high, high])
+    inside = np.clip(x, low, high)
+    nearer_end = (x > inside).astype(int)
+    end_slopes = _b_splines(ends, padded_knots, derivative=1)
+    basis = _b_splines(inside, padded_knots, derivative=0) + end_slopes[:, nearer_end] * (x - inside)
+
     # Without the first function there is no intercept. Adding zero removes -0.0, which would flip a reflection.
-    rotation = np.linalg.qr(_b_splines(ends, padded, 2)[1:] + 0.0, mode="complete").Q
-    return np.asarray(rotation[:, 2:].T @ basis[1:])
+    end_curvatures = _b_splines(ends, padded_knots, derivative=2)[1:] + 0.0
+    without_curvature = np.linalg.qr(end_curvatures, mode="complete").Q[:, 2:]
+    return np.asarray(without_curvature.T @ basis[1:])
 
 
 def _b_splines(x: Floats, knots: Floats, derivative: int) -> Floats:
-    """Return a derivative of the cubic B-splines (de Boor, "A Practical Guide to Splines", 2001, chapters 9 and 10)."""
+    """Return a derivative of the cubic B-splines, as ``(len(knots) - 4, len(x))``.
+
+    Those of degree 0 mark the interval of each value. Each higher degree blends two neighbours, or for a derivative
+    subtracts them (de Boor, "A Practical Guide to Splines", 2001, chapters 9 and 10).
+    """
     interval = np.minimum(np.searchsorted(knots, x, side="right") - 1, len(knots) - 5)
     basis: Floats = (np.arange(len(knots) - 1)[:, None] == interval) * 1.0
     for degree in (1, 2, 3):

@@ -1,4 +1,9 @@
-"""The values of a column or an expression at one site."""
+"""The values of a column or of a formula's expression at one site, always as one array of floats.
+
+The column ``["b", missing, "a"]`` is a category with the *levels* ``("a", "b")`` and the data ``[1, NaN, 0]``. Levels
+are *keys*: normalised spellings, in which yes and no are ``"1"`` and ``"0"``. Methods take the expression's ``node``
+only to quote it in an error.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -18,10 +23,10 @@ class Values:
     """One value for each row, or a single one for a literal."""
 
     data: Floats
-    """NaN is a gap. A category has positions in `levels`, and a date has days since 1970."""
+    """``(rows,)``, with NaN for a missing value. A category has positions in `levels`, a date days since 1970."""
     kind: Literal["Number", "Logical", "Category", "Date"] = "Number"
     levels: tuple[str, ...] = ()
-    """Keys."""
+    """The keys of a category's values."""
     is_worded: bool = False
     """True for 1 and 0 that the file has as yes and no. To R, such a column is a factor."""
 
@@ -31,7 +36,9 @@ class Values:
 
     def mapped(self, by_level: Sequence[float]) -> Floats:
         """Return a number for each row of a category, given one for each level."""
-        return np.asarray(np.array([*by_level, np.nan])[np.nan_to_num(self.data, nan=-1).astype(np.intp)])
+        lookup = np.array([*by_level, np.nan])  # a missing value takes the last entry
+        positions = np.nan_to_num(self.data, nan=-1).astype(np.intp)
+        return np.asarray(lookup[positions])
 
     def numbers(self, node: Node) -> Floats:
         """Return the numbers, also those by which a category is coded; raise `FormulaError` if it has none."""
@@ -47,19 +54,37 @@ class Values:
         """Return the values with each number as a level."""
         if self.kind == "Category":
             return self
-        is_gap = np.isnan(self.numbers(node))
-        numbers = np.unique(self.data[~is_gap])
-        codes = np.where(is_gap, np.nan, np.searchsorted(numbers, self.data))
+        is_missing = np.isnan(self.numbers(node))
+        numbers = np.unique(self.data[~is_missing])
+        codes = np.where(is_missing, np.nan, np.searchsorted(numbers, self.data))
         return Values(codes, "Category", tuple(map(value_key, numbers.tolist())), self.is_worded)
 
     def positions(self, node: Node, names: Sequence[float | str]) -> Floats:
-        """Return each row's position among some values; NaN for a gap, and for any other value."""
+        """Return each row's position among some values; NaN if it is missing, or has any other value."""
         category = self.as_category(node)
-        own, places = set(category.levels), {value_key(name): at for at, name in enumerate(names)}
-        # A letter may be an answer that another site has read as 1 or 0, but also a code beside them, or F for female.
-        has_codes = any(map(is_number, places.keys() - {NO, YES}))
-        letters = {key for key in places if self.is_worded or (key in ("y", "n") and not has_codes)}
-        answers = set() if own >= {"f", "m"} else places.keys() - (() if self.is_worded else own)
-        places |= {key_among(key, own): at for key, at in places.items() if key in letters}
-        meant = (level if level in places else key_among(level, answers) for level in category.levels)
-        return category.mapped([places.get(key, np.nan) for key in meant])
+        local_keys = set(category.levels)
+        wanted = {value_key(name): position for position, name in enumerate(names)}
+        position_of_key = wanted | self._wanted_letters(wanted, local_keys)
+        answers = self._answers_for_local_letters(set(wanted), local_keys)
+        by_level = []
+        for level in category.levels:
+            key = level if level in position_of_key else key_among(level, answers)
+            by_level.append(position_of_key.get(key, np.nan))
+        return category.mapped(by_level)
+
+    def _wanted_letters(self, wanted: dict[str, int], local_keys: set[str]) -> dict[str, int]:
+        """Give the position of a wanted letter such as Y to this site's 1, unless it may be a code beside numbers."""
+        has_codes = any(map(is_number, wanted.keys() - {NO, YES}))
+        positions = {}
+        for key, position in wanted.items():
+            if self.is_worded or (key in ("y", "n") and not has_codes):
+                positions[key_among(key, local_keys)] = position
+        return positions
+
+    def _answers_for_local_letters(self, wanted: set[str], local_keys: set[str]) -> set[str]:
+        """Return the wanted keys that a letter of this site may mean, since other sites read it as 1 or 0."""
+        if local_keys >= {"f", "m"}:  # F is female here, not false
+            return set()
+        if self.is_worded:
+            return wanted
+        return wanted - local_keys

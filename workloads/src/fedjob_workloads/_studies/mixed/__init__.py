@@ -1,1 +1,6 @@
-"""Models with a random intercept for each site, as R's package lme4 fits them."""
+"""Mixed models: regressions with a *random intercept* for each site, ``(1 | .site)``, as R's lme4 fits them.
+
+The sites' intercepts count as draws from a normal distribution, whose standard *deviation* is estimated. Each site is
+one whole group, so the likelihood is still a sum over sites. `linear` has it in closed form, and `logistic` needs
+`quadrature`. These modules import the protocol, ``regression``, ``rounds`` and ``design``. Start with `model`.
+"""

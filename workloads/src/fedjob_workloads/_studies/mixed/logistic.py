@@ -1,8 +1,14 @@
-"""A logistic model with random intercepts, by maximum likelihood.
+"""Fit a logistic model with a random intercept for each site, by maximum likelihood.
 
-The likelihood is not concave in their standard deviation, and can have a second maximum at 0. So the fit begins with
-the model without sites, scans the deviations in one round, and takes Newton's steps from the best. The likelihood is
-even in the deviation, which makes 0 an ordinary point for these steps.
+The p parameters are the coefficients, and last the standard *deviation* of the intercepts. With a deviation of 0.5,
+about two thirds of the sites have odds within a factor of 1.65 of the typical site's. The likelihood is *marginal*:
+each site integrates its unknown intercept out, and sends the loss with its score and information.
+
+It is not concave in the deviation, and can have a second maximum at 0. So the fit has three stages:
+
+1. Fit the *pooled* model, without sites, until a step is shorter than a standard error.
+2. In one round, try up to 12 *candidates*, of the shape ``(candidates, p)``: these coefficients with rising deviations.
+3. Take Newton's steps from the best. The likelihood is even in the deviation, so 0 is an ordinary point for them.
 """
 
 import math
@@ -24,19 +30,21 @@ from fedjob_workloads._studies.regression.fit import Estimates, Estimator, Likel
 from fedjob_workloads._studies.rounds.task import DONE, Memory, prefixed, within
 
 POINTS: Final = 25
+"""The number of nodes with which a site integrates."""
 LARGEST_DEVIATION: Final = 10.0
 """Odds ratios above 20,000 between typical sites. Out there, the error of the quadrature creates false maxima."""
 _SEPARATED: Final = "the terms and the sites predict the outcome almost perfectly (separation)"
-_SCAN: Final = 12
+_MAX_CANDIDATES: Final = 12
 _MAX_VALUES: Final = 1_000_000
 _POOLED: Final = "pooled"
 
 
 class MarginalLikelihood(Likelihood):
-    """Its last parameter is the standard deviation of the intercepts."""
+    """The likelihood of the coefficients and, as the last parameter, the standard deviation of the intercepts."""
 
     def __init__(self, design: Design, outcome: Outcome) -> None:
-        self.design, self._outcome = design, outcome
+        self.design = design
+        self._outcome = outcome
 
     @property
     @override
@@ -49,17 +57,18 @@ class MarginalLikelihood(Likelihood):
         return _with_deviation(self.design.to_units)
 
     @override
-    def contribute(self, at: Floats, interim: Memory, frame: Frame, points: int = POINTS) -> Mapping[str, Any]:
-        return SiteIntegral(frame, self.design, self._outcome.values(frame), at).derivatives(points)._asdict()
+    def contribute(self, parameters: Floats, interim: Memory, frame: Frame, points: int = POINTS) -> Mapping[str, Any]:
+        integral = SiteIntegral(frame, self.design, self._outcome.values(frame), parameters)
+        return integral.derivatives(points)._asdict()
 
     @override
-    def scores(self, at: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
+    def scores(self, parameters: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
         raise TypeError("rows that share a random intercept have no scores of their own")
 
 
 @dataclass(frozen=True)
 class MarginalFit(Estimator):
-    """Its memory is that of `pooled` under a prefix, then has the ``candidates``, and ends as that of `NewtonFit`."""
+    """The task that fits the model. Its memory has ``pooled.*`` in stage 1, ``candidates`` in 2, and ``at`` in 3."""
 
     likelihood: MarginalLikelihood
     rows: int
@@ -85,31 +94,36 @@ class MarginalFit(Estimator):
             return self._newton.contribute(memory, frame)
         if "candidates" not in memory:
             return self.pooled.contribute(within(memory, _POOLED), frame)
-        sums = [self.likelihood.contribute(at, {}, frame, points=1) for at in memory["candidates"]]
-        return {name: np.array([each[name] for each in sums]) for name in sums[0]}
+        by_candidate = [
+            self.likelihood.contribute(parameters, {}, frame, points=1) for parameters in memory["candidates"]
+        ]
+        return {name: np.array([sums[name] for sums in by_candidate]) for name in by_candidate[0]}
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
         if "at" in memory:
             return self._newton.update(memory, totals)
         if "candidates" in memory:
-            return {"directions": memory["directions"], "causes": memory["causes"], "at": _best(memory, totals)}
+            return {"directions": memory["directions"], "causes": memory["causes"], "at": _best_start(memory, totals)}
         pooled = self.pooled.update(within(memory, _POOLED), totals)
         if DONE not in pooled and pooled["gain"] > 1:
             return prefixed(_POOLED, pooled)
-        count = min(_SCAN, _MAX_VALUES // (len(pooled["at"]) + 1) ** 2)
+        count = min(_MAX_CANDIDATES, _MAX_VALUES // (len(pooled["at"]) + 1) ** 2)
+        deviations = np.geomspace(self.rows**-0.5, 4, count)
         return {
             "directions": _with_deviation(pooled["directions"]),
             "causes": np.pad(pooled["causes"], ((0, 0), (0, 1))),
-            "candidates": np.array([[*pooled["at"], each] for each in np.geomspace(self.rows**-0.5, 4, count)]),
+            "candidates": np.array([[*pooled["at"], deviation] for deviation in deviations]),
         }
 
     @override
     def estimates(self, memory: Memory) -> Estimates:
         """As in ``glmer``, the errors come from the information of all parameters, including the deviation."""
-        fit, size = self._newton.estimates(memory), len(self.likelihood.design)
+        fit = self._newton.estimates(memory)
+        size = len(self.likelihood.design)
         deviation = abs(float(fit.values[size]))
         is_unbounded = deviation > LARGEST_DEVIATION or size in fit.reasons or fit.deviance < 1e-3
+        is_above_zero = deviation * math.sqrt(self.rows) > 1e-3  # the steps only approach 0
         return replace(
             fit,
             names=fit.names[:size],
@@ -117,7 +131,7 @@ class MarginalFit(Estimator):
             covariance=fit.covariance[:size, :size],
             reasons=dict.fromkeys(range(size), _SEPARATED) if is_unbounded else fit.reasons,
             rank=fit.rank - 1,
-            site_deviation=None if is_unbounded else deviation * (deviation * math.sqrt(self.rows) > 1e-3),
+            site_deviation=None if is_unbounded else deviation * is_above_zero,
         )
 
     @property
@@ -125,15 +139,19 @@ class MarginalFit(Estimator):
         return NewtonFit(self.likelihood, self.rows)
 
 
-def _best(memory: Memory, totals: Memory) -> Any:
-    """Return the candidate whose loss would be least after a step of its coefficients."""
-    pairs = zip(totals["score"], totals["information"], strict=True)
-    steps = [newton_step(memory["directions"][:, :-1], *pair) for pair in pairs]
-    best = int(np.argmin(totals["loss"] - np.array([step.gain for step in steps]) / 2))
-    return memory["candidates"][best] + steps[best].change / max(np.abs(steps[best].change).max(), 1)
+def _best_start(memory: Memory, totals: Memory) -> Any:
+    """Return the candidate whose loss would be least after a step of its coefficients, with that step taken."""
+    without_deviation = memory["directions"][:, :-1]
+    derivatives = zip(totals["score"], totals["information"], strict=True)
+    steps = [newton_step(without_deviation, score, information) for score, information in derivatives]
+    expected_losses = totals["loss"] - np.array([step.gain for step in steps]) / 2
+    best = int(np.argmin(expected_losses))
+    change = steps[best].change
+    return memory["candidates"][best] + change / max(np.abs(change).max(), 1)
 
 
 def _with_deviation(matrix: Floats) -> Floats:
+    """Extend a matrix of the coefficients by a row and a column that leave the deviation as it is."""
     extended = np.pad(matrix, (0, 1))
     extended[-1, -1] = 1
     return extended

@@ -1,4 +1,9 @@
-"""The regressions with ``(1 | .site)``."""
+"""The two kinds of regression for a study whose formula has ``(1 | .site)``, a random intercept for each site.
+
+Each names the *estimator*, the task that fits some columns over several rounds. Before any fit, the task *scatter*
+checks that the rows can tell the variance between sites, and finds the columns that vary within them. Afterwards, the
+classes warn where few or extreme sites make that variance unreliable.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Final
@@ -20,6 +25,7 @@ from fedjob_workloads._studies.rounds.task import Task
 FEW_SITES: Final = 30
 """Below this, Student's t with the sites' degrees of freedom is clearly wider than the normal distribution."""
 EXTREME_DEVIATION: Final = 4.0
+"""The standard deviation of the sites' log odds above which the quadrature may be inexact."""
 
 
 class _MixedModel(Model):
@@ -28,19 +34,23 @@ class _MixedModel(Model):
         plan = self.plan
         if len(plan.sites) < 2:
             raise FormulaError("(1 | .site) needs rows from at least two sites, but only one has any; remove it")
-        return {**GlmModel(plan).preparations(), **({SCATTER: Scatter(plan)} if plan.is_done(DESIGN) else {})}
+        tasks = dict(GlmModel(plan).preparations())
+        if plan.is_done(DESIGN):
+            tasks[SCATTER] = Scatter(plan)
+        return tasks
 
     @override
     def warnings(self, estimates: Estimates) -> Iterable[str]:
-        plan, varies = self.plan, self.plan.memory(SCATTER)["varies"]
+        plan = self.plan
+        varies = self.plan.memory(SCATTER)["varies"]
         if estimates.site_deviation == 0:
             yield "the variance between sites is estimated as 0 (a singular fit), so (1 | .site) changes no estimate"
         if len(plan.sites) == 2:
             yield "two sites tell little about the variance between sites; prefer .site to (1 | .site)"
         constant = [
             column.name
-            for at, column in enumerate(plan.design.columns)
-            if column.factors and not varies[at] and at not in estimates.reasons
+            for position, column in enumerate(plan.design.columns)
+            if column.factors and not varies[position] and position not in estimates.reasons
         ]
         if constant and len(plan.sites) < FEW_SITES:
             problem = f"only whole sites differ in {shortened(constant, 4)}"
@@ -48,7 +58,7 @@ class _MixedModel(Model):
 
 
 class LinearMixedModel(_MixedModel):
-    """As ``lmer``. Restricted likelihoods of different columns cannot be compared."""
+    """A linear model as R's ``lmer`` fits it. Restricted likelihoods of different columns cannot be compared."""
 
     has_comparable_deviances = False
 
@@ -58,7 +68,7 @@ class LinearMixedModel(_MixedModel):
 
 
 class LogisticMixedModel(_MixedModel):
-    """As ``glmer`` with ``nAGQ = 25``."""
+    """A logistic model as R's ``glmer`` fits it with ``nAGQ = 25``."""
 
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:

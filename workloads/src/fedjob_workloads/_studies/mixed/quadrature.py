@@ -1,8 +1,16 @@
-"""Integrate one site's logistic likelihood over its random intercept (Liu and Pierce, Biometrika 81, 1994).
+"""Integrate one site's logistic likelihood over its random intercept, with the derivatives for Newton's method.
 
-The intercept is ``deviation * u`` with a standard normal u. The nodes of the Gauss-Hermite rule are centred on the
-mode of u, and spaced by its curvature. Both depend on the parameters, and the derivatives follow them. With fixed
-nodes, the score would disagree with the loss at sites without events, and the information would cancel at huge ones.
+A site does this in each round of a logistic model with ``(1 | .site)``. Its intercept is ``deviation * u``, with an
+unknown, standard normal u. The integral over u becomes a weighted sum over a few *nodes*, by adaptive Gauss-Hermite
+quadrature (Liu and Pierce, Biometrika 81, 1994). The nodes are centred on the *mode*, the most likely u given the rows,
+and their *width* is one over the root of the curvature there.
+
+A row with the probability q has the *residual* y - q and the *weight* q (1 - q). Take 12 rows with 6 events, predictors
+of 0, and the deviation 1. The mode is 0, the curvature is 1 + 12 / 4, and the width is 1/2. So the three-point rule
+0, ±1.73 has its nodes at 0 and ±0.87.
+
+Mode and width depend on the p parameters, and the derivatives follow them. With fixed nodes, the score would disagree
+with the loss at sites without events, and the information would cancel at huge ones.
 """
 
 import math
@@ -21,7 +29,7 @@ from fedjob_workloads._studies.regression.roots import root_of_score
 
 
 class _Expansion(NamedTuple):
-    """A function of the parameters, to the second order."""
+    """A function of the parameters, with its gradient ``(p,)`` and its second derivatives ``(p, p)``."""
 
     value: float
     gradient: Floats
@@ -31,75 +39,117 @@ class _Expansion(NamedTuple):
 class SiteIntegral:
     """A site's term at some parameters: the coefficients, and last the deviation, whose sign does not matter."""
 
-    def __init__(self, frame: Frame, design: Design, y: Floats, at: Floats) -> None:
-        self._frame, self._design, self._signs = frame, design, 2 * y - 1
-        self._predictors, self._deviation = design.predictors(frame, at[:-1]), float(at[-1])
-        self._last = np.eye(len(at))[-1]
+    def __init__(self, frame: Frame, design: Design, y: Floats, parameters: Floats) -> None:
+        self._frame = frame
+        self._design = design
+        self._signs = 2 * y - 1
+        self._predictors = design.predictors(frame, parameters[:-1])
+        self._deviation = float(parameters[-1])
+        self._deviation_axis = np.eye(len(parameters))[-1]
 
     def derivatives(self, points: int) -> Derivatives:
-        """Return them for a rule with some points. One point gives Laplace's approximation."""
-        (mode, log_width), (grid, log_weights) = self._placement(), _rule(points)
-        spacing, deviation = math.exp(log_width.value) * grid, self._deviation
-        nodes = mode.value + spacing
-        logs = log_weights - nodes**2 / 2 - self._losses(nodes)
-        total = np.logaddexp.reduce(logs)
-        shares = np.exp(logs - total)
-        shares /= shares.sum()
-        scores, weighted, products = self._node_sums(nodes, shares)
+        """Return loss, score and information by a rule with some points. One point gives Laplace's approximation."""
+        deviation = self._deviation
+        mode, log_width = self._placement()
+        grid, log_weights = _rule(points)
+        distances = math.exp(log_width.value) * grid
+        nodes = mode.value + distances
 
-        moves = mode.gradient + np.outer(spacing, log_width.gradient)  # the gradient of each node
-        shifts = np.outer(nodes, self._last) + deviation * moves  # and of its intercept
-        residuals, weights, columns = scores[:, -1], weighted[:, -1], 1 - self._last
-        gradients = scores * columns + residuals[:, None] * shifts - nodes[:, None] * moves
-        score, pulls = shares @ gradients, shares * (deviation * residuals - nodes)
-        crossed = ((weighted * columns).T * shares) @ shifts
-        information = (
-            (products * np.outer(columns, columns) + crossed + crossed.T + _products(shifts, shares * weights))
-            + _products(moves, shares)
-            - self._with_last(shares * residuals @ moves)
-            - pulls.sum() * mode.hessian
-            - pulls @ spacing * (log_width.hessian + np.outer(log_width.gradient, log_width.gradient))
-            - _products(gradients - score, shares)
-        )
-        return Derivatives(-total - log_width.value, score + log_width.gradient, information - log_width.hessian)
+        # The integral is the width times a sum with one term for each node.
+        log_terms = log_weights - nodes**2 / 2 - self._losses(nodes)
+        log_sum = np.logaddexp.reduce(log_terms)
+        shares = np.exp(log_terms - log_sum)
+        shares /= shares.sum()
+
+        # The gradient of log_sum is the mean gradient of log_terms, by these shares. Gradients are (nodes, p).
+        scores, weighted_columns, products = self._node_sums(nodes, shares)
+        residuals = scores[:, -1]
+        weights = weighted_columns[:, -1]
+        is_coefficient = 1 - self._deviation_axis
+        node_gradients = mode.gradient + np.outer(distances, log_width.gradient)
+        intercept_gradients = np.outer(nodes, self._deviation_axis) + deviation * node_gradients
+        term_gradients = scores * is_coefficient + residuals[:, None] * intercept_gradients
+        term_gradients -= nodes[:, None] * node_gradients
+        score = shares @ term_gradients
+
+        # Its information is the mean information of the terms, less the variance of their gradients.
+        crossed = ((weighted_columns * is_coefficient).T * shares) @ intercept_gradients
+        of_coefficients = products * np.outer(is_coefficient, is_coefficient)
+        of_rows = of_coefficients + crossed + crossed.T + _products(intercept_gradients, shares * weights)
+        of_prior = _products(node_gradients, shares)
+        # Intercepts and nodes are not linear in the parameters, which adds their own second derivatives.
+        of_intercepts = self._cross_terms(shares * residuals @ node_gradients)
+        term_slopes = shares * (deviation * residuals - nodes)  # with respect to u
+        of_mode = term_slopes.sum() * mode.hessian
+        of_width = term_slopes @ distances * (log_width.hessian + np.outer(log_width.gradient, log_width.gradient))
+        variance = _products(term_gradients - score, shares)
+        information = of_rows + of_prior - of_intercepts - of_mode - of_width - variance
+        return Derivatives(-log_sum - log_width.value, score + log_width.gradient, information - log_width.hessian)
 
     def _placement(self) -> tuple[_Expansion, _Expansion]:
-        """Return the mode, which is the deviation times the residuals there, and the logarithm of the spacing."""
-        deviation, last, mode = self._deviation, self._last, root_of_score(self._posterior)
+        """Return the mode, and the logarithm of the width."""
+        deviation = self._deviation
+        axis = self._deviation_axis
+        mode = root_of_score(self._posterior)
         residuals, weights = self._residuals(mode)
-        slopes = weights * (2 * residuals - self._signs)
-        by_order = np.stack([weights, slopes, weights * (1 - 6 * weights)])  # with their first two derivatives
-        sums, products = np.zeros((2, len(last))), np.zeros((2, len(last), len(last)))
-        for rows, x in self._blocks():
-            sums += by_order[:2, rows] @ x
-            products += [_products(x, each) for each in by_order[1:, rows]]
-        weight, slope = sums[:, -1]
+        sums, products = self._weight_sums(residuals, weights)
+        weight, weight_slope = sums[:, -1]
         curvature = 1 + deviation**2 * weight
 
-        move = (residuals.sum() * last - deviation * (sums[0] * (1 - last) + weight * mode * last)) / curvature
-        chain = np.vstack([np.eye(len(last))[:-1], mode * last + deviation * move])  # from a row to its gradient
-        sums, products = sums @ chain, chain.T @ products @ chain
-        bend = -(self._with_last(sums[0] + deviation * weight * move) + deviation * products[0]) / curvature
+        # Differentiate the equation of the mode twice: it equals the deviation times the sum of the residuals.
+        decline_at_fixed_mode = sums[0] * (1 - axis) + weight * mode * axis
+        mode_gradient = (residuals.sum() * axis - deviation * decline_at_fixed_mode) / curvature
+        intercept_gradient = mode * axis + deviation * mode_gradient
+        chain = np.vstack([np.eye(len(axis))[:-1], intercept_gradient])  # from a row to the gradient of its predictor
+        residual_decline, weight_gradient = sums @ chain
+        slope_products, bend_products = chain.T @ products @ chain
+        mode_cross_terms = self._cross_terms(residual_decline + deviation * weight * mode_gradient)
+        mode_hessian = -(mode_cross_terms + deviation * slope_products) / curvature
 
-        weight_hessian = products[1] + slope * (self._with_last(move) + deviation * bend)
-        gradient = (2 * deviation * weight * last + deviation**2 * sums[1]) / curvature
-        hessian = (self._with_last(weight * last + 2 * deviation * sums[1]) + deviation**2 * weight_hessian) / curvature
+        # Differentiate the curvature twice, relative to its size.
+        intercept_hessian = self._cross_terms(mode_gradient) + deviation * mode_hessian
+        weight_hessian = bend_products + weight_slope * intercept_hessian
+        gradient = (2 * deviation * weight * axis + deviation**2 * weight_gradient) / curvature
+        curvature_cross_terms = self._cross_terms(weight * axis + 2 * deviation * weight_gradient)
+        hessian = (curvature_cross_terms + deviation**2 * weight_hessian) / curvature
         log_width = _Expansion(-math.log(curvature) / 2, -gradient / 2, (np.outer(gradient, gradient) - hessian) / 2)
-        return _Expansion(mode, move, bend), log_width
+        return _Expansion(mode, mode_gradient, mode_hessian), log_width
+
+    def _weight_sums(self, residuals: Floats, weights: Floats) -> tuple[Floats, Floats]:
+        """Sum the columns by weight and by slope, ``(2, p)``, and their products by slope and by bend, ``(2, p, p)``.
+
+        A row's *slope* and *bend* are the first and second derivatives of its weight with respect to its predictor.
+        """
+        slopes = weights * (2 * residuals - self._signs)
+        by_order = np.stack([weights, slopes, weights * (1 - 6 * weights)])
+        size = len(self._deviation_axis)
+        sums = np.zeros((2, size))
+        products = np.zeros((2, size, size))
+        for rows, x in self._blocks():
+            sums += by_order[:2, rows] @ x
+            products += [_products(x, derivative) for derivative in by_order[1:, rows]]
+        return sums, products
 
     def _posterior(self, u: float) -> tuple[float, float]:
+        """Return the score and the information of u, from the rows and its normal prior."""
         residuals, weights = self._residuals(u)
         return self._deviation * residuals.sum() - u, 1 + self._deviation**2 * weights.sum()
 
     def _losses(self, nodes: Floats) -> Any:
+        """Return the logistic loss of all rows at each node."""
         blocks = (slice(begin, begin + BLOCK_ROWS) for begin in range(0, len(self._frame), BLOCK_ROWS))
         margins = (self._margins(nodes[:, None], rows) for rows in blocks)
-        return sum((np.log1p(np.exp(-np.abs(each))) - np.minimum(each, 0)).sum(axis=1) for each in margins)
+        return sum((np.log1p(np.exp(-np.abs(block))) - np.minimum(block, 0)).sum(axis=1) for block in margins)
 
     def _node_sums(self, nodes: Floats, shares: Floats) -> tuple[Floats, Floats, Floats]:
-        """Return by node the rows times their residuals and times their weights, and the mean weighted products."""
-        size = len(self._last)
-        scores, weighted, products = np.zeros((len(nodes), size)), np.zeros((len(nodes), size)), np.zeros((size, size))
+        """Sum the columns by residual and by weight, each ``(nodes, p)``, and their weighted products, ``(p, p)``.
+
+        The products are averaged over the nodes by their shares.
+        """
+        size = len(self._deviation_axis)
+        scores = np.zeros((len(nodes), size))
+        weighted = np.zeros((len(nodes), size))
+        products = np.zeros((size, size))
         for rows, x in self._blocks():
             residuals, weights = self._residuals(nodes[:, None], rows)
             scores += residuals @ x
@@ -114,15 +164,16 @@ class SiteIntegral:
         return self._signs[rows] * other, odds * other * other
 
     def _margins(self, u: Any, rows: slice) -> Any:
+        """Return the log odds of the outcome that each row has."""
         return self._signs[rows] * (self._predictors[rows] + self._deviation * u)
 
     def _blocks(self) -> Iterator[tuple[slice, Floats]]:
         """Yield the columns, and last a 1 for the site's intercept."""
         return ((rows, np.column_stack([x, np.ones(len(x))])) for rows, x in self._design.blocks(self._frame))
 
-    def _with_last(self, gradient: Floats) -> Floats:
+    def _cross_terms(self, gradient: Floats) -> Floats:
         """Return the mixed derivatives of the deviation times a function with this gradient."""
-        return np.outer(self._last, gradient) + np.outer(gradient, self._last)
+        return np.outer(self._deviation_axis, gradient) + np.outer(gradient, self._deviation_axis)
 
 
 def _products(rows: Floats, weights: Floats) -> Floats:

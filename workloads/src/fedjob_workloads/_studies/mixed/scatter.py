@@ -1,4 +1,10 @@
-"""Split the products of the columns and the outcome into their parts within and between sites."""
+"""Check, in one round before a model with ``(1 | .site)`` is fitted, that the rows can tell the sites' variance.
+
+The *scatter* of a site is the sum of the products of its rows' deviations from their mean. For the values 1 and 3 it is
+2, the part *within* the site. The part *between* sites is the rows times the squared mean, 8, and both add up to the
+plain squares, 10. For p columns and the outcome, each part has the shape ``(p + 1, p + 1)``. The rank that is lost
+within sites counts the columns that only tell sites apart. If they are as many as the sites, no variance is left.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -21,12 +27,17 @@ SCATTER: Final = "scatter"
 
 def mean_and_scatter(blocks: Iterable[Floats]) -> tuple[Floats, Floats]:
     """Return the mean row and the products of the deviations from it, in one pass that loses no digits."""
-    rows, mean, scatter = 0, np.zeros(1), np.zeros((1, 1))
+    rows = 0
+    mean = np.zeros(1)
+    scatter = np.zeros((1, 1))
     for block in blocks:
         centre = block[0] + (block - block[0]).mean(axis=0)  # exact for a constant column
-        deviations, shift, share = block - centre, centre - mean, len(block) / (rows + len(block))
+        deviations = block - centre
+        shift = centre - mean
+        share = len(block) / (rows + len(block))
         scatter = scatter + deviations.T @ deviations + rows * share * np.outer(shift, shift)
-        rows, mean = rows + len(block), mean + share * shift
+        rows = rows + len(block)
+        mean = mean + share * shift
     return mean, scatter
 
 
@@ -37,7 +48,7 @@ def response(frame: Frame, design: Design, outcome: Outcome) -> Floats:
 
 @dataclass(frozen=True)
 class Scatter(Task):
-    """Refuses a variance that the data cannot tell. Its memory says whether each column ``varies`` within sites."""
+    """The task that refuses such a model. Otherwise its memory says whether each column ``varies`` within sites."""
 
     plan: Plan
 
@@ -58,15 +69,22 @@ class Scatter(Task):
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        plan, within = self.plan, totals["within"]
+        plan = self.plan
+        within = totals["within"]
         if not within[-1, -1]:
             problem = f"the outcome {plan.outcome.variable.text} does not vary within any site"
             raise AlgorithmError(f"{problem}, so (1 | .site) would explain all of it; check the outcome")
         products = within + totals["between"]
-        rank, rank_within = (basis_of(each[:-1, :-1], plan.rows).directions.shape[1] for each in (products, within))
+        rank = _rank_of_columns(products, plan.rows)
+        rank_within = _rank_of_columns(within, plan.rows)
         if rank - rank_within >= len(plan.sites):
             problem = "the other terms tell all sites apart, so (1 | .site) has no variance to estimate"
             raise AlgorithmError(f"{problem}; remove it, or terms that are constant at each site, such as .site")
         if plan.rows <= rank_within + len(plan.sites):
             raise AlgorithmError("(1 | .site) needs more rows than sites and coefficients together; use fewer terms")
         return {DONE: 1, "varies": np.diagonal(within)[:-1] > ALIASED * plan.rows}
+
+
+def _rank_of_columns(products: Floats, rows: int) -> int:
+    without_outcome = products[:-1, :-1]
+    return int(basis_of(without_outcome, rows).directions.shape[1])

@@ -1,4 +1,16 @@
-"""Maximise a likelihood that is a sum over the sites by Newton's method, and estimate the errors."""
+"""Maximise a likelihood by Newton's method, with one step for each round of sums, and estimate the errors.
+
+For p parameters, the sites add up the *loss* (half the deviance), the *score* (the gradient of the log-likelihood, of
+the shape ``(p,)``) and the *information* (minus its second derivatives, ``(p, p)``). Each site computes its part from
+its *frame*, its analysed rows. A step divides the score by the information. At the end, the inverse of the information
+is the covariance.
+
+Take a logistic model with only an intercept, and 30 events in 40 rows. At 0, the score is 10 and the information is 10,
+so the first step leads to 1. The steps end at log 3, where the information is 7.5 and the standard error 0.365.
+
+A subclass of `Likelihood` supplies the sums, `NewtonFit` takes the steps, and `Estimates` is the result. A parameter
+has no estimate if it is *aliased*, following from earlier ones, or *separated*, with its maximum at infinity.
+"""
 
 import math
 from abc import ABC, abstractmethod
@@ -11,11 +23,11 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import (
-    LONGEST_STEP,
     MAX_STEPS,
-    STALLED,
     are_unbounded,
     basis_of,
+    capped,
+    has_stalled,
     newton_step,
 )
 from fedjob_protocol._schemas.study_result import Effect
@@ -40,7 +52,7 @@ class Derivatives(NamedTuple):
 
 
 class Likelihood(ABC):
-    """Its first parameters are the coefficients of `design`.
+    """A likelihood that follows from sums over the sites. Its first parameters are the coefficients of `design`.
 
     One evaluation may take several rounds. ``interim`` is empty in the first, and then what `combine` has returned.
     """
@@ -63,25 +75,29 @@ class Likelihood(ABC):
         """Return the first parameters. There, the information must be singular only for aliased columns."""
         return np.zeros(len(self.design))
 
-    def ask(self, at: Floats, interim: Memory) -> Mapping[str, Sum]:  # noqa: ARG002 - for subclasses
+    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, Sum]:  # noqa: ARG002 - for subclasses
         """Return the sums of one round."""
+        size = len(parameters)
         return {
             "loss": Sum(about="half the deviance"),
-            "score": Sum(len(at), about="one sum for each coefficient (the score)"),
-            "information": Sum((len(at), len(at)), about="one sum for each pair of coefficients (the information)"),
+            "score": Sum(size, about="one sum for each coefficient (the score)"),
+            "information": Sum((size, size), about="one sum for each pair of coefficients (the information)"),
         }
 
     @abstractmethod
-    def contribute(self, at: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
-        """Return a site's part of them."""
+    def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
+        """Return a site's part of each sum that `ask` names."""
 
-    def combine(self, at: Floats, interim: Memory, totals: Memory) -> Derivatives | Memory:  # noqa: ARG002
+    def combine(self, parameters: Floats, interim: Memory, totals: Memory) -> Derivatives | Memory:  # noqa: ARG002
         """Return the derivatives, or what the sites need for another round."""
         return Derivatives(float(totals["loss"]), totals["score"], totals["information"])
 
     @abstractmethod
-    def scores(self, at: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
-        """Yield the score of each row in blocks. ``interim`` is that of the last round at these parameters."""
+    def scores(self, parameters: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
+        """Yield blocks of rows with the score of each, ``(rows, p)``, for robust errors.
+
+        ``interim`` is that of the last round at these parameters.
+        """
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -97,16 +113,20 @@ class Estimates:
     """For each parameter, the number of aliased ones whose effects it includes."""
     deviance: float
     rank: int
+    """The number of parameters that are not aliased."""
     has_converged: bool = True
     degrees_of_freedom: int | None = None
-    """Of the residuals, if intervals use Student's t."""
+    """The residual degrees of freedom, if intervals use Student's t."""
     residual_deviation: float | None = None
     site_deviation: float | None = None
+    """The standard deviation of the random intercepts."""
     clusters: int | None = None
 
     def effect(self, position: int) -> Effect:
         """Return the estimate of one parameter."""
-        if reason := self.reasons.get(position) if self.has_converged else NOT_CONVERGED:
+        if not self.has_converged:
+            return Effect(reason=NOT_CONVERGED)
+        if reason := self.reasons.get(position):
             return Effect(reason=reason)
         error = math.sqrt(max(self.covariance[position, position], 0))
         return Effect(estimate=self.values[position], standard_error=error, degrees_of_freedom=self.degrees_of_freedom)
@@ -122,19 +142,29 @@ class Estimator(Task):
 
 @dataclass(frozen=True)
 class NewtonFit(Estimator):
-    """Its last memory has the parameters ``at``, the likelihood's ``interim`` there, and their ``covariance``."""
+    """The task that takes Newton's steps. Its memory has these entries, in the order in which they appear.
+
+    - ``interim.*``: the likelihood's own entries, while an evaluation takes several rounds, and after the last one.
+    - ``steps``: the number of evaluations.
+    - ``directions``, ``causes``: the parameters that are not aliased, as `basis_of` finds them at the start.
+    - ``at``: the parameters of the next evaluation.
+    - ``accepted``, ``loss``, ``gain``: the last parameters that lowered the loss, that loss, and their step's gain.
+    - ``estimate``, ``covariance``, ``flat``: the result, once the steps have converged.
+    - ``variance``, ``clusters``: the middle of the sandwich for robust errors.
+    """
 
     likelihood: Likelihood
     rows: int
+    """The number of analysed rows of all sites."""
     is_robust: bool = False
     """Take a further round for the sandwich (White, Econometrica 50, 1982), by cluster if the frame has them."""
     absorbed: int = 0
-    """The parameters that sites fit for themselves."""
+    """The number of parameters that sites fit for themselves, which cost degrees of freedom too."""
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
         if "covariance" not in memory:
-            return self.likelihood.ask(self._at(memory), within(memory, "interim"))
+            return self.likelihood.ask(self._parameters(memory), within(memory, "interim"))
         return {
             "variance": Sum(memory["covariance"].shape, about="the products of the scores of rows or clusters"),
             "clusters": Sum(about="the number of clusters"),
@@ -142,50 +172,65 @@ class NewtonFit(Estimator):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        at = self._at(memory)
+        parameters = self._parameters(memory)
         interim = within(memory, "interim")
         if "covariance" not in memory:
-            return self.likelihood.contribute(at, interim, frame)
-        blocks = self.likelihood.scores(at, interim, frame)
+            return self.likelihood.contribute(parameters, interim, frame)
+        blocks = self.likelihood.scores(parameters, interim, frame)
         if frame.clusters is None:
             return {"variance": sum(scores.T @ scores for _, scores in blocks), "clusters": 0}
-        sums = np.zeros((frame.clusters.max() + 1, len(at)))
+        cluster_scores = np.zeros((frame.clusters.max() + 1, len(parameters)))
         for rows, scores in blocks:
-            np.add.at(sums, frame.clusters[rows], scores)
-        return {"variance": sums.T @ sums, "clusters": len(sums)}
+            np.add.at(cluster_scores, frame.clusters[rows], scores)
+        return {"variance": cluster_scores.T @ cluster_scores, "clusters": len(cluster_scores)}
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        if "covariance" in memory:
+        if "covariance" in memory:  # this was the round of the sandwich
             return {**memory, **totals, DONE: 1}
-        at = self._at(memory)
+        parameters = self._parameters(memory)
         interim = within(memory, "interim")
-        kept = {name: value for name, value in memory.items() if not name.startswith("interim.")}
-        derivatives = self.likelihood.combine(at, interim, totals)
-        if not isinstance(derivatives, Derivatives):
-            return kept | prefixed("interim", derivatives)
-        kept["steps"] = kept.get("steps", 0) + 1
-        if "directions" not in kept:
-            kept |= basis_of(derivatives.information, self.rows)._asdict()
-        kept |= self._step(kept, at, derivatives)
-        if "covariance" in kept:
-            return kept | prefixed("interim", interim) | ({} if self.is_robust else {DONE: 1})
-        return kept | ({DONE: 1} if kept["steps"] >= MAX_STEPS else {})
+        after = {name: value for name, value in memory.items() if not name.startswith("interim.")}
+        evaluation = self.likelihood.combine(parameters, interim, totals)
+        if not isinstance(evaluation, Derivatives):  # the likelihood needs another round
+            return after | prefixed("interim", evaluation)
 
-    def _step(self, memory: Memory, at: Floats, derivatives: Derivatives) -> Memory:
-        loss = derivatives.loss
-        is_quadratic = self.likelihood.is_least_squares
-        if not is_quadratic and "loss" in memory and loss > memory["loss"] + 1e-10 * (self.rows + abs(memory["loss"])):
-            return {"at": (at + memory["accepted"]) / 2}
-        change, gain, covariance, flat = newton_step(memory["directions"], derivatives.score, derivatives.information)
-        has_stalled = memory.get("gain", math.inf) * 0.7 < gain < STALLED
-        if "loss" in memory if is_quadratic else gain < CONVERGED or has_stalled:
-            return {"at": at, "estimate": at + change, "loss": loss, "covariance": covariance, "flat": flat}
-        if not is_quadratic:
-            change *= min(1.0, max(LONGEST_STEP, 2 * np.abs(at).max()) / np.abs(change).max())
-        return {"at": at + change, "accepted": at, "loss": loss, "gain": gain}
+        after["steps"] = after.get("steps", 0) + 1
+        if "directions" not in after:
+            after |= basis_of(evaluation.information, self.rows)._asdict()
+        after |= self._step(after, parameters, evaluation)
+        if "covariance" in after:
+            after |= prefixed("interim", interim)
+            is_done = not self.is_robust
+        else:
+            is_done = after["steps"] >= MAX_STEPS
+        if is_done:
+            after[DONE] = 1
+        return after
 
-    def _at(self, memory: Memory) -> Floats:
+    def _step(self, memory: Memory, parameters: Floats, derivatives: Derivatives) -> Memory:
+        """Return the entries of the memory that change: for a halved step, for the result, or for a new step."""
+        loss, score, information = derivatives
+        is_least_squares = self.likelihood.is_least_squares
+        is_first = "loss" not in memory
+        if not is_first and not is_least_squares:
+            rounding = 1e-10 * (self.rows + abs(memory["loss"]))
+            if loss > memory["loss"] + rounding:
+                return {"at": (parameters + memory["accepted"]) / 2}
+
+        change, gain, covariance, flat = newton_step(memory["directions"], score, information)
+        if is_least_squares:
+            has_converged = not is_first  # the second evaluation gives the residuals
+        else:
+            has_converged = gain < CONVERGED or has_stalled(gain, memory.get("gain", math.inf))
+        if has_converged:
+            estimate = parameters + change
+            return {"at": parameters, "estimate": estimate, "loss": loss, "covariance": covariance, "flat": flat}
+        if not is_least_squares:
+            change = capped(change, parameters)
+        return {"at": parameters + change, "accepted": parameters, "loss": loss, "gain": gain}
+
+    def _parameters(self, memory: Memory) -> Floats:
         return np.asarray(memory["at"]) if "at" in memory else self.likelihood.start()
 
     @override
@@ -196,14 +241,14 @@ class NewtonFit(Estimator):
         directions = memory["directions"]
         covariance = memory.get("covariance", np.zeros_like(to_units))
         rank = directions.shape[1]
-        freedom = None
+        residual_degrees = None
         dispersion = None
         unbounded = are_unbounded(directions, memory.get("flat", directions[:, :0]), to_units)
         reasons = dict.fromkeys(np.flatnonzero(unbounded).tolist(), SEPARATED)
         if self.likelihood.is_least_squares:
-            freedom = self.rows - rank - self.absorbed
-            dispersion = deviance / max(freedom, 1)
-            if freedom < 1:
+            residual_degrees = self.rows - rank - self.absorbed
+            dispersion = deviance / max(residual_degrees, 1)
+            if residual_degrees < 1:
                 reasons = dict.fromkeys(range(len(names)), "there are no more rows than parameters")
         if "variance" in memory:
             covariance = covariance @ memory["variance"] @ covariance
@@ -218,7 +263,7 @@ class NewtonFit(Estimator):
             deviance=deviance,
             rank=rank,
             has_converged="covariance" in memory,
-            degrees_of_freedom=freedom,
+            degrees_of_freedom=residual_degrees,
             residual_deviation=None if dispersion is None else math.sqrt(dispersion),
             clusters=int(memory.get("clusters", 0)) or None,
         )

@@ -1,8 +1,16 @@
-"""Linear, logistic and Poisson models, and any other built-in family with independent rows."""
+"""Generalised linear models for studies: linear, logistic, Poisson, and any other built-in *family*.
+
+The family gives each row's loss, score and weight at its linear predictor. For a logistic row with the probability q,
+the score is y - q and the weight is q (1 - q). With the model matrix x of the shape ``(rows, p)``, a site sends
+``scores @ x`` and ``(x.T * weights) @ x``, from which the aggregator takes Newton's step. For example, the row [1, 2]
+with an event and q = 1/2 adds [0.5, 1] to the score, and [[0.25, 0.5], [0.5, 1]] to the information.
+
+A *design* lists the columns of x, and a *frame* has a site's analysed rows.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 from typing_extensions import override
@@ -19,6 +27,17 @@ from fedjob_workloads._studies.regression.roots import root_of_score
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 
 START: Final = "start"
+"""The name of the task that finds a first intercept."""
+
+
+class _Block(NamedTuple):
+    """Some rows of the model matrix, with the family's three figures for each."""
+
+    rows: slice
+    x: Floats
+    losses: Floats
+    scores: Floats
+    weights: Floats
 
 
 class GlmModel(Model):
@@ -26,10 +45,13 @@ class GlmModel(Model):
 
     @override
     def preparations(self) -> Mapping[str, Task]:
-        # Without an offset, a binary model is safest from zero, where its information is largest.
-        traits, design = model_traits(self.plan.outcome.model), self.plan.standardisation.design
-        is_needed = not traits.has_identity_link and (not traits.is_binary or design.offsets)
-        return {START: _Start(design, self.plan.outcome)} if is_needed else {}
+        traits = model_traits(self.plan.outcome.model)
+        design = self.plan.standardisation.design
+        if traits.has_identity_link:
+            return {}
+        if traits.is_binary and not design.offsets:  # it is safest from zero, where its information is largest
+            return {}
+        return {START: _FirstIntercept(design, self.plan.outcome)}
 
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
@@ -38,14 +60,16 @@ class GlmModel(Model):
 
     @override
     def within_sites(self, design: Design) -> Estimator:
-        return NewtonFit(_WithinSites(design, self.plan.outcome), self.plan.rows, absorbed=len(self.plan.sites))
+        return NewtonFit(_GlmWithinSites(design, self.plan.outcome), self.plan.rows, absorbed=len(self.plan.sites))
 
 
 class GlmLikelihood(Likelihood):
     """The likelihood of independent rows."""
 
     def __init__(self, design: Design, outcome: Outcome, intercept: float = 0.0) -> None:
-        self.design, self.outcome, self._intercept = design, outcome, intercept
+        self.design = design
+        self.outcome = outcome
+        self._intercept = intercept
         self.is_least_squares = model_traits(outcome.model).has_dispersion
 
     @override
@@ -53,61 +77,73 @@ class GlmLikelihood(Likelihood):
         return np.array([0.0 if column.factors else self._intercept for column in self.design.columns])
 
     @override
-    def contribute(self, at: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
-        loss, score, information = 0.0, np.zeros(len(at)), np.zeros((len(at), len(at)))
-        for _, x, (losses, scores, weights) in self._rows(at, frame):
+    def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
+        loss = 0.0
+        score = np.zeros(len(parameters))
+        information = np.zeros((len(parameters), len(parameters)))
+        for _, x, losses, scores, weights in self._blocks(parameters, frame):
             loss += losses.sum()
             score += scores @ x
             information += (x.T * weights) @ x
         return {"loss": loss, "score": score, "information": information}
 
     @override
-    def scores(self, at: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
-        return ((rows, x * scores[:, None]) for rows, x, (_, scores, _) in self._rows(at, frame))
+    def scores(self, parameters: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
+        for block in self._blocks(parameters, frame):
+            yield block.rows, block.x * block.scores[:, None]
 
-    def _rows(self, at: Floats, frame: Frame) -> Iterator[tuple[slice, Floats, tuple[Floats, Floats, Floats]]]:
-        family, y, offset = frame.family(self.outcome.model), self.outcome.values(frame), self.design.offset(frame)
+    def _blocks(self, parameters: Floats, frame: Frame) -> Iterator[_Block]:
+        family = frame.family(self.outcome.model)
+        y = self.outcome.values(frame)
+        offset = self.design.offset(frame)
         for rows, x in self.design.blocks(frame):
-            yield rows, x, family.likelihood(x @ at + offset[rows], y[rows])
+            yield _Block(rows, x, *family.likelihood(x @ parameters + offset[rows], y[rows]))
 
 
-class _WithinSites(GlmLikelihood):
+class _GlmWithinSites(GlmLikelihood):
     """The profile likelihood: each site fits its own intercept, which therefore never leaves it."""
 
     @override
-    def _rows(self, at: Floats, frame: Frame) -> Iterator[tuple[slice, Floats, tuple[Floats, Floats, Floats]]]:
-        predictors = self.design.predictors(frame, at)
-        if (intercept := own_intercept(frame, self.outcome, predictors)) is None:
+    def _blocks(self, parameters: Floats, frame: Frame) -> Iterator[_Block]:
+        predictors = self.design.predictors(frame, parameters)
+        intercept = site_intercept(frame, self.outcome, predictors)
+        if intercept is None:
             return
         family = frame.family(self.outcome.model)
         losses, scores, weights = family.likelihood(predictors + intercept, self.outcome.values(frame))
-        mean = sum(weights[rows] @ x for rows, x in self.design.blocks(frame)) / max(weights.sum(), 1e-300)
+        # Centring the columns removes the information that the site's intercept takes.
+        weighted_sums = sum(weights[rows] @ x for rows, x in self.design.blocks(frame))
+        means = weighted_sums / max(weights.sum(), 1e-300)
         for rows, x in self.design.blocks(frame):
-            yield rows, x - mean, (losses[rows], scores[rows], weights[rows])
+            yield _Block(rows, x - means, losses[rows], scores[rows], weights[rows])
 
 
-def own_intercept(frame: Frame, outcome: Outcome, predictors: Floats) -> float | None:
+def site_intercept(frame: Frame, outcome: Outcome, predictors: Floats) -> float | None:
     """Return the intercept that fits a site's rows best; ``None`` if it is infinite, as without events."""
-    y, traits, family = outcome.values(frame), model_traits(outcome.model), frame.family(outcome.model)
+    y = outcome.values(frame)
+    traits = model_traits(outcome.model)
+    family = frame.family(outcome.model)
     if traits.has_identity_link:
         return float((y - predictors).mean())
-    if y.min() == y.max() and (traits.is_binary or y[0] in (traits.minimum, traits.maximum)):
+    is_constant = y.min() == y.max()
+    if is_constant and (traits.is_binary or y[0] in (traits.minimum, traits.maximum)):
         return None
 
     def derivatives(intercept: float) -> tuple[float, float]:
-        blocks = (slice(begin, begin + BLOCK_ROWS) for begin in range(0, len(y), BLOCK_ROWS))  # they fit the cache
-        sums = [
-            [part.sum() for part in family.likelihood(predictors[rows] + intercept, y[rows])[1:]] for rows in blocks
-        ]
-        score, information = np.sum(sums, axis=0)
+        by_block = []
+        for begin in range(0, len(y), BLOCK_ROWS):  # a block fits the processor's cache
+            rows = slice(begin, begin + BLOCK_ROWS)
+            _, scores, weights = family.likelihood(predictors[rows] + intercept, y[rows])
+            by_block.append([scores.sum(), weights.sum()])
+        score, information = np.sum(by_block, axis=0)
         return score, information
 
     return root_of_score(derivatives, -float(predictors.mean()))
 
 
 @dataclass(frozen=True)
-class _Start(Task):
-    """Finds a first intercept. From zero, counts per second or per million would take dozens of rounds."""
+class _FirstIntercept(Task):
+    """Averages the sites' own intercepts. From zero, counts per second or per million would take dozens of rounds."""
 
     design: Design
     outcome: Outcome
@@ -118,7 +154,7 @@ class _Start(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        intercept = own_intercept(frame, self.outcome, self.design.offset(frame))
+        intercept = site_intercept(frame, self.outcome, self.design.offset(frame))
         return {"intercept": [0, 0] if intercept is None else [len(frame), len(frame) * intercept]}
 
     @override

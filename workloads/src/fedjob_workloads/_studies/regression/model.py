@@ -1,4 +1,9 @@
-"""A kind of regression, as the sections of a study use it."""
+"""The interface of a kind of regression in a study, such as the logistic, the ordinal or Cox's.
+
+A study fits its outcome several times: to all terms, to each alone, and so on. It asks its `Model` for an *estimator*
+for each *design*, a list of columns. An estimator is a *task*, a computation that takes one step in each round. The
+*plan* has the formula, and the results of earlier tasks. A new kind of regression needs only `Model.estimator`.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
@@ -20,7 +25,7 @@ class Model(ABC):
     """False if terms are tested by Wald's statistic instead."""
 
     def preparations(self) -> Mapping[str, Task]:
-        """Return the tasks that all its fits wait for, as `Section.tasks` does."""
+        """Return the tasks that must end before any fit begins, by name."""
         return {}
 
     @property
@@ -37,5 +42,5 @@ class Model(ABC):
         return None
 
     def warnings(self, estimates: Estimates) -> Iterable[str]:  # noqa: ARG002 - for subclasses
-        """Return what makes the fitted formula doubtful."""
+        """Return the warnings about the main fit that only this kind of regression has."""
         return ()

@@ -1,8 +1,12 @@
-"""Proportional odds (McCullagh, Journal of the Royal Statistical Society B 42, 1980), with the signs of R's ``polr``.
+"""The proportional odds model for a study whose outcome has ordered levels, with the signs of R's ``polr``.
 
-The log odds of a level up to k are threshold k minus the linear predictor. With the logistic function F, a row between
-the log odds a and b has the probability F(b) - F(a) = F(b) F(-a) (1 - exp(a - b)). So it counts as two rows of a
-logistic model, and a term of the gap between its thresholds. Unlike the difference, this product loses no digits.
+The log odds of a level up to k are *threshold* k minus the linear predictor (McCullagh, Journal of the Royal
+Statistical Society B 42, 1980). With the logistic function F, a row between the log odds a and b has the probability
+F(b) - F(a) = F(b) F(-a) (1 - exp(a - b)). For a = -1 and b = 1, that is 0.731 - 0.269 = 0.731 · 0.731 · 0.865 = 0.462.
+
+Unlike the difference, the product loses no digits. Its first two factors are rows of a logistic model, for which the
+sites send loss, score and information. The third depends only on the *spacing* b - a of two thresholds, so the
+aggregator adds it from the number of rows at each level. Newton's method then takes its step.
 """
 
 import math
@@ -27,7 +31,7 @@ from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 
 MAX_LEVELS: Final = 50
 _OFFSET: Final = "offset"
-_SMALLEST_GAP: Final = 1e-12
+_SMALLEST_SPACING: Final = 1e-12
 
 
 class OrdinalModel(Model):
@@ -35,7 +39,8 @@ class OrdinalModel(Model):
 
     @override
     def preparations(self) -> Mapping[str, Task]:
-        outcome, design = self.plan.outcome, self.plan.standardisation.design
+        outcome = self.plan.outcome
+        design = self.plan.standardisation.design
         if len(outcome.levels) > MAX_LEVELS:
             problem = f"the outcome {outcome.variable.text} has {len(outcome.levels)} values"
             raise FormulaError(f"{problem}; join them to at most {MAX_LEVELS} with cut(), or use the model linear")
@@ -47,7 +52,7 @@ class OrdinalModel(Model):
 
     @override
     def within_sites(self, design: Design) -> Estimator:
-        return NewtonFit(self._likelihood(_WithinSites, design), self.plan.rows)
+        return NewtonFit(self._likelihood(_OrdinalWithinSites, design), self.plan.rows)
 
     @override
     def warnings(self, estimates: Estimates) -> Iterable[str]:
@@ -57,18 +62,24 @@ class OrdinalModel(Model):
     def _likelihood(self, kind: "type[OrdinalLikelihood]", design: Design) -> Likelihood:
         plan = self.plan
         counts = [*plan.level_rows[plan.outcome.variable.key].values()]
-        return kind(design, plan.outcome, counts, float(plan.memory(_OFFSET).get("total", 0)) / plan.rows)
+        mean_offset = float(plan.memory(_OFFSET).get("total", 0)) / plan.rows
+        return kind(design, plan.outcome, counts, mean_offset)
 
 
 class OrdinalLikelihood(Likelihood):
-    """After the coefficients come the first threshold, and the gap from each threshold to the next.
+    """A likelihood whose p parameters are the coefficients, the first threshold, and the spacing to each next one.
 
     The columns must be centred. Then none of them can stand in for the thresholds, so only columns are aliased.
+    ``counts`` has the number of rows at each level, over all sites.
     """
 
     def __init__(self, design: Design, outcome: Outcome, counts: Sequence[int], mean_offset: float) -> None:
-        self.design, self._outcome, self._counts, self._mean_offset = design, outcome, counts, mean_offset
-        self._first, self._gaps = len(design), slice(len(design) + 1, None)
+        self.design = design
+        self._outcome = outcome
+        self._counts = counts
+        self._mean_offset = mean_offset
+        self._first_threshold = len(design)
+        self._spacings = slice(len(design) + 1, None)
 
     @property
     @override
@@ -78,89 +89,112 @@ class OrdinalLikelihood(Likelihood):
     @property
     @override
     def to_units(self) -> Floats:
-        first = self._first
-        matrix = np.tri(first + len(self._counts) - 1)
+        first = self._first_threshold
+        matrix = np.tri(first + len(self._counts) - 1)  # a threshold is the first one plus the spacings up to it
         matrix[:first, :first] = self.design.to_units
         matrix[first:, :first] = [column.centre / column.scale for column in self.design.columns]
         return matrix
 
     @override
     def start(self) -> Floats:
+        """Return the best fit without any term: each threshold is the log odds of the rows up to its level."""
         below = np.cumsum(self._counts)[:-1]
         thresholds = np.log(below / (sum(self._counts) - below)) + self._mean_offset
-        return np.concatenate([np.zeros(self._first), np.diff(thresholds, prepend=0)])
+        return np.concatenate([np.zeros(self._first_threshold), np.diff(thresholds, prepend=0)])
 
     @override
-    def contribute(self, at: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
-        loss, score, information = 0.0, np.zeros(len(at)), np.zeros((len(at), len(at)))
-        for _, x, (losses, scores, weights) in self._rows(at, frame):
-            stacked = x.reshape(-1, len(at))
+    def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
+        loss = 0.0
+        score = np.zeros(len(parameters))
+        information = np.zeros((len(parameters), len(parameters)))
+        for _, x, (losses, scores, weights) in self._blocks(parameters, frame):
+            stacked = x.reshape(-1, len(parameters))
             loss += losses.sum()
             score += scores.ravel() @ stacked
             information += (stacked.T * weights.ravel()) @ stacked
         return {"loss": loss, "score": score, "information": information}
 
     @override
-    def combine(self, at: Floats, interim: Memory, totals: Memory) -> Derivatives:
-        """Add the terms of the gaps, which need only the census. A step that disorders the thresholds is halved."""
-        gaps, counts = at[self._gaps], np.array(self._counts[1:-1])
-        score, information = np.array(totals["score"]), np.array(totals["information"])
-        if (gaps < _SMALLEST_GAP).any():
+    def combine(self, parameters: Floats, interim: Memory, totals: Memory) -> Derivatives:
+        """Add the factors of the spacings. A step that disorders the thresholds gets an infinite loss."""
+        spacings = parameters[self._spacings]
+        counts = np.array(self._counts[1:-1])
+        score = np.array(totals["score"])
+        information = np.array(totals["information"])
+        if (spacings < _SMALLEST_SPACING).any():
             return Derivatives(math.inf, score, information)
-        slopes = _gap_scores(gaps)
-        score[self._gaps] += counts * slopes
-        information[self._gaps, self._gaps] += np.diag(counts * slopes * (1 + slopes))
+        slopes = _spacing_scores(spacings)
+        score[self._spacings] += counts * slopes
+        information[self._spacings, self._spacings] += np.diag(counts * slopes * (1 + slopes))
         return Derivatives(float(totals["loss"] + counts @ np.log1p(slopes)), score, information)
 
     @override
-    def scores(self, at: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
-        y, slopes = self._outcome.values(frame), _gap_scores(at[self._gaps])
-        for rows, x, (_, scores, _) in self._rows(at, frame):
+    def scores(self, parameters: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
+        y = self._outcome.values(frame)
+        slopes = _spacing_scores(parameters[self._spacings])
+        for rows, x, (_, scores, _) in self._blocks(parameters, frame):
             by_row = (x * scores[..., None]).sum(axis=0)
-            by_row[:, self._gaps] += (y[rows, None] == 1 + np.arange(len(slopes))) * slopes
+            is_in_spacing = y[rows, None] == 1 + np.arange(len(slopes))
+            by_row[:, self._spacings] += is_in_spacing * slopes
             yield rows, by_row
 
-    def _rows(self, at: Floats, frame: Frame) -> Iterator[tuple[slice, Floats, Floats]]:
-        """Yield the logistic rows of the lower and the upper thresholds, with their loss, score and information."""
-        sides, offset = self._sides(frame), self.design.offset(frame)
-        for rows, columns in self.design.blocks(frame):
-            x = np.empty((2, len(columns), len(at)))
-            x[..., : self._first] = -columns
-            x[..., self._first :] = sides[:, rows, None] >= np.arange(len(self._counts) - 1)
-            yield rows, x, self._logistic(frame, x @ at - offset[rows], sides[:, rows])
+    def _blocks(self, parameters: Floats, frame: Frame) -> Iterator[tuple[slice, Floats, Floats]]:
+        """Yield some rows at a time as logistic rows, for their lower and then their upper thresholds.
 
-    def _sides(self, frame: Frame) -> Any:
-        """Return the positions of each row's two thresholds. The outer levels lack one of them."""
+        Their model matrix has the shape ``(2, rows, p)``. Their losses, scores and weights are ``(3, 2, rows)``.
+        """
+        thresholds = self._thresholds_of_rows(frame)
+        offset = self.design.offset(frame)
+        for rows, columns in self.design.blocks(frame):
+            x = np.empty((2, len(columns), len(parameters)))
+            x[..., : self._first_threshold] = -columns
+            x[..., self._first_threshold :] = thresholds[:, rows, None] >= np.arange(len(self._counts) - 1)
+            yield rows, x, self._logistic(frame, x @ parameters - offset[rows], thresholds[:, rows])
+
+    def _thresholds_of_rows(self, frame: Frame) -> Any:
+        """Return the positions of the thresholds below and above each row, as ``(2, rows)``."""
         return frame.codes(self._outcome.variable, self._outcome.levels) - np.array([[1], [0]])
 
-    def _logistic(self, frame: Frame, log_odds: Floats, sides: Any) -> Any:
-        exists = (sides >= 0) & (sides < len(self._counts) - 1)
-        return np.stack(frame.family("logistic").likelihood(log_odds, np.array([[0.0], [1.0]]))) * exists
+    def _logistic(self, frame: Frame, log_odds: Floats, thresholds: Any) -> Any:
+        """Return losses, scores and weights. They are 0 below the lowest level and above the highest."""
+        exists = (thresholds >= 0) & (thresholds < len(self._counts) - 1)
+        is_below_threshold = np.array([[0.0], [1.0]])
+        return np.stack(frame.family("logistic").likelihood(log_odds, is_below_threshold)) * exists
 
 
-class _WithinSites(OrdinalLikelihood):
+class _OrdinalWithinSites(OrdinalLikelihood):
     """The profile likelihood: each site fits its own first threshold, which never leaves it and counts as aliased."""
 
     @override
-    def contribute(self, at: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
-        sides, first = self._sides(frame), self._first
-        if sides[1].max() == 0 or sides[1].min() == len(self._counts) - 1:  # its threshold is infinite
-            return {name: np.zeros(each.shape) for name, each in self.ask(at, interim).items()}
-        log_odds = np.cumsum(at[first:]).take(sides, mode="clip") - self.design.predictors(frame, at[:first])
-        own = at.copy()
-        own[first] += root_of_score(lambda shift: self._logistic(frame, log_odds + shift, sides)[1:].sum(axis=(1, 2)))
-        sums = super().contribute(own, interim, frame)
-        shared = sums["information"][first]
-        return {**sums, "information": sums["information"] - np.outer(shared, shared / max(shared[first], 1e-300))}
+    def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
+        thresholds = self._thresholds_of_rows(frame)
+        levels = thresholds[1]
+        if levels.max() == 0 or levels.min() == len(self._counts) - 1:  # the site's first threshold is infinite
+            return {name: np.zeros(channel.shape) for name, channel in self.ask(parameters, interim).items()}
+        first = self._first_threshold
+        threshold_values = np.cumsum(parameters[first:])
+        log_odds = threshold_values.take(thresholds, mode="clip") - self.design.predictors(frame, parameters[:first])
+
+        def derivatives(shift: float) -> tuple[float, float]:
+            score, information = self._logistic(frame, log_odds + shift, thresholds)[1:].sum(axis=(1, 2))
+            return score, information
+
+        site_parameters = parameters.copy()
+        site_parameters[first] += root_of_score(derivatives)
+        sums = super().contribute(site_parameters, interim, frame)
+        with_threshold = sums["information"][first]
+        taken_by_threshold = np.outer(with_threshold, with_threshold / max(with_threshold[first], 1e-300))
+        return {**sums, "information": sums["information"] - taken_by_threshold}
 
 
-def _gap_scores(gaps: Floats) -> Floats:
-    return np.asarray(np.exp(-gaps) / -np.expm1(-gaps))
+def _spacing_scores(spacings: Floats) -> Floats:
+    """Return the derivative of log(1 - exp(-spacing))."""
+    return np.asarray(np.exp(-spacings) / -np.expm1(-spacings))
 
 
 @dataclass(frozen=True)
 class _TotalOffset(Task):
-    """The first thresholds must lie among the offsets, or the rows would have no information."""
+    """Adds up the offsets. The first thresholds must lie among them, or the rows would have no information."""
 
     design: Design
 

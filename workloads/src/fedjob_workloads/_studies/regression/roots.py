@@ -1,4 +1,8 @@
-"""Solve for one unknown at a site, such as its own intercept."""
+"""Maximise a log-likelihood in one unknown at a site, such as the site's own intercept, without any message.
+
+The *score* is its first derivative, and the *information* is minus its second. Newton's step is their ratio, but far
+from the maximum it can be huge. So steps are limited, and one that leaves the known bounds gives way to bisection.
+"""
 
 import math
 from collections.abc import Callable
@@ -7,14 +11,24 @@ from typing import Final
 _MAX_STEPS: Final = 200
 
 
-def root_of_score(derivatives: Callable[[float], tuple[float, float]], at: float = 0.0) -> float:
-    """Return the maximum of a concave function, given its score and information. Bisection guards Newton's steps."""
-    low, high, longest = -math.inf, math.inf, 2.0
+def root_of_score(derivatives: Callable[[float], tuple[float, float]], start: float = 0.0) -> float:
+    """Return the point at which a concave function is highest, given its score and information at any point."""
+    point = start
+    low = -math.inf
+    high = math.inf
+    longest_step = 2.0
     for _ in range(_MAX_STEPS):
-        score, information = map(float, derivatives(at))
-        step = min(max(score / max(information, 1e-300), -longest), longest)
+        score, information = map(float, derivatives(point))
+        step = score / max(information, 1e-300)
+        step = min(max(step, -longest_step), longest_step)
         if abs(step) < 1e-7:
-            return at + step
-        low, high = (at, high) if score > 0 else (low, at)
-        at, longest = at + step if low < at + step < high else (low + high) / 2, 1.5 * longest
-    return at
+            return point + step
+        if score > 0:
+            low = point
+        else:
+            high = point
+        point += step
+        if not low < point < high:
+            point = (low + high) / 2
+        longest_step *= 1.5
+    return point

@@ -1,9 +1,15 @@
-"""Warnings about a fitted formula, for which R would print the same figures without comment."""
+"""Warn about a study's fitted regression, where R would print the same figures without comment.
+
+The aggregator calls `regression_warnings` once, with the results and the *plan*, which has the formula and the counts
+of rows. *Separation* means that a term predicts some outcomes perfectly, so that its coefficient is infinite. The site
+*confounds* a term if its coefficient changes much once each site has a baseline of its own.
+"""
 
 from collections.abc import Iterator
 from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._formula.terms import Term
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_parameters import COX
@@ -14,44 +20,60 @@ from fedjob_workloads._studies.rounds.plan import Plan
 FEW_CLUSTERS: Final = 30
 """Cameron and Miller, Journal of Human Resources 50, 2015, section 6, put the limit between 20 and 50."""
 PERFECT: Final = 1e-20
+"""The share of the null deviance below which the residuals are only rounding."""
 
 
-def doubts(plan: Plan, regression: Regression) -> Iterator[str]:
-    """Yield the warnings."""
-    by_reason: dict[str, list[str]] = {}
-    for each in regression.coefficients:
-        if each.adjusted.reason:
-            by_reason.setdefault(each.adjusted.reason, []).append(term_name(each.parts))
-    yield from (f"there is no estimate of {shortened(names, 6)}: {reason}" for reason, names in by_reason.items())
+def regression_warnings(plan: Plan, regression: Regression) -> Iterator[str]:
+    """Yield the warnings about missing estimates, confounding by site, and intervals that do not hold."""
+    yield from _missing_estimates(regression)
     yield from _separation(plan, regression)
-    if plan.outcome.model == "linear" and 0 <= regression.deviance < PERFECT * (regression.null_deviance or 0):
+    is_perfect = 0 <= regression.deviance < PERFECT * (regression.null_deviance or 0)
+    if is_perfect and plan.outcome.model == "linear":
         yield "the terms give the outcome exactly, so errors and p values are rounding noise; check the formula"
     else:
         yield from _confounding(plan, regression)
     if regression.clusters and regression.clusters < FEW_CLUSTERS:
         yield f"there are fewer than {FEW_CLUSTERS} clusters, so the intervals are likely too narrow"
-    if model_traits(plan.outcome.model).minimum == 0 and regression.errors == "Model":
-        if plan.outcome.events and not plan.formula.offsets:
-            yield "the outcome is yes or no, so the intervals of these risk ratios are too wide; set robust"
-        elif "fraction" in plan.codes:
-            yield "the outcome has fractions, so it is no count and the intervals do not hold; set robust"
-        elif not plan.outcome.events and regression.deviance > OVERDISPERSED * (plan.rows - regression.parameters + 10):
-            yield "the counts vary more than the model assumes, so the intervals are too narrow; set robust"
+    is_model_of_counts = model_traits(plan.outcome.model).minimum == 0
+    if is_model_of_counts and regression.errors == "Model":
+        yield from _dispersion(plan, regression)
+
+
+def _missing_estimates(regression: Regression) -> Iterator[str]:
+    names_by_reason: dict[str, list[str]] = {}
+    for coefficient in regression.coefficients:
+        if reason := coefficient.adjusted.reason:
+            names_by_reason.setdefault(reason, []).append(term_name(coefficient.parts))
+    for reason, names in names_by_reason.items():
+        yield f"there is no estimate of {shortened(names, 6)}: {reason}"
+
+
+def _dispersion(plan: Plan, regression: Regression) -> Iterator[str]:
+    """Warn if the outcome does not have the variance of a Poisson count."""
+    residual_degrees = plan.rows - regression.parameters
+    if plan.outcome.events and not plan.formula.offsets:
+        yield "the outcome is yes or no, so the intervals of these risk ratios are too wide; set robust"
+    elif "fraction" in plan.codes:
+        yield "the outcome has fractions, so it is no count and the intervals do not hold; set robust"
+    elif not plan.outcome.events and regression.deviance > OVERDISPERSED * (residual_degrees + 10):
+        yield "the counts vary more than the model assumes, so the intervals are too narrow; set robust"
 
 
 def _separation(plan: Plan, regression: Regression) -> Iterator[str]:
     """Name the causes that the user can remove, for each variable that has lost all its estimates."""
-    pairs = [*zip(plan.design.columns, regression.coefficients, strict=True)]
+    by_term: dict[Term, list[Coefficient]] = {}
+    for column, coefficient in zip(plan.design.columns, regression.coefficients, strict=True):
+        by_term.setdefault(column.term, []).append(coefficient)
     numbers = []
-    for term in dict.fromkeys(column.term for column, each in pairs if each.adjusted.reason == SEPARATED):
-        own = [each for column, each in pairs if column.term == term]
-        if len(term) != 1 or not all(each.adjusted.reason for each in own):
+    for term, coefficients in by_term.items():
+        reasons = [coefficient.adjusted.reason for coefficient in coefficients]
+        if len(term) != 1 or SEPARATED not in reasons or not all(reasons):
             continue
-        (part,) = own[0].parts
-        if part.reference is not None and len(own) > 1:
+        (part,) = coefficients[0].parts
+        if part.reference is not None and len(coefficients) > 1:
             remedy = "list another site first" if term[0].key == SITE else 'name another with relevel(x, ref = "…")'
-            found = f"no level of {part.variable} can be compared with the reference {part.reference}"
-            yield f"{found}; if that has no events, or only events, {remedy}"
+            problem = f"no level of {part.variable} can be compared with the reference {part.reference}"
+            yield f"{problem}; if that has no events, or only events, {remedy}"
         elif part.level is None and plan.design.only({term}).columns[0].scale > 1:
             numbers.append(part.variable)  # a column of 0 and 1 has a smaller spread
     if numbers:
@@ -63,13 +85,14 @@ def _confounding(plan: Plan, regression: Regression) -> Iterator[str]:
     if changes := [*filter(None, map(_change, regression.coefficients))]:
         yield f"the site confounds the model: within sites, the coefficient of {shortened(changes, 4)}; {remedy}"
     by = plan.selection.by.columns if plan.selection.by else frozenset()
-    for each in regression.coefficients:
-        is_lost = each.within_sites and each.within_sites.reason and not each.adjusted.reason
-        if is_lost and len(each.parts) == 1 and each.parts[0].column in by:
-            yield f"{term_name(each.parts)} has no estimate within sites, so its effect may be that of the sites"
+    for coefficient in regression.coefficients:
+        is_lost = coefficient.within_sites and coefficient.within_sites.reason and not coefficient.adjusted.reason
+        if is_lost and len(coefficient.parts) == 1 and coefficient.parts[0].column in by:
+            yield f"{term_name(coefficient.parts)} has no estimate within sites, so its effect may be that of the sites"
 
 
 def _change(coefficient: Coefficient) -> str | None:
+    """Describe how a coefficient changes within sites; ``None`` if it changes little."""
     pooled = coefficient.adjusted
     within = coefficient.within_sites
     if within is None or not changes_much(pooled, within):

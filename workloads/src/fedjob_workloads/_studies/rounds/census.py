@@ -1,8 +1,14 @@
-"""The first round of a study: the flow of rows, the levels that occur, and the codes of the outcome."""
+"""The *census*, round 1 of a study: count the rows, the levels that occur, and the codes of the outcome.
+
+The columns of a model depend on all sites. If one has the stages I and II, and another II and III, both must build
+columns for II and III. The survey of tables, whose result is the *preparation*, has named the *candidates* for each
+variable's levels. The census counts them in each site's *frame*, its analysed rows. A *flag* is a sum of 0 or 1 from
+each site, of which only the sign is kept.
+"""
 
 from collections.abc import Iterator, Mapping
 from functools import cached_property
-from itertools import accumulate
+from itertools import islice
 from typing import Any
 
 import numpy as np
@@ -12,9 +18,7 @@ from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._schemas.study_parameters import Selection
 from fedjob_protocol._tables.keys import key_among
-from fedjob_protocol._tables.patients import (
-    count_patients,
-)
+from fedjob_protocol._tables.patients import count_patients
 from fedjob_protocol._tables.preparation import OTHER, Preparation
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.algorithms import Sum
@@ -25,7 +29,7 @@ from fedjob_workloads._studies.rounds.task import Memory
 
 
 class Census:
-    """Counts what the design needs. Unlike a task, it also hears the sites that have no row left."""
+    """The sums of round 1. Unlike later tasks, it also hears the sites that have no row left."""
 
     def __init__(self, selection: Selection, preparation: Preparation) -> None:
         self.selection = selection
@@ -34,16 +38,18 @@ class Census:
     @cached_property
     def candidates(self) -> dict[Node, Levels]:
         """The levels that variables can have, from the formula and the survey."""
-        selection, candidates = self.selection, {}
-        needed = {node.key for node in (*selection.formula.variables, selection.by) if node}
-        for node in selection.variables:
-            _check_position(node, selection.parameters.subset)
+        analysed = _analysed_keys(self.selection)
+        candidates = {}
+        for node in self.selection.variables:
+            _check_position(node, self.selection.parameters.subset)
             levels = functions.levels(node, self._surveyed.get)
-            if levels and OTHER in levels and node.key in needed:
+            if levels is None:
+                continue
+            if OTHER not in levels:
+                candidates[node] = levels
+            elif node.key in analysed:
                 remedy = "list all its values, as in factor(x, levels = c(…)), or join them with recode"
                 raise FormulaError(f"{node.text} has values that are too rare at every site to be named; {remedy}")
-            if levels is not None and OTHER not in levels:
-                candidates[node] = levels
         return candidates
 
     @cached_property
@@ -51,11 +57,12 @@ class Census:
         """Each word that an expression is compared with. One that no site has is likely misspelt."""
         trees = filter(None, (self.selection.parameters.formula, self.selection.parameters.subset))
         pairs = (pair for tree in trees for node in tree.walk() for pair in _compared_words(node))
-        return [pair for pair in dict.fromkeys(pairs) if pair[0].columns]
+        return [(tested, word) for tested, word in dict.fromkeys(pairs) if tested.columns]
 
     def ask(self) -> dict[str, Sum]:
-        """Return the sums."""
-        required, variables = len(self.selection.required), len(self.selection.variables)
+        """Return the names, shapes and descriptions of the sums."""
+        required = len(self.selection.required)
+        variables = len(self.selection.variables)
         return {
             "rows": Sum(3, about="the numbers of rows in the file, in the subset, and without gaps"),
             "partial": Sum(about="whether some rows of the file are held out"),
@@ -68,13 +75,15 @@ class Census:
         }
 
     def contribute(self, frame: Frame) -> dict[str, Any]:
-        """Return a site's part of them."""
-        own = {node.key for node in frame.selection.required}
-        if empty := [node.text for node in self.selection.required if node.key not in own]:
+        """Return a site's part of each sum."""
+        required_here = {node.key for node in frame.selection.required}
+        if empty := [node.text for node in self.selection.required if node.key not in required_here]:
             raise FormulaError(f"{empty[0]} is empty at some site, so the dot cannot stand for it; list the terms")
-        values = [frame.values[node.key] for node in self.selection.variables]
+        variables = [frame.values[node.key] for node in self.selection.variables]
         counts = (_level_counts(frame, node, levels) for node, levels in self.candidates.items())
-        kinds = [(each.kind in ("Category", "Logical"), each.is_worded, each.kind == "Date") for each in values]
+        kinds = [
+            (values.kind in ("Category", "Logical"), values.is_worded, values.kind == "Date") for values in variables
+        ]
         return {
             "rows": [frame.offered, frame.eligible, len(frame)],
             "partial": float(frame.is_partial),
@@ -92,38 +101,58 @@ class Census:
     def update(self, totals: Memory, weights: Mapping[int, int]) -> Memory:
         """Keep of the flags only whether a site has raised them, so that the digest does not count sites."""
         flags = {name: np.sign(totals[name]) for name in ("partial", "kinds", "codes", "words", "refusals")}
-        return {**totals, **flags, "clients": sorted(weights), "sites": sorted(at for at in weights if weights[at])}
+        with_rows = [client for client, rows in weights.items() if rows]
+        return {**totals, **flags, "clients": sorted(weights), "sites": sorted(with_rows)}
 
     def level_rows(self, memory: Memory) -> dict[str, dict[str, int]]:
         """Return the rows of each level that occurs, by the key of its variable."""
-        begins, counts = accumulate(map(len, self.candidates.values()), initial=0), memory["levels"].tolist()
-        return {
-            node.key: _occurring(node, dict(zip(levels, map(int, counts[begin:]), strict=False)))
-            for (node, levels), begin in zip(self.candidates.items(), begins, strict=False)
-        }
+        counts = map(int, memory["levels"].tolist())  # the levels of all variables follow each other
+        level_rows = {}
+        for node, levels in self.candidates.items():
+            rows = dict(zip(levels, islice(counts, len(levels)), strict=False))
+            level_rows[node.key] = _occurring(node, rows)
+        return level_rows
+
+
+def _analysed_keys(selection: Selection) -> set[str]:
+    """Return the keys of the model's variables and of ``by``. All other variables are only described in Table 1."""
+    return {node.key for node in (*selection.formula.variables, selection.by) if node}
 
 
 def _level_counts(frame: Frame, node: Node, levels: Levels) -> Any:
     """Return the rows of each level. A column that is only described counts as empty if it has a rare one."""
-    least = frame.consent.min_cell
-    is_analysed = node.key in {each.key for each in (*frame.selection.formula.variables, frame.selection.by) if each}
-    if is_analysed or least == 1 or not frame.has_rare_level(node):
-        return np.bincount(frame.codes(node, levels) + 1, minlength=len(levels) + 1)[1:]
-    return np.zeros(len(levels))
+    is_only_described = node.key not in _analysed_keys(frame.selection)
+    if is_only_described and frame.consent.min_cell != 1 and frame.has_rare_level(node):
+        return np.zeros(len(levels))
+    codes = frame.codes(node, levels) + 1  # a missing value, -1, becomes 0
+    return np.bincount(codes, minlength=len(levels) + 1)[1:]
 
 
 def _occurring(node: Node, rows: dict[str, int]) -> dict[str, int]:
-    """A site with N but no Y keeps its letter, and the others count their no under it. No must stay before yes."""
+    """Keep the levels that have rows."""
     if functions.source_column(node) and rows.keys() >= {NO, YES}:
-        moved, counted, rows = [answer for answer in (NO, YES) if not rows[answer]], rows, {}
-        for level, count in counted.items():
-            key = key_among(level, moved)
-            rows[key] = rows.get(key, 0) + count
+        rows = _with_letters_as_answers(rows)
     return {level: count for level, count in rows.items() if count}
 
 
+def _with_letters_as_answers(rows: dict[str, int]) -> dict[str, int]:
+    """Move the rows of a letter such as N to its answer if that has none, so that no stays before yes.
+
+    A site with N but no Y does not read its column as yes and no. The other sites then count their no under the letter.
+    """
+    empty_answers = [answer for answer in (NO, YES) if not rows[answer]]
+    joined: dict[str, int] = {}
+    for level, count in rows.items():
+        key = key_among(level, empty_answers)
+        joined[key] = joined.get(key, 0) + count
+    return joined
+
+
 def _check_position(node: Node, subset: Node | None) -> None:
-    """R counts the levels before it takes the subset, but the survey has only those within it."""
+    """Refuse ``relevel(x, ref = 2)`` if the subset reads x.
+
+    R counts the levels before it takes the subset, but the survey has only those within it.
+    """
     if subset and node.is_call("relevel") and functions.source_column(node) in subset.columns:
         reference, *_ = functions.literals(functions.bound(node)["ref"])
         if not isinstance(reference, str):
@@ -131,15 +160,19 @@ def _check_position(node: Node, subset: Node | None) -> None:
 
 
 def _compared_words(node: Node) -> Iterator[tuple[Node, str]]:
+    """Yield the expression and the word of ``arm == "a"``, or each such pair of ``arm %in% c("a", "b")``."""
     if node.is_call("==", "!="):
-        for one, other in (node.arguments, node.arguments[::-1]):
-            if other.kind == "Text":
-                yield one, other.name
-    elif node.is_call("%in%") and not node.arguments[1].columns and node.arguments[1].kind != "Constant":
-        yield from ((node.arguments[0], each.name) for each in node.arguments[1].walk() if each.kind == "Text")
+        for tested, stated in (node.arguments, node.arguments[::-1]):
+            if stated.kind == "Text":
+                yield tested, stated.name
+    elif node.is_call("%in%"):
+        tested, stated, *_ = node.arguments
+        if not stated.columns and stated.kind != "Constant":
+            yield from ((tested, literal.name) for literal in stated.walk() if literal.kind == "Text")
 
 
 def _is_common(frame: Frame, node: Node, word: str) -> bool:
+    """Return whether enough patients have a value that the site may confirm it. A date always passes."""
     values = evaluate(node, frame.columns)
     if values.kind == "Date":
         return True

@@ -1,4 +1,9 @@
-"""The state of a study after its census, and the sections that it then works through."""
+"""The *plan*: all that is known about a running study, read from its state. Also the base class of its sections.
+
+The state consists of *memories*, which are named arrays: one from the *census* of rows and levels in round 1, and one
+for each later *task*, such as a fit. The aggregator and every site build a `Plan` from them in each round. So they
+agree on the outcome, the levels and the columns of the model without a further message.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
@@ -17,27 +22,42 @@ from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 
 CENSUS: Final = "census"
+"""The name of the census's memory."""
 DESIGN: Final = "design"
+"""The name of the task that standardises the model's columns."""
 
 
 class Plan:
     """A view of a study's state, which aggregator and sites derive alike. Its members raise `FormulaError`."""
 
     def __init__(self, census: Census, memories: Mapping[str, Memory]) -> None:
-        self.selection = selection = census.selection
-        self.census, self._memories = census, memories
-        self.parameters, self.formula, self.counts = selection.parameters, selection.formula, memories[CENSUS]
+        self.census = census
+        self.selection = census.selection
+        self.parameters = self.selection.parameters
+        self.formula = self.selection.formula
+        self._memories = memories
+        self.counts = memories[CENSUS]
         self.rows = int(self.counts["rows"][-1])
+        """The number of analysed rows of all sites."""
         self.sites = tuple(map(int, self.counts["sites"]))
         """The clients that have rows."""
-        self.has_event_times, self.has_quantiles = (not refused for refused in self.counts["refusals"])
-        """Whether all sites have given their consent. Each still checks its own before it answers."""
-        self.factors, self.worded, self.dates = (
-            {node.key for node, flag in zip(selection.variables, flags, strict=True) if flag}
-            for flags in self.counts["kinds"]
-        )
-        self.codes = {code for code, flag in zip(OUTCOME_CODES, self.counts["codes"], strict=True) if flag}
+
+        # These are true if all sites consent. Each still checks its own policy before it answers.
+        refuses_event_times, refuses_quantiles = self.counts["refusals"]
+        self.has_event_times = not refuses_event_times
+        self.has_quantiles = not refuses_quantiles
+
+        keys = [variable.key for variable in self.selection.variables]
+        is_factor, is_worded, is_date = self.counts["kinds"]
+        self.factors = _flagged(keys, is_factor)
+        """The keys of the categorical variables."""
+        self.worded = _flagged(keys, is_worded)
+        """The keys of the variables whose 1 and 0 are yes and no in a site's file."""
+        self.dates = _flagged(keys, is_date)
+        self.codes = _flagged(OUTCOME_CODES, self.counts["codes"])
+        """The kinds of numbers that the outcome has, such as ``0``, ``1`` or ``fraction``."""
         self.level_rows = census.level_rows(self.counts)
+        """By the key of a variable: the number of rows with each of its levels."""
 
     def memory(self, task: str) -> Memory:
         """Return the memory of a task."""
@@ -59,27 +79,36 @@ class Plan:
     def outcome(self) -> Outcome:
         """The model, and the coding of its outcome."""
         variable = self.formula.outcome
-        is_coded = bool(self.parameters.positive) or self.parameters.model == ORDINAL
-        has_levels = variable.key in self.factors or (is_coded and variable.key in self.level_rows)
-        return outcome_of(self.selection, self.levels(variable) if has_levels else None, self.codes)
+        is_coded = self.selection.has_coded_outcome and variable.key in self.level_rows
+        levels = None
+        if is_coded or variable.key in self.factors:
+            levels = self.levels(variable)
+        return outcome_of(self.selection, levels, self.codes)
 
     @cached_property
     def standardisation(self) -> Standardisation:
         """The task `DESIGN`. Cox and ordinal models have a baseline in place of the intercept."""
-        formula, has_baseline = self.formula, self.outcome.model in (COX, ORDINAL)
+        formula = self.formula
+        has_baseline = self.outcome.model in (COX, ORDINAL)
         variables = {variable for term in formula.terms for variable in term}
-        levels = {each.key: self.levels(each) for each in variables if each.key in self.factors or each.key == SITE}
-        centres = formula.has_intercept or has_baseline
-        columns = coded_columns(formula.terms, levels, has_intercept=centres, worded=self.worded)
-        if not (columns or centres):
+        factor_keys = self.factors | {SITE}
+        levels = {variable.key: self.levels(variable) for variable in variables if variable.key in factor_keys}
+        has_constant = formula.has_intercept or has_baseline
+        columns = coded_columns(formula.terms, levels, has_intercept=has_constant, worded=self.worded)
+        if not columns and not has_constant:
             raise FormulaError("the formula has neither a term nor an intercept; add one")
-        intercept = (Column(),) if formula.has_intercept and not has_baseline else ()
-        return Standardisation(Design((*intercept, *columns), formula.offsets), self.rows, centres)
+        if formula.has_intercept and not has_baseline:
+            columns = (Column(), *columns)
+        return Standardisation(Design(columns, formula.offsets), self.rows, centres=has_constant)
 
     @cached_property
     def design(self) -> Design:
         """The standardised columns of the formula, once `DESIGN` is done."""
         return self.standardisation.standardised(self.memory(DESIGN))
+
+
+def _flagged(names: Iterable[str], flags: Iterable[float]) -> set[str]:
+    return {name for name, flag in zip(names, flags, strict=True) if flag}
 
 
 @dataclass
@@ -94,12 +123,12 @@ class Section(ABC):
 
     @abstractmethod
     def results(self) -> Mapping[str, Any]:
-        """Return its fields of `StudyResult`."""
+        """Return the fields of `StudyResult` that this section fills, once all tasks have ended."""
 
     def warnings(self) -> Iterable[str]:
-        """Return what makes its results doubtful. The report prints them, so they state no small count."""
+        """Return the reasons to distrust the results. The report prints them, so they must state no small count."""
         return ()
 
     def notes(self) -> Iterable[str]:
-        """Return the limits of its results."""
+        """Return the limits of this section's results, such as a figure that a site's policy rules out."""
         return ()

@@ -1,4 +1,9 @@
-"""One computation among those that a study runs side by side in the same rounds."""
+"""The interface of a *task*: one of the computations, such as a fit, that a study runs side by side.
+
+In each round, the aggregator calls `Task.ask`, each site calls `Task.contribute` with its *frame* (its analysed rows),
+and the aggregator calls `Task.update` with the totals. Only the task's *memory* lasts from one round to the next. A
+task for a mean would ask for a sum and a count, and return ``{"mean": total / count, DONE: 1}`` after one round.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
@@ -14,15 +19,15 @@ DONE: Final = "done"
 
 
 class Task(ABC):
-    """The steps of `Algorithm`, with a memory of its own, which is empty at first. It is created anew for each step."""
+    """A computation from sums, whose memory is empty at first. The object is created anew for each call."""
 
     @abstractmethod
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        """Return the sums of this round."""
+        """Return the names, shapes and descriptions of this round's sums."""
 
     @abstractmethod
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        """Return a site's part of them, or raise `DisclosureError`. A site without rows is not asked."""
+        """Return a site's part of each sum, or raise `DisclosureError`. A site without rows is not asked."""
 
     @abstractmethod
     def update(self, memory: Memory, totals: Memory) -> Memory:
@@ -30,10 +35,10 @@ class Task(ABC):
 
 
 def within(memory: Memory, prefix: str) -> dict[str, Any]:
-    """Return the entries that `prefixed` has named."""
+    """Return the entries whose names begin with a prefix and a dot, without these."""
     return {name[len(prefix) + 1 :]: memory[name] for name in memory if name.startswith(f"{prefix}.")}
 
 
 def prefixed(prefix: str, memory: Memory) -> dict[str, Any]:
-    """Name entries so that they can stand beside others."""
+    """Put a prefix and a dot before the name of each entry, so that several memories fit into one."""
     return {f"{prefix}.{name}": value for name, value in memory.items()}

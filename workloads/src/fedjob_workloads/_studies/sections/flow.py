@@ -1,4 +1,9 @@
-"""The flow of rows from the files into the model, and doubts about those that are left out."""
+"""The section of a study's results that tells how many rows reached the model, and why the others did not.
+
+Of the rows that the sites *offer*, those in the subset are *eligible*, and the complete ones of these are *analysed*.
+All figures come from the *census* in round 1, as ``plan.counts``, so this section asks for no further sums. It ends the
+study if no row is left, and warns of excluded rows, misspelt words and a doubtful choice of the event.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
@@ -14,21 +19,22 @@ from fedjob_protocol._survey.events import event_doubts
 from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.rounds.plan import Section
 from fedjob_workloads._studies.rounds.task import Task
-from fedjob_workloads._studies.survival.warnings import survival_doubts
+from fedjob_workloads._studies.survival.warnings import survival_warnings
 
 MOST_ROWS: Final = 0.5
-"""The share of incomplete rows that draws a warning. The flow always shows their number."""
+"""The share of the eligible rows that must be complete, or there is a warning."""
 
 
 class FlowSection(Section):
-    """Reports the census."""
+    """The flow of rows, the kind of model, and the coding of the outcome."""
 
     @override
     def tasks(self) -> Mapping[str, Task]:
         if not self._flow.eligible:
             raise FormulaError(next(self._unknown_words(), "no row of any site is in the subset; correct it"))
         if not self.plan.rows:
-            raise FormulaError(f"no row is complete; most gaps are in {self._worst}, so leave that out or correct it")
+            variable = self._most_missing
+            raise FormulaError(f"no row is complete; most gaps are in {variable}, so leave that out or correct it")
         return {}
 
     @override
@@ -44,16 +50,23 @@ class FlowSection(Section):
 
     @override
     def warnings(self) -> Iterator[str]:
-        plan, flow = self.plan, self._flow
+        plan = self.plan
+        flow = self._flow
         yield from self._unknown_words()
-        yield from self._event_doubts()
-        yield from survival_doubts(plan)
+        yield from self._event_warnings()
+        yield from survival_warnings(plan)
         if empty := [site_level(int(client)) for client in plan.counts["clients"] if client not in plan.sites]:
             yield f"{shortened(empty, 5)}: no complete row is in the subset; check the codes, units and gaps there"
         if plan.counts["partial"]:
             yield "a site offers only a part of its file (heldOut or maxTrainSamples); the flow of rows lacks the rest"
         if flow.analysed < MOST_ROWS * flow.eligible:
-            yield f"most rows are left out for their gaps, above all in {self._worst}; the rest may not be typical"
+            variable = self._most_missing
+            yield f"most rows are left out for their gaps, above all in {variable}; the rest may not be typical"
+        yield from self._unexpected_exclusions()
+
+    def _unexpected_exclusions(self) -> Iterator[str]:
+        """Warn of rows that are left out although the model's columns have values in them."""
+        plan = self.plan
         used = {node.key for node in (*plan.formula.variables, plan.formula.cluster) if node}
         for node, missing, undefined in zip(plan.selection.required, *plan.counts["gaps"], strict=True):
             if undefined and plan.formula.start and node == plan.formula.time:
@@ -67,19 +80,23 @@ class FlowSection(Section):
     @property
     def _flow(self) -> Flow:
         offered, eligible, analysed = map(int, self.plan.counts["rows"])
-        gaps = zip(self.plan.selection.required, self.plan.counts["gaps"][0], strict=True)
-        missing = {label((node,)): int(rows) for node, rows in gaps if rows}
+        missing_rows = zip(self.plan.selection.required, self.plan.counts["gaps"][0], strict=True)
+        missing = {label((node,)): int(rows) for node, rows in missing_rows if rows}
         return Flow(offered=offered, eligible=eligible, analysed=analysed, missing=missing)
 
     @property
-    def _worst(self) -> str:
-        return max(self._flow.missing.items(), key=lambda item: item[1])[0]
+    def _most_missing(self) -> str:
+        """The name of the variable that is missing in the most rows."""
+        missing = self._flow.missing
+        return max(missing, key=lambda name: missing[name])
 
-    def _event_doubts(self) -> Iterator[str]:
-        plan, outcome = self.plan, self.plan.outcome
+    def _event_warnings(self) -> Iterator[str]:
+        plan = self.plan
+        outcome = self.plan.outcome
         if not outcome.events:
             return
-        name, others = label((outcome.variable,)), [level for level in outcome.levels if level not in outcome.events]
+        name = label((outcome.variable,))
+        others = [level for level in outcome.levels if level not in outcome.events]
         is_convention = plan.formula.time is not None and outcome.events == ("2",)  # of R's Surv()
         is_stated = bool(plan.parameters.positive) or source_column(outcome.variable) is None or is_convention
         yield from event_doubts(name, outcome.events, others, is_stated=is_stated, parameters="strategy.parameters")

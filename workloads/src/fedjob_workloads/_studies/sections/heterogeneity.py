@@ -1,6 +1,8 @@
-"""The effect of ``by`` at each site, and how much these effects differ.
+"""The section of a study's results that compares the effect of a treatment between the sites.
 
-The results have only estimates that may be published, and all pooled figures come from those alone.
+The parameter ``by`` names the treatment's column. With ``siteEstimates``, each site fits the formula to its own rows,
+and a meta-analysis combines their coefficients of ``by``. I² is the share of their variation that chance does not
+explain. The results have only estimates that may be published, and all pooled figures come from those alone.
 """
 
 from collections.abc import Iterator, Mapping
@@ -22,7 +24,7 @@ from fedjob_workloads._studies.sections.site_fit import site_design
 
 SITE_ESTIMATES: Final = "site-estimates"
 MAX_ESTIMATES: Final = 500
-"""The results of a study share one record."""
+"""The most estimates of all sites together, since the results of a study share one record."""
 SUBSTANTIAL: Final = 0.5
 """The I² from which a significant test draws a warning."""
 
@@ -42,17 +44,21 @@ class HeterogeneitySection(Section):
 
     @override
     def warnings(self) -> Iterator[str]:
-        for each in self._results:
-            if each.test and each.i_squared and each.test.p < ALPHA and each.i_squared >= SUBSTANTIAL:
-                problem = f"the effect of {term_name(each.parts)} differs between the sites (I² {each.i_squared:.0%})"
+        for result in self._results:
+            if not result.test or not result.i_squared:
+                continue
+            if result.test.p < ALPHA and result.i_squared >= SUBSTANTIAL:
+                name = term_name(result.parts)
+                problem = f"the effect of {name} differs between the sites (I² {result.i_squared:.0%})"
                 yield f"{problem}, so one estimate may not describe them all; check its codes and units at each site"
 
     @override
     def notes(self) -> Iterator[str]:
         if self.plan.parameters.site_estimates and self._obstacle:
             yield f"there are no estimates by site: {self._obstacle}"
-        if lacking := sorted({site.client for each in self._results for site in each.sites if site.effect.reason}):
-            names = shortened([*map(site_level, lacking)], 5)
+        lacking = {site.client for result in self._results for site in result.sites if site.effect.reason}
+        if lacking:
+            names = shortened([site_level(client) for client in sorted(lacking)], 5)
             yield f"the comparison of the sites lacks estimates from {names}; the model itself uses the rows of all"
 
     @property
@@ -65,32 +71,29 @@ class HeterogeneitySection(Section):
 
     @cached_property
     def _columns(self) -> tuple[Column, ...]:
-        """Those that read ``by``."""
+        """The columns of the model that read ``by``."""
         keys = self.plan.selection.by.columns if self.plan.selection.by else frozenset()
-        return tuple(column for column in self._design.columns if any(each.columns & keys for each in column.term))
+        return tuple(column for column in self._design.columns if any(node.columns & keys for node in column.term))
 
     @cached_property
     def _obstacle(self) -> str | None:
+        """The reason why this study can have no estimates by site, if there is one."""
         plan = self.plan
-        by = self.plan.parameters.by
+        by = plan.parameters.by
         terms = {column.term for column in self._columns}
-        problems = {
-            "only one site has rows": len(plan.sites) < 2,
-            f"{by} is no term of the formula; add it": not terms,
-            f"{by} is in an interaction, so it has no single effect; remove that, or use a subset": (
-                any(len(term) > 1 for term in terms)
-            ),
-            f"{by} is transformed, or in several terms; use it once, as it is or in factor()": (
-                len(terms) > 1 or not all(is_plain(term[0]) for term in terms)
-            ),
-            f"without an intercept, the coefficients of {by} are no comparisons; keep it in the formula": (
-                not plan.standardisation.centres
-            ),
-            f"the sites and the groups of {by} would give more than {MAX_ESTIMATES}; use fewer": (
-                len(plan.sites) * len(self._columns) > MAX_ESTIMATES
-            ),
-        }
-        return next((text for text, applies in problems.items() if applies), None)
+        if len(plan.sites) < 2:
+            return "only one site has rows"
+        if not terms:
+            return f"{by} is no term of the formula; add it"
+        if any(len(term) > 1 for term in terms):
+            return f"{by} is in an interaction, so it has no single effect; remove that, or use a subset"
+        if len(terms) > 1 or not all(is_plain(term[0]) for term in terms):
+            return f"{by} is transformed, or in several terms; use it once, as it is or in factor()"
+        if not plan.standardisation.centres:
+            return f"without an intercept, the coefficients of {by} are no comparisons; keep it in the formula"
+        if len(plan.sites) * len(self._columns) > MAX_ESTIMATES:
+            return f"the sites and the groups of {by} would give more than {MAX_ESTIMATES}; use fewer"
+        return None
 
     @cached_property
     def _results(self) -> tuple[Heterogeneity, ...]:

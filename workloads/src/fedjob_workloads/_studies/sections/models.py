@@ -1,4 +1,8 @@
-"""Choose the kind of regression."""
+"""Choose the class that fits a study's regression: Cox, ordinal, mixed, or a generalised linear model.
+
+The sections of a study call `model_of` with the *plan*, which has the formula and the kind of outcome that round 1 has
+found. They then use any kind through the interface `Model`.
+"""
 
 from fedjob_protocol._schemas.study_parameters import COX, ORDINAL
 from fedjob_workloads._studies.mixed.model import LinearMixedModel, LogisticMixedModel
@@ -10,7 +14,7 @@ from fedjob_workloads._studies.survival.cox import CoxModel
 
 
 def model_of(plan: Plan) -> Model:
-    """Return the one that fits a study's formula."""
+    """Return the kind of regression for a study's formula and outcome."""
     if plan.outcome.model == COX:
         return CoxModel(plan)
 

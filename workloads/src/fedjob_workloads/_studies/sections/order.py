@@ -1,4 +1,8 @@
-"""The parts of a study. An analysis joins it by being listed here."""
+"""List the sections of a study. A *section* is one part of the results, with the computations that it needs.
+
+The algorithm Study creates each of them in every round, so a new analysis joins by being listed here. The order is that
+of the warnings and notes, and decides which computations wait if an upload is full.
+"""
 
 from typing import Final
 

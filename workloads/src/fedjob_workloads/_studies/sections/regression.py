@@ -1,8 +1,19 @@
-"""The fitted formula, with crude estimates, joint tests, and the estimates within sites."""
+"""The section of a study's results with the fitted formula: its coefficients, and the tests of its terms.
+
+One formula takes several fits, which run side by side as tasks. For ``ill ~ age + sex + stage`` they are::
+
+    model               all terms, for the *adjusted* estimates
+    only-0 … only-2     each term alone, for the *crude* estimates
+    null                no term, for the null deviance
+    without-2           all but stage, whose several columns are tested together
+    within-sites        all terms and a baseline for each site, which shows confounding by site
+
+The *plan* has the formula, its columns (the *design*), and the memory of each task.
+"""
 
 from collections.abc import Iterator, Mapping
 from functools import cached_property
-from typing import Any, Final
+from typing import Any, Final, Literal, NamedTuple
 
 import numpy as np
 from typing_extensions import override
@@ -15,7 +26,7 @@ from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates, Estimator
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test, f_test
 from fedjob_workloads._studies.regression.model import Model
-from fedjob_workloads._studies.regression.warnings import doubts
+from fedjob_workloads._studies.regression.warnings import regression_warnings
 from fedjob_workloads._studies.rounds.plan import DESIGN, Section
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.sections.models import model_of
@@ -25,6 +36,11 @@ NULL: Final = "null"
 WITHIN_SITES: Final = "within-sites"
 MAX_REFITTED: Final = 1 << 20
 """Entries in the matrices of all fits without one term. Every site sends and receives them at each step."""
+
+
+class _Fit(NamedTuple):
+    design: Design
+    estimator: Estimator
 
 
 class RegressionSection(Section):
@@ -52,7 +68,7 @@ class RegressionSection(Section):
 
     @override
     def warnings(self) -> Iterator[str]:
-        yield from doubts(self.plan, self._regression)
+        yield from regression_warnings(self.plan, self._regression)
         yield from self.model.warnings(self._estimates[MAIN])
 
     @override
@@ -63,110 +79,157 @@ class RegressionSection(Section):
             yield "the joint tests are Wald's, since the model is too wide to be fitted again without each term"
 
     @cached_property
-    def _crude(self) -> list[Term]:
-        terms = self.plan.formula.terms if self.plan.standardisation.centres else ()
-        return [term for term in terms if len(term) == 1]
+    def _crude_terms(self) -> list[Term]:
+        """The main effects. Without an intercept or a baseline, a term alone would compare nothing."""
+        if not self.plan.standardisation.centres:
+            return []
+        return [term for term in self.plan.formula.terms if len(term) == 1]
 
     @cached_property
-    def _tested(self) -> list[Term]:
+    def _tested_terms(self) -> list[Term]:
         """The terms that R's ``drop1`` tests, unless the test of a single main effect says the same."""
         terms = self.plan.formula.terms
-        keys = [{variable.key for variable in term} for term in terms]
-        highest = [term for term, own in zip(terms, keys, strict=True) if not any(own < other for other in keys)]
-        return [term for term in highest if len(term) > 1 or len(self._positions[term]) > 1]
+        keys_by_term = [{variable.key for variable in term} for term in terms]
+        tested = []
+        for term, keys in zip(terms, keys_by_term, strict=True):
+            if any(keys < other for other in keys_by_term):  # a higher interaction contains it
+                continue
+            if len(term) > 1 or len(self._positions[term]) > 1:
+                tested.append(term)
+        return tested
 
     @cached_property
     def _positions(self) -> dict[Term, list[int]]:
+        """The positions of each term's columns in the design."""
         positions: dict[Term, list[int]] = {}
-        for at, column in enumerate(self.plan.design.columns):
-            positions.setdefault(column.term, []).append(at)
+        for position, column in enumerate(self.plan.design.columns):
+            positions.setdefault(column.term, []).append(position)
         return positions
 
     @property
     def _is_wide(self) -> bool:
-        return len(self._tested) * len(self.plan.design) ** 2 > MAX_REFITTED
+        return len(self._tested_terms) * len(self.plan.design) ** 2 > MAX_REFITTED
 
     @property
     def _compares_deviances(self) -> bool:
         return self.model.has_comparable_deviances and not self.is_robust and not self._is_wide
 
-    def _others(self, term: Term) -> list[Term]:
+    def _all_but(self, term: Term) -> list[Term]:
         return [other for other in self.plan.formula.terms if other != term]
 
-    def _name(self, terms: list[Term]) -> str:
+    def _fit_name(self, terms: list[Term]) -> str:
         """Name the fit of no term, one, all but one, or all."""
-        every = self.plan.formula.terms
-        if len(terms) in (0, len(every)):
-            return MAIN if len(terms) == len(every) else NULL
+        all_terms = self.plan.formula.terms
+        if len(terms) == len(all_terms):
+            return MAIN
+        if not terms:
+            return NULL
         if len(terms) == 1:
-            return f"only-{every.index(terms[0])}"
-        return f"without-{next(at for at, term in enumerate(every) if term not in terms)}"
+            return f"only-{all_terms.index(terms[0])}"
+        omitted = next(position for position, term in enumerate(all_terms) if term not in terms)
+        return f"without-{omitted}"
 
     @cached_property
-    def _fits(self) -> dict[str, tuple[Design, Estimator]]:
-        plan, terms = self.plan, self.plan.formula.terms
-        wanted = [[*terms], *([term] for term in self._crude)]
-        wanted += [[]] if self.model.has_comparable_deviances else []
-        wanted += map(self._others, self._tested) if self._compares_deviances else []
+    def _fits(self) -> dict[str, _Fit]:
+        """All fits, by the names of their tasks."""
+        all_terms = self.plan.formula.terms
+        term_lists = [list(all_terms)]
+        term_lists += [[term] for term in self._crude_terms]
+        if self.model.has_comparable_deviances:
+            term_lists.append([])
+        if self._compares_deviances:
+            term_lists += [self._all_but(term) for term in self._tested_terms]
+
         fits = {}
-        for kept in wanted:
-            design, name = plan.design.only({(), *kept}), self._name(kept)
-            fits[name] = design, self.model.estimator(design, is_robust=self.is_robust and name != NULL)
-        has_site = plan.formula.adjusts_for_site or any(each.key == SITE for term in terms for each in term)
-        if terms and len(plan.sites) > 1 and plan.standardisation.centres and not has_site:
-            design = plan.design.only({*terms})
+        for terms in term_lists:
+            name = self._fit_name(terms)
+            design = self.plan.design.only({(), *terms})  # the empty term is the intercept
+            fits[name] = _Fit(design, self.model.estimator(design, is_robust=self.is_robust and name != NULL))
+        if self._site_may_confound:
+            design = self.plan.design.only(set(all_terms))
             if estimator := self.model.within_sites(design):
-                fits[WITHIN_SITES] = design, estimator
+                fits[WITHIN_SITES] = _Fit(design, estimator)
         return fits
+
+    @property
+    def _site_may_confound(self) -> bool:
+        formula = self.plan.formula
+        if formula.adjusts_for_site or any(variable.key == SITE for term in formula.terms for variable in term):
+            return False
+        return bool(formula.terms) and len(self.plan.sites) > 1 and self.plan.standardisation.centres
 
     @cached_property
     def _estimates(self) -> dict[str, Estimates]:
         return {name: estimator.estimates(self.plan.memory(name)) for name, (_, estimator) in self._fits.items()}
 
-    def _effect(self, fit: str, column: Column) -> Effect:
-        return self._estimates[fit].effect(self._fits[fit][0].columns.index(column))
+    def _crude_effect(self, column: Column) -> Effect | None:
+        if column.term not in self._crude_terms:
+            return None
+        name = self._fit_name([column.term])
+        return self._estimates[name].effect(self._fits[name].design.columns.index(column))
 
-    def _within_sites(self, at: int, column: Column) -> Effect:
-        """If a reference occurs only at sites of its own, another level takes its place, which is no confounding."""
-        within, own = self._estimates[WITHIN_SITES], self._fits[WITHIN_SITES][0].columns.index(column)
-        if within.absorbs[own] > self._estimates[MAIN].absorbs[at]:
+    def _effect_within_sites(self, main_position: int, column: Column) -> Effect | None:
+        if not column.term or WITHIN_SITES not in self._fits:
+            return None
+        within = self._estimates[WITHIN_SITES]
+        position = self._fits[WITHIN_SITES].design.columns.index(column)
+        # If a reference occurs only at sites of its own, another level takes its place, which is no confounding.
+        if within.absorbs[position] > self._estimates[MAIN].absorbs[main_position]:
             return Effect(reason="within sites, it cannot be told apart from other columns (collinear)")
-        return within.effect(own)
+        return within.effect(position)
+
+    @property
+    def _kind_of_errors(self) -> Literal["Model", "Robust", "Clustered"]:
+        if self.plan.formula.cluster:
+            return "Clustered"
+        return "Robust" if self.is_robust else "Model"
+
+    @property
+    def _null_deviance(self) -> float | None:
+        null = self._estimates.get(self._fit_name([]))
+        if null is None or not null.has_converged:
+            return None
+        return null.deviance
 
     @cached_property
     def _regression(self) -> Regression:
-        main, columns, null = self._estimates[MAIN], self.plan.design.columns, self._estimates.get(self._name([]))
+        main = self._estimates[MAIN]
         if not main.has_converged:
             raise AlgorithmError(f"{NOT_CONVERGED}; look for extreme values, or use fewer terms")
         if main.clusters == 1:
             raise AlgorithmError("all rows are in one cluster, which gives no standard errors; remove cluster()")
-        coefficients = (
+        columns = self.plan.design.columns
+        coefficients = tuple(
             Coefficient(
                 parts=column.parts,
-                adjusted=main.effect(at),
-                crude=self._effect(self._name([column.term]), column) if column.term in self._crude else None,
-                within_sites=self._within_sites(at, column) if column.term and WITHIN_SITES in self._fits else None,
+                adjusted=main.effect(position),
+                crude=self._crude_effect(column),
+                within_sites=self._effect_within_sites(position, column),
             )
-            for at, column in enumerate(columns)
+            for position, column in enumerate(columns)
         )
+        threshold_positions = range(len(columns), len(main.names))  # only an ordinal model has any
+        test_of = self._deviance_test if self._compares_deviances else self._wald_test
+        tests = [test_of(term) for term in self._tested_terms]
         return Regression(
-            coefficients=tuple(coefficients),
-            errors="Clustered" if self.plan.formula.cluster else "Robust" if self.is_robust else "Model",
+            coefficients=coefficients,
+            errors=self._kind_of_errors,
             clusters=main.clusters,
             deviance=main.deviance,
-            null_deviance=null.deviance if null and null.has_converged else None,
+            null_deviance=self._null_deviance,
             parameters=main.rank,
             residual_deviation=main.residual_deviation,
             site_deviation=main.site_deviation,
-            thresholds={main.names[at]: main.effect(at) for at in range(len(columns), len(main.names))},
-            tests=tuple(
-                filter(None, map(self._deviance_test if self._compares_deviances else self._wald, self._tested))
-            ),
+            thresholds={main.names[position]: main.effect(position) for position in threshold_positions},
+            tests=tuple(test for test in tests if test),
         )
 
     def _deviance_test(self, term: Term) -> HypothesisTest | None:
-        main, smaller = self._estimates[MAIN], self._estimates[self._name(self._others(term))]
-        degrees, change = main.rank - smaller.rank, max(smaller.deviance - main.deviance, 0.0)
+        """Test a term by the rise of the deviance without it: by F for least squares, otherwise by chi-squared."""
+        main = self._estimates[MAIN]
+        smaller = self._estimates[self._fit_name(self._all_but(term))]
+        degrees = main.rank - smaller.rank
+        change = max(smaller.deviance - main.deviance, 0.0)
         if degrees < 1 or not smaller.has_converged:
             return None
         if main.degrees_of_freedom is None:
@@ -175,13 +238,17 @@ class RegressionSection(Section):
             return None
         return f_test(label(term), change / degrees / main.residual_deviation**2, degrees, main.degrees_of_freedom)
 
-    def _wald(self, term: Term) -> HypothesisTest | None:
-        main, positions = self._estimates[MAIN], self._positions[term]
+    def _wald_test(self, term: Term) -> HypothesisTest | None:
+        """Test a term by the distance of its coefficients from 0, measured by their covariance."""
+        main = self._estimates[MAIN]
+        positions = self._positions[term]
         covariance = main.covariance[np.ix_(positions, positions)]
         if not main.reasons.keys().isdisjoint(positions) or not (np.diagonal(covariance) > 0).all():
             return None
         errors = np.sqrt(np.diagonal(covariance))
-        correlation, scores = covariance / np.outer(errors, errors), main.values[positions] / errors
+        correlation = covariance / np.outer(errors, errors)
+        z_values = main.values[positions] / errors
         if np.linalg.eigvalsh(correlation)[0] < 1e-10:  # fewer clusters than columns
             return None
-        return chi_squared_test(label(term), "Wald", float(scores @ np.linalg.solve(correlation, scores)), len(scores))
+        statistic = float(z_values @ np.linalg.solve(correlation, z_values))
+        return chi_squared_test(label(term), "Wald", statistic, len(z_values))

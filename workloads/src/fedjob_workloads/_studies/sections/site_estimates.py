@@ -1,6 +1,11 @@
-"""The effect of ``by`` at each site, and how much these effects differ.
+"""Collect each site's own estimate of the treatment's effect in one round, as far as it may be published.
 
-The results have only estimates that may be published, and all pooled figures come from those alone.
+A study with ``siteEstimates`` runs this task for the model's columns that read ``by``, the treatment. Sites can only
+send sums, so the sum has the shape ``(sites, columns, 4)``, and a site writes zeros everywhere but in its own *slots*.
+A slot has a status, the estimate, its standard error, and its degrees of freedom. Masks do not hide it.
+
+A site gives no estimate without consent, or with a small *cell*: too few patients with one treatment and outcome. If
+its counts could then be found by subtraction, the smallest other site loses its estimate too, as a *cover*.
 """
 
 import math
@@ -16,10 +21,7 @@ from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_parameters import COX
 from fedjob_protocol._schemas.study_result import Effect, SiteEffect
-from fedjob_protocol._tables.patients import (
-    count_patients,
-    patients_of,
-)
+from fedjob_protocol._tables.patients import count_patients, patients_of
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_protocol.algorithms import Sum
 from fedjob_protocol.strategies._diagnostics import SEPARATED
@@ -48,20 +50,22 @@ _REASONS: Final = {
 
 def site_effect(client: int, slot: Sequence[float]) -> SiteEffect:
     """Read one slot of the task's memory as a site's estimate, or as the reason why it has none."""
-    status, estimate, error, freedom = slot
+    status, estimate, error, degrees = slot
     if status:
         return SiteEffect(client=client, effect=Effect(reason=_REASONS[_Status(int(status))]))
-    effect = Effect(estimate=estimate, standard_error=error, degrees_of_freedom=int(freedom) or None)
+    effect = Effect(estimate=estimate, standard_error=error, degrees_of_freedom=int(degrees) or None)
     return SiteEffect(client=client, effect=effect)
 
 
 @dataclass(frozen=True)
 class SiteEstimates(Task):
-    """Each site fills its own slot for each column: a status, the estimate, its error, and its degrees of freedom."""
+    """The task that leaves the slots of all sites in its memory, as ``estimates``."""
 
     plan: Plan
     design: Design
+    """All columns of the model that a site fits alone."""
     columns: tuple[Column, ...]
+    """The columns whose estimates are sent."""
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
@@ -75,58 +79,74 @@ class SiteEstimates(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        if (cluster := self.plan.formula.cluster) and not cluster.columns:  # cluster(.site) is a site term too
+        cluster = self.plan.formula.cluster
+        if cluster and not cluster.columns:  # cluster(.site) is a site term too
             frame = replace(frame, clusters=None)
         slots, is_adjusted = self._answer(frame)
-        is_own = np.equal(self.plan.sites, frame.client).astype(float)
-        has_estimate = not slots[:, 0].all()
+        is_this_site = np.equal(self.plan.sites, frame.client).astype(float)
+        has_estimate = (slots[:, 0] == _Status.ESTIMATED).any()
         return {
-            "estimates": np.multiply.outer(is_own, slots),
-            "rows": is_own * has_estimate * len(frame),
+            "estimates": np.multiply.outer(is_this_site, slots),
+            "rows": is_this_site * has_estimate * len(frame),
             "adjusted": float(has_estimate and is_adjusted),
         }
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        outcome = self.plan.outcome
         slots = np.array(totals["estimates"])
         rows = totals["rows"]
-        tell_counts = not totals["adjusted"] and outcome.model != COX and (outcome.levels or self._counts_events)
-        if tell_counts and rows.any() and not rows.all():
+        is_partly_withheld = rows.any() and not rows.all()
+        if is_partly_withheld and not totals["adjusted"] and self._crude_estimate_tells_counts:
             # The totals less all other sites would give the withheld ones away. The report chooses its cover alike.
-            slots[np.where(rows, rows, math.inf).argmin()] = self._without(_Status.COVER)
+            smallest_site = np.where(rows, rows, math.inf).argmin()
+            slots[smallest_site] = self._empty_slots(_Status.COVER)
         return {DONE: 1, "estimates": slots}
+
+    @property
+    def _crude_estimate_tells_counts(self) -> bool:
+        outcome = self.plan.outcome
+        return outcome.model != COX and (bool(outcome.levels) or self._counts_events)
 
     @property
     def _counts_events(self) -> bool:
         return bool(self.plan.outcome.events) or model_traits(self.plan.outcome.model).minimum == 0
 
-    def _without(self, status: _Status) -> Floats:
+    def _empty_slots(self, status: _Status) -> Floats:
         return np.tile([float(status), 0, 0, 0], (len(self.columns), 1))
 
-    def _cells(self, frame: Frame) -> Iterator[int]:
-        """Yield the clusters and the patients of each group and outcome. A group without events counts as small."""
-        outcome = self.plan.outcome
-        groups = frame.values[self.columns[0].term[0].key].data
-        y = outcome.values(frame)
-        units = np.arange(len(frame)) if frame.clusters is None else frame.clusters
-        is_discrete = bool(outcome.levels) or np.isin(y, (y.min(), y.max())).all()
+    def _cell_sizes(self, frame: Frame) -> Iterator[int]:
+        """Yield the number of clusters, and of patients, in each cell."""
+        treatment = self.columns[0].term[0]
+        groups = frame.values[treatment.key].data
+        y = self.plan.outcome.values(frame)
+        clusters = np.arange(len(frame)) if frame.clusters is None else frame.clusters
+        is_discrete = bool(self.plan.outcome.levels or np.isin(y, (y.min(), y.max())).all())
         for group in np.unique(groups):
-            own = y[groups == group]
-            members = units[groups == group]
-            cells = [own == value for value in np.unique(own)] if is_discrete else [np.ones(len(own), dtype=bool)]
-            cells += [own > 0] if self._counts_events else []
-            cells += [own == 0] if outcome.events and outcome.model != COX else []
-            yield from (len(np.unique(members[cell])) for cell in cells)
-            yield from (count_patients(cell, patients_of(frame.patients, groups == group)) for cell in cells)
+            in_group = groups == group
+            patients = patients_of(frame.patients, in_group)
+            for in_cell in self._cells_of_group(y[in_group], is_discrete=is_discrete):
+                yield len(np.unique(clusters[in_group][in_cell]))
+                yield count_patients(in_cell, patients)
+
+    def _cells_of_group(self, y: Floats, *, is_discrete: bool) -> Iterator[Any]:
+        """Yield a mask for each cell of one treatment. Without events, or with only events, one of them is empty."""
+        outcome = self.plan.outcome
+        if is_discrete:
+            yield from (y == value for value in np.unique(y))
+        else:
+            yield np.ones(len(y), dtype=bool)
+        if self._counts_events:
+            yield y > 0
+        if outcome.events and outcome.model != COX:
+            yield y == 0
 
     def _answer(self, frame: Frame) -> tuple[Floats, bool]:
         """Return the site's slots, and whether another term varies there."""
         if not frame.consent.site_estimates:
-            return self._without(_Status.NO_CONSENT), False
-        if min(self._cells(frame)) < max(frame.consent.min_cell, MIN_CELL):
-            return self._without(_Status.SMALL), False
-        slots = self._without(_Status.NOT_ESTIMABLE)
+            return self._empty_slots(_Status.NO_CONSENT), False
+        if min(self._cell_sizes(frame)) < max(frame.consent.min_cell, MIN_CELL):
+            return self._empty_slots(_Status.SMALL), False
+        slots = self._empty_slots(_Status.NOT_ESTIMABLE)
         y = self.plan.outcome.values(frame)
         present = [column for column in self.columns if column.factors[0].values(frame, slice(None)).any()]
         if not present or (y.min() == y.max() and self.plan.outcome.model != COX):
@@ -134,11 +154,19 @@ class SiteEstimates(Task):
         # As the last columns, they are the aliased ones if the reference is absent or a covariate says the same.
         others = [column for column in self.design.columns if column not in self.columns]
         fit = fit_alone(self.plan, replace(self.design, columns=(*others, *present)), frame)
-        effects = [fit.effect(len(others) + at) for at in range(len(present))]
+        effects = [fit.effect(len(others) + position) for position in range(len(present))]
         if any(effect.reason not in (None, SEPARATED) for effect in effects):
             return slots, False
         for column, effect in zip(present, effects, strict=True):
-            if effect.estimate is not None and (effect.standard_error or 0) > max(1e-10 * abs(effect.estimate), 1e-30):
+            if _has_standard_error(effect):
                 figures = effect.estimate, effect.standard_error, effect.degrees_of_freedom or 0
                 slots[self.columns.index(column)] = _Status.ESTIMATED, *figures
-        return slots, any(column.factors and at not in fit.reasons for at, column in enumerate(others))
+        is_adjusted = any(column.factors and position not in fit.reasons for position, column in enumerate(others))
+        return slots, is_adjusted
+
+
+def _has_standard_error(effect: Effect) -> bool:
+    """Return whether an estimate's error is more than rounding. That of a perfect fit would give it all the weight."""
+    if effect.estimate is None or effect.standard_error is None:
+        return False
+    return effect.standard_error > max(1e-10 * abs(effect.estimate), 1e-30)

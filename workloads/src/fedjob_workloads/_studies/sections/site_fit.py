@@ -1,4 +1,9 @@
-"""Fit a study's formula to the rows of one site, at that site."""
+"""Fit a study's formula to the rows of one site, at that site, for the parameter ``siteEstimates``.
+
+The same tasks that fit the pooled model over many rounds run here in a local loop, with the site's own sums as the
+totals. Nothing is sent. The *plan* has the formula and the levels of all sites, the *frame* has this site's analysed
+rows, and a *design* lists the columns of the model.
+"""
 
 from dataclasses import replace
 from typing import cast
@@ -10,7 +15,7 @@ from fedjob_protocol._schemas.study_parameters import COX, ORDINAL
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.regression.fit import Estimates, NewtonFit
-from fedjob_workloads._studies.regression.glm import GlmLikelihood, own_intercept
+from fedjob_workloads._studies.regression.glm import GlmLikelihood, site_intercept
 from fedjob_workloads._studies.regression.ordinal import OrdinalLikelihood
 from fedjob_workloads._studies.rounds.plan import Plan
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
@@ -20,37 +25,46 @@ from fedjob_workloads._studies.sections.models import model_of
 
 def site_design(plan: Plan) -> Design:
     """Return the columns of the formula at one site, where ``.site`` is the intercept and ``age:.site`` is ``age``."""
-    stripped = (tuple(each for each in term if each.key != SITE) for term in plan.formula.terms)
-    terms = sorted(filter(None, dict.fromkeys(stripped)), key=len)
-    levels = {each.key: plan.levels(each) for term in terms for each in term if each.key in plan.factors}
+    without_site = (tuple(variable for variable in term if variable.key != SITE) for term in plan.formula.terms)
+    terms = [term for term in dict.fromkeys(without_site) if term]
+    terms.sort(key=len)
+    variables = (variable for term in terms for variable in term)
+    levels = {variable.key: plan.levels(variable) for variable in variables if variable.key in plan.factors}
     columns = coded_columns(terms, levels, has_intercept=True, worded=plan.worded)
-    return Design(columns if plan.outcome.model in (COX, ORDINAL) else (Column(), *columns), plan.formula.offsets)
+    if plan.outcome.model not in (COX, ORDINAL):  # these have a baseline in place of the intercept
+        columns = (Column(), *columns)
+    return Design(columns, plan.formula.offsets)
 
 
 def fit_alone(plan: Plan, design: Design, frame: Frame) -> Estimates:
     """Return the model of a site's rows, with robust errors if the study has them."""
     standardisation = Standardisation(design, len(frame), centres=True)
-    fit = _fit(plan, standardisation.standardised(_run(standardisation, frame)), frame)
+    standardised = standardisation.standardised(_run(standardisation, frame))
+    fit = _fit(plan, standardised, frame)
     fit = replace(fit, rows=len(frame), is_robust=plan.parameters.robust or plan.formula.cluster is not None)
     return fit.estimates(_run(fit, frame))
 
 
 def _fit(plan: Plan, design: Design, frame: Frame) -> NewtonFit:
-    outcome, offset = plan.outcome, design.offset(frame)
+    """Return the task that fits the study's kind of model. An ordinal one has only the levels that occur here."""
+    outcome = plan.outcome
+    offset = design.offset(frame)
     if outcome.model == COX:
         return cast("NewtonFit", model_of(plan).within_sites(design))
     if outcome.model == ORDINAL:
         codes, counts = np.unique(frame.codes(outcome.variable, outcome.levels), return_counts=True)
-        own = replace(outcome, levels=tuple(outcome.levels[code] for code in codes))
-        return NewtonFit(OrdinalLikelihood(design, own, counts.tolist(), float(offset.mean())), len(frame))
-    return NewtonFit(GlmLikelihood(design, outcome, own_intercept(frame, outcome, offset) or 0.0), len(frame))
+        local_outcome = replace(outcome, levels=tuple(outcome.levels[code] for code in codes))
+        return NewtonFit(OrdinalLikelihood(design, local_outcome, counts.tolist(), float(offset.mean())), len(frame))
+    intercept = site_intercept(frame, outcome, offset) or 0.0
+    return NewtonFit(GlmLikelihood(design, outcome, intercept), len(frame))
 
 
 def _run(task: Task, frame: Frame) -> Memory:
     """Take all steps of a task with this site as the only one. A fit ends after `MAX_STEPS` at the latest."""
     memory: Memory = {}
     while DONE not in memory:
-        memory = _as_arrays(task.update(memory, _as_arrays(task.contribute(memory, frame))))
+        totals = _as_arrays(task.contribute(memory, frame))
+        memory = _as_arrays(task.update(memory, totals))
     return memory
 
 

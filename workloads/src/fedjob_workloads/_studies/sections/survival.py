@@ -1,4 +1,10 @@
-"""The curves and tests that accompany a Cox model."""
+"""The section of a study's results that accompanies a Cox model: survival curves, and two tests.
+
+It applies if the formula has ``Surv()``. Once the sites have summarised their follow-up, it asks for the *event times*
+of all sites, and then for a *life table*: the events and the rows at risk at each of these times, in each group of the
+parameter ``by``. That gives Kaplan-Meier curves and the log-rank test. After the main fit, one more task tests whether
+the hazards are proportional. Whatever a site's policy rules out is left out with a note.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -21,7 +27,7 @@ from fedjob_workloads._studies.survival.cox import MAX_OVERFLOWS, CoxModel
 from fedjob_workloads._studies.survival.disclosure import ALLOW, USE_GRID
 from fedjob_workloads._studies.survival.event_times import EVENT_TIMES
 from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP
-from fedjob_workloads._studies.survival.kaplan_meier import curve, log_rank, plain_time
+from fedjob_workloads._studies.survival.kaplan_meier import log_rank, plain_time, survival_curve
 from fedjob_workloads._studies.survival.life_table import LifeTable
 from fedjob_workloads._studies.survival.likelihood import OVERFLOWS
 from fedjob_workloads._studies.survival.proportionality import Proportionality
@@ -31,7 +37,7 @@ LIFE_TABLE: Final = "life-table"
 PROPORTIONALITY: Final = "proportionality"
 MAX_CURVES: Final = 50
 MAX_POINTS: Final = 2400
-"""Of all curves. At up to 170 bytes each, they take four fifths of the room for results."""
+"""The most points of all curves together. At up to 170 bytes each, they take four fifths of the room for results."""
 CLEARLY_VIOLATED: Final = 0.01
 """The p that draws a warning: of all terms, or of one after Bonferroni's correction."""
 
@@ -69,20 +75,19 @@ class SurvivalSection(Section):
         if self._flag("loses-events") and self.plan.is_done(EVENT_TIMES):
             problem = "rows that start and stop within one step of timeGrid are left out with their events"
             yield f"{problem}, which is a bias if a patient has several rows; use a finer grid, or exact times"
-        terms, overall = self._tests[:-1], self._tests[-1][1] if self._tests else None
-        names = [name for name, test in terms if test and test.p * len(terms) < CLEARLY_VIOLATED]
-        if names or (overall and overall.p < CLEARLY_VIOLATED):
-            problem = f"the hazards are not proportional for {shortened(names or ['the terms together'], 4)}"
+        if names := self._non_proportional_terms():
+            problem = f"the hazards are not proportional for {shortened(names, 4)}"
             remedy = f"move a category whose effect you do not need into strata(), or {SEPARATE_PERIODS}"
             yield f"{problem}, so a hazard ratio is an average over time; {remedy}"
         if self._flag("seems-to-recur"):
             yield "events seem to recur, which the curves and the standard errors do not allow for; add cluster(id)"
-        if any(point.survival == 0 for each in self._curves for point in each.points[:-1]):
+        if any(point.survival == 0 for curve in self._curves for point in curve.points[:-1]):
             yield "a survival curve falls to 0 before other rows enter; begin at a time when more rows are at risk"
 
     @override
     def notes(self) -> Iterator[str]:
-        formula, grid = self.plan.formula, self.plan.parameters.time_grid
+        formula = self.plan.formula
+        grid = self.plan.parameters.time_grid
         if formula.time is None:
             return
         if grid and self.plan.is_done(EVENT_TIMES):
@@ -101,13 +106,15 @@ class SurvivalSection(Section):
             yield f"there are no survival curves and no log-rank test: {reason}"
 
     def _curve_notes(self) -> Iterator[str]:
-        formula, by = self.plan.formula, self.plan.selection.by
+        formula = self.plan.formula
+        by = self.plan.selection.by
         if by and not self._levels:
-            reason = (
-                "a group is too small at a site" if self._flag("small-group") else f"it needs 1 to {MAX_CURVES} groups"
-            )
+            if self._flag("small-group"):
+                reason = "a group is too small at a site"
+            else:
+                reason = f"it needs 1 to {MAX_CURVES} groups"
             yield f"the survival curve is not split by {by.text}: {reason}"
-        if self._points.sum() > sum(len(each.points) for each in self._curves):
+        if self._points.sum() > sum(len(curve.points) for curve in self._curves):
             yield "the curves keep only some of their points, but medians and tests use all; timeGrid gives fewer times"
         if formula.start and not (formula.cluster and formula.cluster.columns):
             yield "the curves assume that no patient has several events; if events recur, add cluster(id)"
@@ -118,7 +125,17 @@ class SurvivalSection(Section):
         if len(self._curves) > 1 and not self._log_rank:
             yield "there is no log-rank test: at no event can two groups be compared"
 
+    def _non_proportional_terms(self) -> list[str]:
+        if not self._tests:
+            return []
+        *term_tests, (_, global_test) = self._tests
+        names = [name for name, test in term_tests if test and test.p * len(term_tests) < CLEARLY_VIOLATED]
+        if not names and global_test and global_test.p < CLEARLY_VIOLATED:
+            return ["the terms together"]
+        return names
+
     def _flag(self, name: str) -> bool:
+        """Return whether any site has raised a flag in its summary of the follow-up."""
         return bool(self.plan.memory(FOLLOW_UP)[name])
 
     @cached_property
@@ -127,7 +144,7 @@ class SurvivalSection(Section):
 
     @property
     def _obstacle(self) -> str | None:
-        """Why the sites are not asked for curves."""
+        """The reason why the sites are not asked for curves, if there is one."""
         if self._flag("recurs"):
             return "patients stay at risk after an event; for the time to the first one, select its rows with a subset"
         if not self._model.may_sum_by_time:
@@ -136,41 +153,63 @@ class SurvivalSection(Section):
 
     @cached_property
     def _levels(self) -> Levels:
+        """The groups that get a curve each; empty if there is one curve for all rows."""
         by = self.plan.selection.by
-        levels = self.plan.levels(by) if by and not self._flag("small-group") else ()
+        if by is None or self._flag("small-group"):
+            return ()
+        levels = self.plan.levels(by)
         return levels if len(levels) <= MAX_CURVES else ()
 
     @cached_property
     def _life_table(self) -> LifeTable | None:
-        if self._obstacle or (timeline := self._model.event_times.timeline) is None:
+        """The task that counts for the curves, once the event times are known and if an upload can hold its sums."""
+        if self._obstacle:
+            return None
+        timeline = self._model.event_times.timeline
+        if timeline is None:
             return None
         table = LifeTable(self.plan, timeline, self._levels)
-        return table if sum(np.prod(each.shape) for each in table.ask({}).values()) <= MAX_EXACT else None
+        size = sum(np.prod(channel.shape) for channel in table.ask({}).values())
+        return table if size <= MAX_EXACT else None
 
     @property
     def _points(self) -> Any:
+        """The number of times with an event in each group."""
         return np.count_nonzero(self.plan.memory(LIFE_TABLE)["events"], axis=1)
 
     @cached_property
     def _curves(self) -> tuple[SurvivalCurve, ...]:
         if self._life_table is None:
             return ()
-        plan, groups, counts = self.plan, self._levels or (None,), self.plan.memory(LIFE_TABLE)
+        groups = self._levels or (None,)
+        memory = self.plan.memory(LIFE_TABLE)
+        most_points = self._most_points(len(groups))
+        curves = []
+        for position, group in enumerate(groups):
+            counts = {name: memory[name][position] for name in self._life_table.ask({})}
+            curves.append(survival_curve(group, self._life_table.times, counts, most_points))
+        return tuple(curves)
+
+    def _most_points(self, groups: int) -> int:
+        """Return the highest limit on the points of each curve with which all results fit into their record."""
         # A coefficient takes as many bytes as about five points, and a cell of Table 1 as one.
-        room = max(MAX_POINTS - 5 * len(plan.design) - len(plan.selection.variables) * (len(groups) + 2), 200)
-        most = int(np.searchsorted(np.minimum.outer(np.arange(1, room + 1), self._points).sum(axis=1), room, "right"))
-        names, times = self._life_table.ask({}), self._life_table.times
-        return tuple(
-            curve(group, times, {name: counts[name][at] for name in names}, most) for at, group in enumerate(groups)
-        )
+        coefficients = len(self.plan.design)
+        table_cells = len(self.plan.selection.variables) * (groups + 2)
+        room = max(MAX_POINTS - 5 * coefficients - table_cells, 200)
+        total_by_limit = np.minimum.outer(np.arange(1, room + 1), self._points).sum(axis=1)
+        return int(np.searchsorted(total_by_limit, room, "right"))
 
     @cached_property
     def _log_rank(self) -> HypothesisTest | None:
-        by, counts = self.plan.parameters.by, self.plan.memory(LIFE_TABLE)
-        return log_rank(by, counts["events"], counts["at-risk"]) if by and len(self._curves) > 1 else None
+        by = self.plan.parameters.by
+        if not by or len(self._curves) < 2:
+            return None
+        counts = self.plan.memory(LIFE_TABLE)
+        return log_rank(by, counts["events"], counts["at-risk"])
 
     @cached_property
     def _proportionality(self) -> Proportionality | None:
+        """The task that tests for proportional hazards, once the main fit has converged."""
         plan = self.plan
         if "covariance" not in plan.memory(MAIN) or not plan.formula.terms:
             return None
@@ -181,6 +220,7 @@ class SurvivalSection(Section):
 
     @cached_property
     def _tests(self) -> list[tuple[str, HypothesisTest | None]]:
+        """The name and the test of proportional hazards of each term, and last of all terms together."""
         if self._proportionality is None:
             return []
         estimates = self._model.estimator(self.plan.design).estimates(self.plan.memory(MAIN))

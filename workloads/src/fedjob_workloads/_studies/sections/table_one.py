@@ -1,9 +1,15 @@
-"""Choose the variables of Table 1, and put its figures together."""
+"""The section of a study's results with Table 1, which describes the analysed rows overall and by group.
+
+It chooses the variables, and runs two tasks: the *moments* give counts, means and standard deviations, and then the
+*quartiles* are searched. A `Samples` stands for one variable in all groups. Group 0 has all rows, and the others are
+the levels of the parameter ``by``. A variable is *measured* if it has other numbers than 0 and 1. If a site has too few
+patients in some cell, a variable is shown only overall or not at all, and a note says so.
+"""
 
 import math
 from collections.abc import Iterator, Mapping
 from functools import cached_property
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from typing_extensions import override
 
@@ -33,19 +39,25 @@ class TableOneSection(Section):
 
     @override
     def tasks(self) -> Mapping[str, Task]:
-        has_quartiles = self.plan.is_done(MOMENTS) and self._distributions
-        return {MOMENTS: self._moments, **({QUARTILES: Quartiles(self._distributions)} if has_quartiles else {})}
+        tasks: dict[str, Task] = {MOMENTS: self._moments}
+        if self.plan.is_done(MOMENTS) and self._distributions:
+            tasks[QUARTILES] = Quartiles(self._distributions)
+        return tasks
 
     @override
     def results(self) -> Mapping[str, Any]:
-        counted = next((table for each, table in self._tables.items() if each.outcome), ())
-        events = {group: int(row[1]) for group, row in enumerate(counted)}
-        groups = [
-            Group(level=level, rows=rows, events=events.get(at))
-            for at, (level, rows) in enumerate(self._groups.items(), 1)
-        ]
-        told = [self._characteristic(each) for each, table in self._tables.items() if len(table) and not each.outcome]
-        return {"baseline": Baseline(events=events.get(0), groups=tuple(groups), characteristics=tuple(told))}
+        events: dict[int, int] = {}
+        characteristics = []
+        for samples, table in self._tables.items():
+            if samples.outcome:
+                events = {group: int(with_event) for group, (_, with_event) in enumerate(table)}
+            elif len(table):
+                characteristics.append(self._characteristic(samples))
+        groups = tuple(
+            Group(level=level, rows=rows, events=events.get(group))
+            for group, (level, rows) in enumerate(self._groups.items(), 1)
+        )
+        return {"baseline": Baseline(events=events.get(0), groups=groups, characteristics=tuple(characteristics))}
 
     @override
     def warnings(self) -> Iterator[str]:
@@ -54,23 +66,28 @@ class TableOneSection(Section):
 
     @override
     def notes(self) -> Iterator[str]:
-        rows = {each.variable: len(table) for each, table in self._tables.items() if not each.outcome}
+        shown_groups = {samples.variable: len(table) for samples, table in self._tables.items() if not samples.outcome}
+        surplus = [node.text for node in self._described[self._max_variables :]]
+        withheld = [node.text for node in self._described[: self._max_variables] if not shown_groups.get(node)]
+        undivided = [node.text for node, count in shown_groups.items() if count == 1]
+        approximate = [samples.variable.text for (samples, _), (_, is_exact) in self._quartiles.items() if not is_exact]
+
         cause = "a site has too few rows in some cell (statistics.allowSmallGroups)"
-        if rest := [node.text for node in self._described[self._room :]]:
-            yield f"Table 1 has no room for {shortened(rest, 10)}"
-        if lacking := [node.text for node in self._described[: self._room] if not rows.get(node)]:
-            yield f"Table 1 lacks {shortened(lacking, 10)}, since {cause}"
-        if whole := [node.text for node, count in rows.items() if count == 1 and self._groups]:
-            yield f"Table 1 does not divide {shortened(whole, 10)} by group, since {cause}"
+        if surplus:
+            yield f"Table 1 has no room for {shortened(surplus, 10)}"
+        if withheld:
+            yield f"Table 1 lacks {shortened(withheld, 10)}, since {cause}"
+        if undivided and self._groups:
+            yield f"Table 1 does not divide {shortened(undivided, 10)} by group, since {cause}"
         if not self.plan.has_quantiles:
             yield "Table 1 has no medians, since a site does not tell them (statistics.allowQuantiles)"
-        if rough := {
-            samples.variable.text: 0 for (samples, _), (_, is_exact) in self._quartiles.items() if not is_exact
-        }:
-            yield f"the quartiles of {shortened([*rough], 10)} are approximate, since sites keep their extreme values"
+        if approximate:
+            names = shortened(list(dict.fromkeys(approximate)), 10)
+            yield f"the quartiles of {names} are approximate, since sites keep their extreme values"
 
     @cached_property
     def _groups(self) -> Mapping[str, int]:
+        """The number of rows with each level of ``by``."""
         if (by := self.plan.selection.by) is None:
             return {}
         if by.key not in self.plan.level_rows or len(self.plan.level_rows[by.key]) > MAX_GROUPS:
@@ -78,87 +95,117 @@ class TableOneSection(Section):
         return self.plan.level_rows[by.key]
 
     @property
-    def _room(self) -> int:
+    def _max_variables(self) -> int:
         return MAX_SUMMARIES // (1 + len(self._groups))
 
     @cached_property
     def _described(self) -> list[Node]:
-        """In the order of the formula, with each computed variable after its columns."""
-        plan, formula, nodes = self.plan, self.plan.formula, list[Node]()
-        for variable in formula.variables:
-            columns = [node for node in variable.walk() if node.kind == "Column"]
-            is_computed = functions.source_column(variable) is None
-            has_dates = any(node.key in plan.dates for node in columns)
-            nodes += [] if is_computed and variable.is_call(*functions.FACTORS) else columns
-            if is_computed and (
-                variable.key in plan.factors or has_dates or variable in (formula.outcome, formula.time)
-            ):
-                nodes.append(variable)
+        """The variables of the table: those of the formula in its order, then those of the parameter ``describe``."""
+        plan = self.plan
+        nodes = [node for variable in plan.formula.variables for node in self._shown_for(variable)]
         nodes += map(column, plan.parameters.describe)
-        others = {node.key for node in (plan.selection.by, formula.start) if node} - {formula.outcome.key}
-        return [node for node in distinct(nodes) if node.key not in others | plan.dates]
+        hidden = {node.key for node in (plan.selection.by, plan.formula.start) if node}
+        hidden.discard(plan.formula.outcome.key)
+        hidden |= plan.dates
+        return [node for node in distinct(nodes) if node.key not in hidden]
+
+    def _shown_for(self, variable: Node) -> Iterator[Node]:
+        """Yield the columns of a variable, and then itself if it says more: ``cut(age, …)``, but not ``log(age)``."""
+        plan = self.plan
+        columns = [node for node in variable.walk() if node.kind == "Column"]
+        is_computed = functions.source_column(variable) is None
+        is_relabelled = is_computed and variable.is_call(*functions.FACTORS)
+        if not is_relabelled:
+            yield from columns
+        has_dates = any(node.key in plan.dates for node in columns)
+        is_response = variable in (plan.formula.outcome, plan.formula.time)
+        if is_computed and (variable.key in plan.factors or has_dates or is_response):
+            yield variable
 
     @cached_property
     def _moments(self) -> Moments:
-        plan, by, groups = self.plan, self.plan.selection.by, tuple(self._groups)
-        shown = self._described[: self._room]
-        known = [node for node in shown if node.key not in plan.factors or plan.level_rows.get(node.key)]
-        variables = [Samples(node, tuple(plan.level_rows.get(node.key, ())), by, groups) for node in known]
-        events = [Samples(plan.formula.outcome, (NO, YES), by, groups, plan.outcome)] if plan.outcome.events else []
-        return Moments([*variables, *events])
+        plan = self.plan
+        by = plan.selection.by
+        groups = tuple(self._groups)
+        variables = []
+        for node in self._described[: self._max_variables]:
+            levels = tuple(plan.level_rows.get(node.key, ()))
+            if levels or node.key not in plan.factors:  # the sites may have withheld all levels of a factor
+                variables.append(Samples(node, levels, by, groups))
+        if plan.outcome.events:
+            variables.append(Samples(plan.formula.outcome, (NO, YES), by, groups, plan.outcome))
+        return Moments(variables)
 
     @cached_property
     def _tables(self) -> dict[Samples, Floats]:
+        """For each variable a row per group: the counts of its levels, or count, sum and squared deviations."""
         return dict(zip(self._moments.variables, self._moments.tables(self.plan.memory(MOMENTS)), strict=True))
 
     @cached_property
     def _measured(self) -> list[Samples]:
         flags = self.plan.memory(MOMENTS)["is_measured"]
-        return [each for each, flag in zip(self._moments.variables, flags, strict=True) if flag]
+        return [samples for samples, flag in zip(self._moments.variables, flags, strict=True) if flag]
 
     @cached_property
     def _distributions(self) -> list[Distribution]:
-        return [
-            Distribution(samples, group, int(rows), total / rows, math.sqrt(squares / rows))
-            for samples in self._measured
-            for group, (rows, total, squares) in enumerate(self._tables[samples].tolist())
-            if rows and self.plan.has_quantiles
-        ]
+        """The variables and groups whose quartiles are searched."""
+        if not self.plan.has_quantiles:
+            return []
+        distributions = []
+        for samples in self._measured:
+            for group, (rows, total, squares) in enumerate(self._tables[samples].tolist()):
+                if rows:
+                    deviation = math.sqrt(squares / rows)
+                    distributions.append(Distribution(samples, group, int(rows), total / rows, deviation))
+        return distributions
 
     @cached_property
     def _quartiles(self) -> dict[tuple[Samples, int], tuple[tuple[float, float, float], bool]]:
+        """By variable and group: the three quartiles, and whether they are exact."""
         if not self._distributions:
             return {}
+        keys = [(distribution.samples, distribution.group) for distribution in self._distributions]
         quartiles = Quartiles(self._distributions).quartiles(self.plan.memory(QUARTILES))
-        return dict(zip((each[:2] for each in self._distributions), quartiles, strict=True))
+        return dict(zip(keys, quartiles, strict=True))
 
     def _characteristic(self, samples: Samples) -> Characteristic:
-        variable, formula = samples.variable, self.plan.formula
+        variable = samples.variable
         overall, *groups = (self._summary(samples, group) for group in range(len(self._tables[samples])))
-        is_input = any(variable.columns <= each.columns for term in formula.terms for each in term)
-        is_time = formula.time is not None and variable.columns <= formula.time.columns and not is_input
-        is_outcome = variable.columns <= formula.outcome.columns and not is_input
-        answers = ("no", "yes") if variable.key in self.plan.worded else (NO, YES)
+        levels = samples.levels
+        if not levels and overall.counts:  # a number with only 0 and 1
+            levels = ("no", "yes") if variable.key in self.plan.worded else (NO, YES)
         return Characteristic(
             variable=label((variable,)),
             column=functions.source_column(variable),
-            role="Time" if is_time else "Outcome" if is_outcome else "Baseline",
-            levels=samples.levels or (answers if overall.counts else ()),
+            role=self._role(variable),
+            levels=levels,
             overall=overall,
             groups=tuple(groups),
             standardised_difference=standardised_difference(groups),
         )
 
+    def _role(self, variable: Node) -> Literal["Baseline", "Outcome", "Time"]:
+        formula = self.plan.formula
+        if any(variable.columns <= covariate.columns for term in formula.terms for covariate in term):
+            return "Baseline"
+        if formula.time is not None and variable.columns <= formula.time.columns:
+            return "Time"
+        if variable.columns <= formula.outcome.columns:
+            return "Outcome"
+        return "Baseline"
+
     def _summary(self, samples: Samples, group: int) -> Summary:
-        size, cells = [self.plan.rows, *self._groups.values()][group], self._tables[samples][group].tolist()
+        size = [self.plan.rows, *self._groups.values()][group]
+        cells = self._tables[samples][group].tolist()
         if samples.levels:
             return Summary(missing=size - sum(cells), counts=cells)
         rows, total, squares = cells
         if samples not in self._measured:
             return Summary(missing=size - rows, counts=(rows - total, total))
+        quartiles, _ = self._quartiles.get((samples, group), (None, True))
         return Summary(
             missing=size - rows,
             mean=total / rows if rows else None,
             standard_deviation=math.sqrt(squares / (rows - 1)) if rows > 1 else None,
-            quartiles=self._quartiles.get((samples, group), (None,))[0],
+            quartiles=quartiles,
         )

@@ -1,4 +1,11 @@
-"""Cox's proportional hazards, as R's ``coxph`` fits them."""
+"""Cox's proportional hazards as a study's kind of regression, with the results of R's ``coxph``.
+
+`CoxModel` chooses the likelihood that Newton's method maximises. With ``strata(.site)``, each site compares only its
+own rows. Otherwise rows are compared across sites, which needs sums by the time of each event: the sites must consent
+to that, or the times must be rounded to a *grid*. The *timeline* of all event times is then found before any fit.
+
+An evaluation *overflows* if a hazard is too large or small for a float, and its step is then halved.
+"""
 
 from collections.abc import Iterator, Mapping
 from functools import cached_property
@@ -27,12 +34,12 @@ class CoxModel(Model):
 
     @cached_property
     def event_times(self) -> EventTimes:
-        """The task `EVENT_TIMES`."""
+        """The task that finds the timeline of all sites' events."""
         return EventTimes(self.plan)
 
     @property
     def may_sum_by_time(self) -> bool:
-        """True if the sites can be asked for that. Each decides itself whether a grid is wide enough."""
+        """True if the sites can be asked for sums by time. Each decides itself whether a grid is wide enough."""
         return self.plan.has_event_times or self.plan.parameters.time_grid is not None
 
     @override
@@ -57,7 +64,7 @@ class CoxModel(Model):
             yield "the robust errors take each row for a patient; if a patient has several, add cluster(id)"
 
     def likelihood(self, design: Design, *, is_robust: bool = False) -> CoxLikelihood:
-        """Return that of some columns in the formula's strata; raise `AlgorithmError` if a round cannot hold it."""
+        """Return the partial likelihood of some columns; raise `AlgorithmError` if a round cannot hold its sums."""
         if is_stratified_by_site(self.plan.formula):
             return self._within_sites(design)
         timeline = self.event_times.timeline
@@ -81,5 +88,8 @@ class _CoxFit(NewtonFit):
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        count = memory.get(OVERFLOWS, 0) + bool(totals.get(OVERFLOWS))
-        return {**super().update(memory, totals), OVERFLOWS: count, **({DONE: 1} if count >= MAX_OVERFLOWS else {})}
+        overflows = memory.get(OVERFLOWS, 0) + bool(totals.get(OVERFLOWS))
+        after = {**super().update(memory, totals), OVERFLOWS: overflows}
+        if overflows >= MAX_OVERFLOWS:
+            after[DONE] = 1
+        return after

@@ -1,4 +1,12 @@
-"""When sums by time may leave a site. docs/studies/survival.md states these rules for its owner."""
+"""Decide whether sums by time may leave a site. docs/studies/survival.md states these rules for its owner.
+
+Survival curves and a Cox model across sites need sums over the rows at risk at each event. The sums at two neighbouring
+times differ by the rows between them, which is often one patient. So a site sends them only if its policy allows event
+times, or if times are rounded to a *grid* whose steps hold enough patients.
+
+A site checks `objections` before it takes part. Every task then gets its times from `shared_times`, which checks again.
+The *frame* has the site's analysed rows, and its ``consent`` the permissions of the policy.
+"""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -14,7 +22,13 @@ from fedjob_protocol._tables.patients import (
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
-from fedjob_workloads._studies.survival.times import Times, combinations, exact_times, is_stratified_by_site, own_strata
+from fedjob_workloads._studies.survival.times import (
+    Times,
+    combinations,
+    exact_times,
+    is_stratified_by_site,
+    local_strata,
+)
 
 ALLOW: Final = "set statistics.allowEventTimes in the site's policy"
 USE_GRID: Final = "round the times with strategy.parameters.timeGrid"
@@ -27,10 +41,14 @@ NO_CONSENT: Final = (
 
 def objections(frame: Frame) -> list[str]:
     """Return why a site refuses a study's sums by time, each with the ways to go on. They quote no data."""
-    formula, grid = frame.selection.formula, frame.selection.parameters.time_grid
-    if formula.time is None or (is_stratified_by_site(formula) and grid is None):
+    formula = frame.selection.formula
+    grid = frame.selection.parameters.time_grid
+    if formula.time is None:
         return []
-    return [*_objections(frame, exact_times(frame, _own_events(frame)).rounded(grid))]
+    if is_stratified_by_site(formula) and grid is None:  # without consent, the study only goes without curves
+        return []
+    times = exact_times(frame, _local_events(frame)).rounded(grid)
+    return list(_objections(frame, times))
 
 
 def shared_times(frame: Frame, outcome: Outcome) -> Times:
@@ -47,16 +65,17 @@ def shared_times(frame: Frame, outcome: Outcome) -> Times:
 
 def has_small_group(frame: Frame, *columns: Any, rows: Any = slice(None)) -> bool:
     """Return whether, in some rows, a combination of values has fewer patients than the site allows."""
-    least = frame.consent.min_cell
-    if least == 1:
+    min_cell = frame.consent.min_cell
+    if min_cell == 1:
         return False
     chosen = [column[rows] for column in columns]
     cells = combinations(chosen, len(chosen[0]))
-    return bool((patients_by_code(cells, patients_of(frame.patients, rows)) < least).any())
+    return bool((patients_by_code(cells, patients_of(frame.patients, rows)) < min_cell).any())
 
 
 def _objections(frame: Frame, times: Times) -> Iterator[str]:
-    grid, is_local = frame.selection.parameters.time_grid, is_stratified_by_site(frame.selection.formula)
+    grid = frame.selection.parameters.time_grid
+    is_stratified = is_stratified_by_site(frame.selection.formula)
     if frame.consent.event_times:
         return
     if grid is None:
@@ -64,24 +83,35 @@ def _objections(frame: Frame, times: Times) -> Iterator[str]:
         return
     if not len(frame):
         return
-    least = max(frame.consent.min_cell, 2)  # a site that allows small groups has not thereby allowed exact times
-    with_event = count_patients(times.has_event, frame.patients)
-    allowed_steps = (with_event or patient_total(len(frame), frame.patients)) // least
-    if max(times.stop.max() - max(times.start.min(), 0), grid) > (allowed_steps + 0.5) * grid:
+    min_cell = max(frame.consent.min_cell, 2)  # a site that allows small groups has not thereby allowed exact times
+    if _is_too_fine(frame, times, grid, min_cell):
+        without_grid = "remove it" if is_stratified else f"remove it and {STRATIFY}"
         yield (
-            f"timeGrid {grid:g} amounts to exact times: its steps have fewer than {least} events on average; "
-            f"use a wider one, {ALLOW}, or remove it{'' if is_local else f' and {STRATIFY}'}"
+            f"timeGrid {grid:g} amounts to exact times: its steps have fewer than {min_cell} events on average; "
+            f"use a wider one, {ALLOW}, or {without_grid}"
         )
-    elif not is_local and _reveals_rows(frame, times):
+    elif not is_stratified and _reveals_rows(frame, times):
         yield (
-            f"a step of timeGrid {grid:g} has fewer than {least} events, censored rows or entries, whose values "
+            f"a step of timeGrid {grid:g} has fewer than {min_cell} events, censored rows or entries, whose values "
             f"the model's sums would reveal; use a wider one, {ALLOW}, or {STRATIFY}"
         )
 
 
+def _is_too_fine(frame: Frame, times: Times, grid: float, min_cell: int) -> bool:
+    """Return whether the steps have too few events on average: 50 events and a ``min_cell`` of 5 allow 10 steps."""
+    patients = count_patients(times.has_event, frame.patients)
+    if not patients:
+        patients = patient_total(len(frame), frame.patients)
+    allowed_steps = patients // min_cell
+    follow_up = times.stop.max() - max(times.start.min(), 0)
+    return bool(max(follow_up, grid) > (allowed_steps + 0.5) * grid)
+
+
 def _reveals_rows(frame: Frame, times: Times) -> bool:
-    """The sums at two times differ by the rows between them, which rare values would then identify."""
-    formula, strata, is_summed = frame.selection.formula, own_strata(frame), times.start < times.stop
+    """Return whether few patients enter or leave in some step, while rare values could identify them."""
+    formula = frame.selection.formula
+    strata = local_strata(frame)
+    is_summed = times.start < times.stop
     inputs = distinct([*(node for term in formula.terms for node in term), *formula.offsets, frame.selection.by])
 
     def is_rare(*columns: Any) -> bool:
@@ -91,8 +121,11 @@ def _reveals_rows(frame: Frame, times: Times) -> bool:
     return has_rare_values and (is_rare(times.stop, times.has_event) or is_rare(times.start))
 
 
-def _own_events(frame: Frame) -> Any:
-    """Find the events before the census. The rules are the same whether all rows have the event or none."""
-    node, positive = frame.selection.formula.outcome, frame.selection.parameters.positive
-    values = frame.values[node.key].as_category(node)
-    return values.positions(node, [*map(value_key, positive)] or sorted(values.levels)[-1:]) >= 0
+def _local_events(frame: Frame) -> Any:
+    """Find the events before the sites agree on their code. The rules are the same if all rows have one or none."""
+    outcome = frame.selection.formula.outcome
+    values = frame.values[outcome.key].as_category(outcome)
+    event_keys = [value_key(value) for value in frame.selection.parameters.positive]
+    if not event_keys:
+        event_keys = sorted(values.levels)[-1:]
+    return values.positions(outcome, event_keys) >= 0

@@ -1,7 +1,17 @@
-"""The partial likelihood, split into sums over rows and sums over events.
+"""Cox's partial likelihood with Efron's method for ties, split into a part of the rows and a part of the events.
 
-Ties: Efron, "The Efficiency of Cox's Likelihood Function for Censored Data", JASA 72, 1977. Score and information have
-a first axis for several weightings of the slots, since the test of proportional hazards weights them by time.
+A row's *risk* is the exponential of its linear predictor. Each event contributes its risk, divided by the sum of the
+risks of all rows that are still followed. Take five patients with the risks 1, 1, 1, 2 and 3, of whom the last two die
+on the same day. The first death is compared with all five, whose sum is 8. It is unknown who died first, so for the
+second, each of the two counts half: 3 + 5/2. The day contributes 2 · 3 / (8 · 5.5) (Efron, JASA 72, 1977).
+
+A *slot* is a stratum and time with events. Its rows are summed in up to two *cells*: the tied events (here 5), and the
+rest (3). A single event needs no cell of its own. A cell's *hazard* is the number of events that a row with the risk 1
+expects there: 1/8 + 1/5.5 for the rest, and 1/8 + 0.5/5.5 for the tied.
+
+`RowTerms` runs at a site, and gives the sums of the cells. From their totals, `EventTerms` gives the hazards, with
+which the rows compute their derivatives. For p columns, the score is ``(weightings, p)`` and the information
+``(weightings, p, p)``. A fit has one *weighting* of the slots, all ones; the test of proportional hazards has three.
 """
 
 from typing import Any, Final
@@ -23,7 +33,9 @@ class RowTerms:
     """A site's rows at some linear predictors, which are centred."""
 
     def __init__(self, frame: Frame, design: Design, sets: RiskSets, predictors: Floats) -> None:
-        self._frame, self._design, self._sets = frame, design, sets
+        self._frame = frame
+        self._design = design
+        self._sets = sets
         self._predictors = np.clip(predictors, -LARGEST_PREDICTOR - 40, LARGEST_PREDICTOR)
         self._risks = np.exp(self._predictors)
         # A censored row may be lower: beside any event, it has no weight either way.
@@ -31,25 +43,30 @@ class RowTerms:
         self.overflows = bool((sizes[sets.is_compared] > LARGEST_PREDICTOR).any())
 
     def cell_sums(self) -> Floats:
-        """Return for each cell the sum of the risks, and then of their products with each column."""
+        """Return ``(1 + p, cells)``: the sums of the risks, and then of their products with each column."""
         columns = (Design((column,)).matrix(self._frame)[:, 0] for column in self._design.columns)
         return np.stack([self._sets.by_cell(self._risks), *(self._sets.by_cell(self._risks * x) for x in columns)])
 
     def derivatives(self, hazards: Floats, weightings: Floats) -> dict[str, Any]:
-        """Return the rows' part of `DERIVATIVES`."""
-        sets, size = self._sets, len(self._design)
-        expected = [self._risks * sets.by_row(hazards * weights) for weights in weightings[:, sets.timeline.cells]]
-        residuals = -np.stack(expected)
+        """Return the rows' part of loss, score and information, given ``(cells,)`` and ``(weightings, slots)``."""
+        sets = self._sets
+        size = len(self._design)
+        expected_events = [
+            self._risks * sets.by_row(hazards * weights) for weights in weightings[:, sets.timeline.cells]
+        ]
+        residuals = -np.stack(expected_events)
         residuals[:, sets.has_event] += weightings[:, sets.event_slots]
-        score, information = np.zeros((len(weightings), size)), np.zeros((len(weightings), size, size))
+        score = np.zeros((len(weightings), size))
+        information = np.zeros((len(weightings), size, size))
         for rows, x in self._design.blocks(self._frame):
             score += residuals[:, rows] @ x
-            information += np.stack([(x.T * each[rows]) @ x for each in expected])
+            information += np.stack([(x.T * events[rows]) @ x for events in expected_events])
         return {"loss": -self._predictors[sets.has_event].sum(), "score": score, "information": information}
 
     def score_residuals(self, hazards: Floats, centres: Memory) -> Floats:
-        """Return each row's share of the score (Lin and Wei, JASA 84, 1989)."""
-        sets, residuals = self._sets, self._design.matrix(self._frame)
+        """Return each row's share of the score as ``(rows, p)``, for robust errors (Lin and Wei, JASA 84, 1989)."""
+        sets = self._sets
+        residuals = self._design.matrix(self._frame)
         residuals *= (sets.has_event - self._risks * sets.by_row(hazards))[:, None]
         for column, means, weighted in zip(residuals.T, centres["means"], centres["weighted-means"], strict=True):
             column[:] += self._risks * sets.by_row(weighted)
@@ -58,46 +75,62 @@ class RowTerms:
 
 
 class EventTerms:
-    """The events, given `RowTerms.cell_sums` of all rows that are compared.
-
-    The j-th of d tied events sees the first cell of its slot, and the share j / d of the second.
-    """
+    """The denominators of all events, given `RowTerms.cell_sums` of all rows that are compared."""
 
     def __init__(self, timeline: Timeline, sums: Floats) -> None:
-        self._events, count = timeline.events, len(timeline.events)
-        self._tied = timeline.cells[count:]
-        first, second = sums[:, :count], np.zeros((len(sums), count))
-        second[:, self._tied] = sums[:, count:]
-        self._totals = first[0] + second[0]
-        first, second = first / self._totals, second / self._totals
-        self._first, self._second = first[1:], second[1:]
-        slots = np.repeat(np.arange(count), self._events)
-        shares = (np.cumsum(self._events)[slots] - np.arange(len(slots))) / self._events[slots]
-        seen = first[0, slots] + shares * second[0, slots]
-        self._loss = np.log(seen).sum() + self._events @ np.log(self._totals)
-        self._linear = [np.bincount(slots, shares**power / seen) for power in range(2)]
-        self._square = [np.bincount(slots, shares**power / seen**2) for power in range(3)]
+        slots = len(timeline.events)
+        self._events = timeline.events
+        self._tied_slots = timeline.cells[slots:]
+
+        # Both are (1 + p, slots). As shares of each slot's whole risk, their squares cannot overflow.
+        rest = sums[:, :slots]
+        tied = np.zeros((len(sums), slots))
+        tied[:, self._tied_slots] = sums[:, slots:]
+        self._totals = rest[0] + tied[0]
+        rest = rest / self._totals
+        tied = tied / self._totals
+        self._rest_columns = rest[1:]
+        self._tied_columns = tied[1:]
+
+        # These have an entry for each event. Three tied ones count their cell with the shares 1, 2/3 and 1/3.
+        event_slots = np.repeat(np.arange(slots), self._events)
+        remaining_events = np.cumsum(self._events)[event_slots] - np.arange(len(event_slots))
+        shares = remaining_events / self._events[event_slots]
+        denominators = rest[0, event_slots] + shares * tied[0, event_slots]
+        self._loss = np.log(denominators).sum() + self._events @ np.log(self._totals)
+
+        # All derivatives follow from these sums by slot, so no array needs a column for each event.
+        self._inverses = [np.bincount(event_slots, shares**power / denominators) for power in range(2)]
+        self._inverse_squares = [np.bincount(event_slots, shares**power / denominators**2) for power in range(3)]
 
     @property
     def hazards(self) -> Floats:
         """For each cell, the events that a row with the risk 1 expects there."""
-        return self._by_cell(*self._linear)
+        return self._by_cell(*self._inverses)
 
     def derivatives(self, weightings: Floats) -> dict[str, Any]:
-        """Return the events' part of `DERIVATIVES`."""
-        first, second = self._mixed(*self._square[:2]), self._mixed(*self._square[1:])
-        products = [(first * weights) @ self._first.T + (second * weights) @ self._second.T for weights in weightings]
+        """Return the events' part of loss and information. It centres the rows' products on their means at risk."""
+        rest, tied = self._weighted_means()
+        products = [
+            (rest * weights) @ self._rest_columns.T + (tied * weights) @ self._tied_columns.T for weights in weightings
+        ]
         return {"loss": self._loss, "score": 0.0, "information": -np.stack(products)}
 
     def centres(self) -> dict[str, Floats]:
-        """Return the columns' means among the rows at risk: by slot, and times the hazard by cell."""
+        """Return the columns' means among the rows at risk, ``(p, slots)``, and times the hazards, ``(p, cells)``."""
         return {
-            "means": self._mixed(*self._linear) / self._events,
-            "weighted-means": self._by_cell(self._mixed(*self._square[:2]), self._mixed(*self._square[1:])),
+            "means": self._blend(*self._inverses) / self._events,
+            "weighted-means": self._by_cell(*self._weighted_means()),
         }
 
-    def _mixed(self, first: Any, second: Any) -> Any:
-        return first * self._first + second * self._second
+    def _weighted_means(self) -> tuple[Floats, Floats]:
+        """Sum the columns' means at each event, weighted by its part of the hazard of the rest, and of the tied."""
+        plain, by_share, by_squared_share = self._inverse_squares
+        return self._blend(plain, by_share), self._blend(by_share, by_squared_share)
 
-    def _by_cell(self, first: Any, second: Any) -> Floats:
-        return np.concatenate([first / self._totals, (second / self._totals)[..., self._tied]], axis=-1)
+    def _blend(self, rest_weights: Any, tied_weights: Any) -> Any:
+        return rest_weights * self._rest_columns + tied_weights * self._tied_columns
+
+    def _by_cell(self, rest: Any, tied: Any) -> Floats:
+        """Arrange two arrays by slot as one by cell, and return from shares to the units of the risks."""
+        return np.concatenate([rest / self._totals, (tied / self._totals)[..., self._tied_slots]], axis=-1)

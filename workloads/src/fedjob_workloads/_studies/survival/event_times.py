@@ -1,4 +1,10 @@
-"""Find the times at which any site has an event."""
+"""Find the *timeline* of a survival study: each stratum and time at which any site has events, with their number.
+
+Curves and a Cox model across sites need it before they can ask for sums by time. Sites can only send sums of a fixed
+shape, not lists. So each enters its events into a *sketch*, a table from whose total all entries can be recovered. The
+days 3 and 7 at one site and 7 at another come out as one event on day 3 and two on day 7. An entry's *key* is four
+small integers: the stratum, and the bits of the time. If the sketch is too full, the next round tries a larger one.
+"""
 
 import math
 from collections.abc import Mapping
@@ -11,6 +17,7 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol.algorithms import Sum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.plan import Plan
@@ -23,13 +30,13 @@ from fedjob_workloads._studies.survival.times import is_stratified_by_site, tole
 EVENT_TIMES: Final = "event-times"
 CAPACITIES: Final = (1_000, 20_000, 100_000, 100_000)
 """The distinct times that each attempt has room for. The largest nearly fills a round."""
-_SHIFTS: Final = LIMB_BITS * np.arange(3)
-"""Split the 63 bits of a float that is not negative."""
+_LIMB_SHIFTS: Final = LIMB_BITS * np.arange(3)
+"""The positions at which the 63 bits of a float that is not negative are split into three *limbs*."""
 
 
 @dataclass(frozen=True)
 class EventTimes(Task):
-    """Its sums tell the number of events by stratum and time, and under masks not their sites."""
+    """The task that finds the timeline. Under masks, its sums do not tell at which site an event was."""
 
     plan: Plan
 
@@ -43,20 +50,25 @@ class EventTimes(Task):
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         times = shared_times(frame, self.plan.outcome)
-        stops, distinct = times.stop[times.has_event], times.distinct
-        own = timeline_of(self._strata(frame)[times.has_event], stops, np.ones(len(stops)), 0.0)
-        keys = np.column_stack([own.strata, (own.times.view(np.int64)[:, None] >> _SHIFTS) % (1 << LIMB_BITS)])
-        table = sketch(keys, own.events, self._shape(memory)[0], _attempt(memory))
+        stops = times.stop[times.has_event]
+        local = timeline_of(self._strata(frame)[times.has_event], stops, np.ones(len(stops)), tolerance=0.0)
+        keys = np.column_stack([local.strata, _as_limbs(local.times)])
+        cells, _ = self._shape(memory)
+        table = sketch(keys, local.events, cells, salt=_attempt(memory))
+        distinct = times.distinct
         return {"events": table, "scale": [len(distinct), distinct.sum()]}
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
         attempt = _attempt(memory)
-        if (found := listed(totals["events"], attempt)) is None:
-            return {"attempt": attempt + 1} if attempt + 1 < len(CAPACITIES) else {DONE: 1}
-        (keys, events), (count, total) = found, totals["scale"]
-        times = (keys[:, 1:] << _SHIFTS).sum(axis=1).view(np.float64)
-        return {DONE: 1, **timeline_of(keys[:, 0], times, events, tolerance_at(total / count))._asdict()}
+        entries = listed(totals["events"], salt=attempt)
+        if entries is None:
+            can_retry = attempt + 1 < len(CAPACITIES)
+            return {"attempt": attempt + 1} if can_retry else {DONE: 1}
+        keys, events = entries
+        count, total = totals["scale"]
+        timeline = timeline_of(keys[:, 0], _from_limbs(keys[:, 1:]), events, tolerance_at(total / count))
+        return {DONE: 1, **timeline._asdict()}
 
     @cached_property
     def timeline(self) -> Timeline | None:
@@ -66,21 +78,24 @@ class EventTimes(Task):
             return None
         if not len(memory["times"]):
             raise FormulaError("every row with an event starts and stops within one step of timeGrid; use a finer one")
-        strata, events = (memory[name].astype(np.int64) for name in ("strata", "events"))
+        strata = memory["strata"].astype(np.int64)
+        events = memory["events"].astype(np.int64)
         return Timeline(strata, memory["times"], events, float(memory["tolerance"]))
 
     def risk_sets(self, frame: Frame) -> RiskSets:
         """Return a site's part of the risk sets of all sites, or raise `DisclosureError`."""
-        timeline, outcome = self.timeline, self.plan.outcome
+        timeline = self.timeline
+        outcome = self.plan.outcome
         assert timeline is not None
         name = (EVENT_TIMES, outcome, *self._levels.values(), *(np.asarray(part).tobytes() for part in timeline))
         return frame.once(name, lambda: RiskSets(timeline, self._strata(frame), shared_times(frame, outcome)))
 
     def _shape(self, memory: Memory) -> tuple[int, int]:
-        return sketch_shape(min(CAPACITIES[_attempt(memory)], self.plan.rows), 1 + len(_SHIFTS))
+        return sketch_shape(min(CAPACITIES[_attempt(memory)], self.plan.rows), 1 + len(_LIMB_SHIFTS))
 
     @cached_property
     def _levels(self) -> dict[Node, Levels]:
+        """The levels of each variable in ``strata()``."""
         formula = self.plan.formula
         # With strata(.site), only the curves need the times, and they have no strata.
         levels = {} if is_stratified_by_site(formula) else {node: self.plan.levels(node) for node in formula.strata}
@@ -89,10 +104,21 @@ class EventTimes(Task):
         return levels
 
     def _strata(self, frame: Frame) -> Any:
+        """Return each row's stratum, numbered alike at all sites."""
         codes = np.zeros(len(frame), dtype=np.int64)
         for node, levels in self._levels.items():
             codes = codes * len(levels) + frame.codes(node, levels)
         return codes
+
+
+def _as_limbs(times: Floats) -> Any:
+    bits = times.view(np.int64)
+    return (bits[:, None] >> _LIMB_SHIFTS) % (1 << LIMB_BITS)
+
+
+def _from_limbs(limbs: Any) -> Any:
+    bits = (limbs << _LIMB_SHIFTS).sum(axis=1)
+    return bits.view(np.float64)
 
 
 def _attempt(memory: Memory) -> int:

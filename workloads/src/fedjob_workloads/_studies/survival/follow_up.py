@@ -1,4 +1,9 @@
-"""Summarise the follow-up of the rows, without any sum by time."""
+"""Summarise the follow-up of a survival study in one round before any fit, without any sum by time.
+
+The mean time and the mean offset later keep the fit's numbers small. The *flags*, a 0 or 1 from each site, decide on
+curves and warnings. Above all, they tell whether events *recur*: with ``Surv(start, stop, event)``, a patient may have
+the rows (0, 5] with an event and (5, 9] after it, and a Kaplan-Meier curve would then be wrong.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -26,7 +31,7 @@ _FLAGS: Final = {
 
 @dataclass(frozen=True)
 class FollowUp(Task):
-    """Its memory has the means, and whether any site has raised each flag."""
+    """The task that leaves the two means in its memory, and for each flag whether any site has raised it."""
 
     plan: Plan
 
@@ -36,9 +41,12 @@ class FollowUp(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        plan, cluster, by = self.plan, self.plan.formula.cluster, self.plan.selection.by
+        plan = self.plan
+        cluster = self.plan.formula.cluster
+        by = self.plan.selection.by
         times = exact_times(frame, plan.outcome.values(frame))
-        has_start, has_ids = plan.formula.start is not None, bool(cluster and cluster.columns)
+        has_start = plan.formula.start is not None
+        has_ids = bool(cluster and cluster.columns)
         return {
             "time": times.stop.sum(),
             "offset": plan.standardisation.design.offset(frame).sum(),
@@ -55,16 +63,22 @@ class FollowUp(Task):
 
 
 def _recurs(times: Times, clusters: Any) -> bool:
-    """Clusters whose rows mostly overlap in time are families or wards, and no patients."""
+    """Return whether a patient has a row after an event. Clusters whose rows mostly overlap are families or wards."""
     order = np.lexsort((times.start, clusters))
-    earlier, later = order[:-1], order[1:]
-    is_same = clusters[earlier] == clusters[later]
-    overlaps = is_same & (times.start[later] < times.stop[earlier] * (1 - NEARLY_TIED))
-    return bool((is_same & times.has_event[earlier]).any() and 2 * overlaps.sum() < is_same.sum())
+    earlier = order[:-1]
+    later = order[1:]
+    is_same_cluster = clusters[earlier] == clusters[later]
+    follows_event = is_same_cluster & times.has_event[earlier]
+    overlaps = is_same_cluster & (times.start[later] < times.stop[earlier] * (1 - NEARLY_TIED))
+    clusters_are_patients = 2 * overlaps.sum() < is_same_cluster.sum()
+    return bool(follows_event.any() and clusters_are_patients)
 
 
 def _seems_to_recur(times: Times) -> bool:
     """Without identifiers, look whether the next row starts at an event far more often than any row does."""
-    starts, stops = np.sort(times.start), times.stop[times.has_event]
-    by_chance = (np.searchsorted(starts, stops, "right") - np.searchsorted(starts, stops)).sum() / len(starts)
-    return bool((times.has_event[:-1] & (times.stop[:-1] == times.start[1:])).sum() > 3 * by_chance + 4)
+    starts = np.sort(times.start)
+    event_times = times.stop[times.has_event]
+    starts_at_each_event = np.searchsorted(starts, event_times, "right") - np.searchsorted(starts, event_times)
+    by_chance = starts_at_each_event.sum() / len(starts)
+    is_continued = times.has_event[:-1] & (times.stop[:-1] == times.start[1:])
+    return bool(is_continued.sum() > 3 * by_chance + 4)

@@ -1,4 +1,15 @@
-"""Curves as R's ``survfit`` gives and prints them, and the test of ``survdiff``."""
+"""Compute Kaplan-Meier curves as R's ``survfit`` does, and the log-rank test of its ``survdiff``.
+
+The aggregator calls these at the end of a study, with the pooled numbers of events and of rows at risk at each time.
+Survival is the running product of the shares that have no event::
+
+    time  at risk  events  survival
+    2     5        1       4/5       = 0.8
+    6     3        2       0.8 · 1/3 = 0.267
+
+The median is 6, the first time at or below one half. By Greenwood's formula, each time adds d / (n (n - d)) to the
+variance of the logarithm, for d events among n rows. The intervals are symmetric on that scale.
+"""
 
 import math
 from typing import Any, Final
@@ -14,26 +25,34 @@ from fedjob_workloads._studies.rounds.task import Memory
 _NEARLY_HALF: Final = 2.0**-26
 
 
-def curve(group: str | None, times: Floats, counts: Memory, most_points: int) -> SurvivalCurve:
-    """Return the curve of one row of a `LifeTable`. Its medians are from all points, also if only some are kept."""
+def survival_curve(group: str | None, times: Floats, counts: Memory, most_points: int) -> SurvivalCurve:
+    """Return the curve of one group. Its medians are from all times, also if only ``most_points`` are kept.
+
+    ``counts`` has the group's ``events`` and ``at-risk`` at each of the ``times``. Its ``time-at-risk``, and its rows
+    ``at-ticks`` of the axis, are passed on.
+    """
     has_event = counts["events"] > 0
-    times, events, at_risk = times[has_event], counts["events"][has_event], counts["at-risk"][has_event]
+    times = times[has_event]
+    events = counts["events"][has_event]
+    at_risk = counts["at-risk"][has_event]
     survival = np.cumprod(1 - events / at_risk)
-    log_error = np.sqrt(np.cumsum(events / (at_risk * np.where(at_risk > events, at_risk - events, np.nan))))
+    survivors = np.where(at_risk > events, at_risk - events, np.nan)  # a survival of 0 has no interval
+    log_error = np.sqrt(np.cumsum(events / (at_risk * survivors)))
     spread = np.exp(critical_value(None) * log_error)
-    low, high = survival / spread, np.minimum(survival * spread, 1)
+    low = survival / spread
+    high = np.minimum(survival * spread, 1)
     kept = np.linspace(0, len(times) - 1, min(len(times), most_points)).round().astype(int)
     points = (
         SurvivalPoint(
-            time=plain_time(times[at]),
-            survival=_share(survival[at]) or 0.0,
-            standard_error=_share(survival[at] * log_error[at]),
-            low=_share(low[at]),
-            high=_share(high[at]),
-            at_risk=int(at_risk[at]),
-            events=int(since),
+            time=plain_time(times[position]),
+            survival=_rounded(survival[position]) or 0.0,
+            standard_error=_rounded(survival[position] * log_error[position]),
+            low=_rounded(low[position]),
+            high=_rounded(high[position]),
+            at_risk=int(at_risk[position]),
+            events=int(new_events),
         )
-        for at, since in zip(kept, np.diff(np.cumsum(events)[kept], prepend=0), strict=True)
+        for position, new_events in zip(kept, np.diff(np.cumsum(events)[kept], prepend=0), strict=True)
     )
     return SurvivalCurve(
         group=group,
@@ -48,16 +67,26 @@ def curve(group: str | None, times: Floats, counts: Memory, most_points: int) ->
 
 
 def log_rank(name: str, events: Floats, at_risk: Floats) -> HypothesisTest | None:
-    """Compare groups, given counts by group and time; ``None`` if no two are at risk at the same event."""
-    all_events, all_at_risk = events.sum(axis=0), at_risk.sum(axis=0)
+    """Compare groups, given counts as ``(groups, times)``; ``None`` if no two are at risk at the same event.
+
+    If the groups do not differ, each expects its share of a time's events. The test weighs the excess of the observed
+    over the expected events by its hypergeometric covariance.
+    """
+    all_events = events.sum(axis=0)
+    all_at_risk = at_risk.sum(axis=0)
     shares = at_risk / np.maximum(all_at_risk, 1)
-    weighted = shares * (all_events * (all_at_risk - all_events) / np.maximum(all_at_risk - 1, 1))
-    variances, axes = np.linalg.eigh(np.diag(weighted.sum(axis=1)) - weighted @ shares.T)
+    time_weights = all_events * (all_at_risk - all_events) / np.maximum(all_at_risk - 1, 1)
+    weighted_shares = shares * time_weights
+    covariance = np.diag(weighted_shares.sum(axis=1)) - weighted_shares @ shares.T
+    # The excesses add up to 0, so at least one axis has no variance.
+    variances, axes = np.linalg.eigh(covariance)
     is_informative = variances > 1e-12 * all_events.sum()
     if not is_informative.any():
         return None
-    excess = (events.sum(axis=1) - shares @ all_events) @ axes[:, is_informative]
-    return chi_squared_test(name, "LogRank", float((excess**2 / variances[is_informative]).sum()), len(excess))
+    expected = shares @ all_events
+    excess = (events.sum(axis=1) - expected) @ axes[:, is_informative]
+    statistic = float((excess**2 / variances[is_informative]).sum())
+    return chi_squared_test(name, "LogRank", statistic, len(excess))
 
 
 def plain_time(time: float) -> float:
@@ -65,8 +94,8 @@ def plain_time(time: float) -> float:
     return float(f"{time:.15g}")
 
 
-def _share(value: float) -> float | None:
-    """Ten digits leave room for more points."""
+def _rounded(value: float) -> float | None:
+    """Round a probability to ten digits, which leaves room for more points in the results."""
     return None if math.isnan(value) else float(f"{value:.10g}")
 
 
@@ -77,5 +106,7 @@ def _median(times: Floats, values: Any) -> float | None:
         return None
     first = reached[0]
     lower = np.flatnonzero(values < values[first])
-    rests = values[first] > 0.5 - _NEARLY_HALF and len(lower)
-    return plain_time((times[first] + times[lower[0]]) / 2 if rests else times[first])
+    rests_at_half = values[first] > 0.5 - _NEARLY_HALF
+    if rests_at_half and len(lower):
+        return plain_time((times[first] + times[lower[0]]) / 2)
+    return plain_time(times[first])

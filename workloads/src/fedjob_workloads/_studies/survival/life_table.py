@@ -1,4 +1,12 @@
-"""Count the events and the rows at risk, by group and time."""
+"""Pool the *life table* for survival curves in one round: the events and the rows at risk, as ``(groups, times)``.
+
+The times are those of the *timeline*, at which any site has an event. The rows at risk are those that have started
+before a time, less those that have stopped before it. With the stops 2, 4 and 6, they are 3 at time 2 and 1 at time 6.
+
+A plot also shows the rows at risk at its *ticks*, such as 0, 100, 200. No sum tells beforehand how long rows are
+followed after the last event. So the sites count for five *axes* with ever wider ticks, and the aggregator keeps the
+narrowest that covers all rows.
+"""
 
 import math
 from collections.abc import Mapping
@@ -25,12 +33,12 @@ _AXES: Final = 5
 
 @dataclass(frozen=True)
 class LifeTable(Task):
-    """Takes one round. Its memory has a row for each group."""
+    """The task whose memory has a row of each sum for each group, and the ``ticks``."""
 
     plan: Plan
     timeline: Timeline
     levels: Levels
-    """Of ``by``. Without any, all rows are one group."""
+    """The groups, which are levels of the parameter ``by``. Without any, all rows are one group."""
 
     @cached_property
     def times(self) -> Floats:
@@ -51,28 +59,34 @@ class LifeTable(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        times, by = shared_times(frame, self.plan.outcome), self.plan.selection.by
+        times = shared_times(frame, self.plan.outcome)
+        by = self.plan.selection.by
         groups = frame.codes(by, self.levels) if by and self.levels else np.zeros(len(frame))
         if has_small_group(frame, groups):
             raise DisclosureError(f"a survival curve has fewer than {frame.consent.min_cell} rows; join small groups")
         exact = exact_times(frame, times.has_event)
-        lengths, counts = exact.stop - np.maximum(exact.start, 0), []
+        lengths = exact.stop - np.maximum(exact.start, 0)
+        by_group = []
         for group in range(len(self.levels) or 1):
             rows = groups == group
-            counts.append({**self._counts(Times(*(part[rows] for part in times))), "time-at-risk": lengths[rows].sum()})
-        return {name: np.array([each[name] for each in counts]) for name in counts[0]}
+            group_times = Times(times.start[rows], times.stop[rows], times.has_event[rows])
+            by_group.append({**self._counts(group_times), "time-at-risk": lengths[rows].sum()})
+        return {name: np.array([counts[name] for counts in by_group]) for name in by_group[0]}
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
         is_followed = totals["at-ticks"].any(axis=0)
-        axis = next((at for at in range(_AXES) if not is_followed[at, -1]), _AXES - 1)
+        axis = next((candidate for candidate in range(_AXES) if not is_followed[candidate, -1]), _AXES - 1)
         ticks = self._axes[axis]
         count = np.flatnonzero(is_followed[axis] | (ticks <= self.times[-1]))[-1] + 1
         return {**totals, DONE: 1, "ticks": ticks[:count], "at-ticks": totals["at-ticks"][:, axis, :count]}
 
     def _counts(self, times: Times) -> dict[str, Any]:
-        starts, stops, tolerance = np.sort(times.start), np.sort(times.stop), self.timeline.tolerance
-        edges, ticks = self.times - tolerance, self._axes - tolerance
+        starts = np.sort(times.start)
+        stops = np.sort(times.stop)
+        tolerance = self.timeline.tolerance
+        edges = self.times - tolerance
+        ticks = self._axes - tolerance
         slots = np.searchsorted(edges, times.stop[times.has_event], "right")
         return {
             "events": np.bincount(slots, minlength=len(edges) + 1)[1:],
@@ -83,10 +97,13 @@ class LifeTable(Task):
 
     @cached_property
     def _axes(self) -> Floats:
-        """Ever wider ticks that cover the events. No sum tells beforehand how much longer rows are followed."""
+        """``(axes, ticks)``: multiples of 1, 2 or 5 times a power of ten, in steps of the grid if there is one."""
         grid = self.plan.parameters.time_grid or 0.0
-        least = max((self.times[-1] or 1.0) / (MAX_TICKS - 1), grid, self.timeline.tolerance)
+        last_event = self.times[-1] or 1.0
+        least_step = max(last_event / (MAX_TICKS - 1), grid, self.timeline.tolerance)
         unit = grid if grid > self.timeline.tolerance else 1.0
-        power = math.floor(math.log10(least / unit))
-        steps = (unit * digit * 10.0**each for each in range(power, power + 3) for digit in (1, 2, 5))
-        return np.outer([step for step in steps if step >= least][:_AXES], np.arange(MAX_TICKS))
+        lowest_power = math.floor(math.log10(least_step / unit))
+        powers = range(lowest_power, lowest_power + 3)
+        steps = [unit * digit * 10.0**power for power in powers for digit in (1, 2, 5)]
+        wide_steps = [step for step in steps if step >= least_step]
+        return np.outer(wide_steps[:_AXES], np.arange(MAX_TICKS))

@@ -1,4 +1,15 @@
-"""Cox's likelihood within sites, in one round, and across them, in two."""
+"""Arrange the sums by which Cox's partial likelihood is evaluated: within sites in one round, across them in two.
+
+Each event is compared with the rows that are at risk at its time, by their *risks*, the exponentials of their linear
+predictors. Within sites, each site does that alone, and sends only loss, score and information. Across sites:
+
+1. The sites sum their risks, and the products of these with the p columns, in each *cell*: the rows at risk at one
+   time, or its tied events. The aggregator derives each cell's *hazard*, and keeps it as the *interim*.
+2. Given the hazards, the sites send loss, score and information.
+
+One round would need each pair of columns in each cell. For 20 columns and 1,000 cells, that is 421,000 numbers; the two
+rounds take 21,000 and 421. Newton's method calls these classes for each of its steps.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -18,14 +29,14 @@ from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.survival.efron import DERIVATIVES, LARGEST_PREDICTOR, EventTerms, RowTerms
 from fedjob_workloads._studies.survival.event_times import EventTimes
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, timeline_of
-from fedjob_workloads._studies.survival.times import exact_times, own_strata, tolerance_at
+from fedjob_workloads._studies.survival.times import exact_times, local_strata, tolerance_at
 
 OVERFLOWS: Final = "overflows"
-_OVERFLOWS: Final = {OVERFLOWS: Sum(about="whether a hazard is too large or small to compute")}
+_OVERFLOW_FLAG: Final = {OVERFLOWS: Sum(about="whether a hazard is too large or small to compute")}
 _PRECISE: Final = (2.0**-70, 2.0**90)
 """The sums of risks that a `Sum` carries with all their digits, also when they are multiplied by a column."""
 _RESCALING: Final = 150
-"""Bits by which a slot outside that range is moved towards it."""
+"""The power of two by which the sums of a time outside that range are scaled, when the round is repeated."""
 
 
 @dataclass(kw_only=True)
@@ -37,12 +48,14 @@ class CoxLikelihood(Likelihood):
     """If set, the derivatives also cover each column's product with time, whose coefficient is 0."""
 
     def _weightings(self, timeline: Timeline) -> Floats:
+        """Return the weights of the event times: one row of ones, or the rows 1, t and t² of the relative time t."""
         if self.typical_time is None:
             return np.ones((1, len(timeline.times)))
         return np.vander(timeline.times / self.typical_time - 1, 3, increasing=True).T
 
     def _derivative_sums(self) -> dict[str, Sum]:
-        count, size = 1 if self.typical_time is None else 3, len(self.design)
+        count = 1 if self.typical_time is None else 3
+        size = len(self.design)
         return {
             "loss": Sum(about="half the deviance"),
             "score": Sum((count, size), about="sums for each coefficient (the score)"),
@@ -53,84 +66,92 @@ class CoxLikelihood(Likelihood):
         loss, score, information = _added(*parts).values()
         if self.typical_time is None:
             return Derivatives(float(loss), score[0], information[0])
-        return Derivatives(float(loss), score[:2].ravel(), np.block([[*information[:2]], [*information[1:]]]))
+        plain, by_time, by_squared_time = information
+        return Derivatives(float(loss), score[:2].ravel(), np.block([[plain, by_time], [by_time, by_squared_time]]))
 
 
 @dataclass(kw_only=True)
 class WithinSites(CoxLikelihood):
-    """Each site compares its own rows, and sends nothing by time."""
+    """The likelihood in which each site compares only its own rows, and sends nothing by time."""
 
     outcome: Outcome
     grid: float | None
 
     @override
-    def ask(self, at: Floats, interim: Memory) -> Mapping[str, Sum]:
-        return self._derivative_sums() | _OVERFLOWS
+    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, Sum]:
+        return self._derivative_sums() | _OVERFLOW_FLAG
 
     @override
-    def contribute(self, at: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
-        rows, events = self._terms(at, frame)
+    def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
+        rows, events = self._terms(parameters, frame)
         weightings = self._weightings(self._risk_sets(frame).timeline)
         sums = _added(rows.derivatives(events.hazards, weightings), events.derivatives(weightings))
         return {**sums, OVERFLOWS: float(rows.overflows)}
 
     @override
-    def combine(self, at: Floats, interim: Memory, totals: Memory) -> Derivatives:
-        return _out_of_reach(at) if totals[OVERFLOWS] else self._derivatives(totals)
+    def combine(self, parameters: Floats, interim: Memory, totals: Memory) -> Derivatives:
+        return _out_of_reach(parameters) if totals[OVERFLOWS] else self._derivatives(totals)
 
     @override
-    def scores(self, at: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
-        rows, events = self._terms(at, frame)
+    def scores(self, parameters: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
+        rows, events = self._terms(parameters, frame)
         yield slice(None), rows.score_residuals(events.hazards, events.centres())
 
-    def _terms(self, at: Floats, frame: Frame) -> tuple[RowTerms, EventTerms]:
-        sets, predictors = self._risk_sets(frame), self.design.predictors(frame, at)
+    def _terms(self, parameters: Floats, frame: Frame) -> tuple[RowTerms, EventTerms]:
+        sets = self._risk_sets(frame)
+        predictors = self.design.predictors(frame, parameters)
         centre = predictors[sets.has_event].mean() if sets.has_event.any() else 0.0
         rows = RowTerms(frame, self.design, sets, predictors - centre)
         return rows, EventTerms(sets.timeline, rows.cell_sums())
 
     def _risk_sets(self, frame: Frame) -> RiskSets:
         def compute() -> RiskSets:
-            times, strata = exact_times(frame, self.outcome.values(frame)).rounded(self.grid), own_strata(frame)
-            stops, tolerance = times.stop[times.has_event], tolerance_at(float(times.distinct.mean()))
-            return RiskSets(timeline_of(strata[times.has_event], stops, np.ones(len(stops)), tolerance), strata, times)
+            times = exact_times(frame, self.outcome.values(frame)).rounded(self.grid)
+            strata = local_strata(frame)
+            stops = times.stop[times.has_event]
+            tolerance = tolerance_at(float(times.distinct.mean()))
+            timeline = timeline_of(strata[times.has_event], stops, np.ones(len(stops)), tolerance)
+            return RiskSets(timeline, strata, times)
 
         return frame.once(("own risk sets", self.outcome, self.grid), compute)
 
 
 @dataclass(kw_only=True)
 class AcrossSites(CoxLikelihood):
-    """The first round sums the risks by time. Given the hazards, the second needs no pair of columns by time."""
+    """The likelihood of the pooled rows. Its interim has ``hazards`` in the second round of an evaluation."""
 
     event_times: EventTimes
     timeline: Timeline
     mean_offset: float
     is_robust: bool
-    """Only then do the sites receive the columns' means by time."""
+    """True if the sites also receive the columns' means by time, which robust errors need."""
 
     @override
-    def ask(self, at: Floats, interim: Memory) -> Mapping[str, Sum]:
+    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, Sum]:
         if "hazards" in interim:
             return self._derivative_sums()
         about = "for each time with an event, a sum of each column over the rows at risk, and over tied events"
-        return {"risks": Sum((len(at) + 1, len(self.timeline.cells)), about=about), **_OVERFLOWS}
+        return {"risks": Sum((len(parameters) + 1, len(self.timeline.cells)), about=about), **_OVERFLOW_FLAG}
 
     @override
-    def contribute(self, at: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
-        rows = self._rows(at, frame)
+    def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
+        rows = self._rows(parameters, frame)
         if "hazards" in interim:
             return rows.derivatives(interim["hazards"], self._weightings(self.timeline))
         risks = np.ldexp(rows.cell_sums(), self._exponents(interim)[self.timeline.cells])
         return {"risks": np.clip(risks, -LARGEST, LARGEST), OVERFLOWS: float(rows.overflows)}
 
     @override
-    def combine(self, at: Floats, interim: Memory, totals: Memory) -> Derivatives | Memory:
+    def combine(self, parameters: Floats, interim: Memory, totals: Memory) -> Derivatives | Memory:
         if "hazards" in interim:
             return self._derivatives(totals, interim)
         if totals[OVERFLOWS]:
-            return _out_of_reach(at)
-        cells, exponents = self.timeline.cells, self._exponents(interim)
-        if (excess := np.digitize(np.bincount(cells, totals["risks"][0]), _PRECISE) - 1).any():
+            return _out_of_reach(parameters)
+        cells = self.timeline.cells
+        exponents = self._exponents(interim)
+        risk_by_time = np.bincount(cells, totals["risks"][0])
+        excess = np.digitize(risk_by_time, _PRECISE) - 1  # -1 below the precise range, and 1 above it
+        if excess.any():
             if np.abs(exponents).max() > 2 * LARGEST_PREDICTOR:
                 raise AlgorithmError(
                     "no row is at risk at the time of an event, so a file has changed; start a new job"
@@ -141,14 +162,15 @@ class AcrossSites(CoxLikelihood):
         return {"hazards": events.hazards, **events.derivatives(self._weightings(self.timeline)), **centres}
 
     @override
-    def scores(self, at: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
-        yield slice(None), self._rows(at, frame).score_residuals(interim["hazards"], interim)
+    def scores(self, parameters: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
+        yield slice(None), self._rows(parameters, frame).score_residuals(interim["hazards"], interim)
 
-    def _rows(self, at: Floats, frame: Frame) -> RowTerms:
-        predictors = self.design.predictors(frame, at) - self.mean_offset
+    def _rows(self, parameters: Floats, frame: Frame) -> RowTerms:
+        predictors = self.design.predictors(frame, parameters) - self.mean_offset
         return RowTerms(frame, self.design, self.event_times.risk_sets(frame), predictors)
 
     def _exponents(self, interim: Memory) -> Any:
+        """Return the power of two by which the sites scale the sums of each event time."""
         return interim.get("exponents", np.zeros(len(self.timeline.times))).astype(np.int32)
 
 
@@ -156,7 +178,8 @@ def _added(*parts: Memory) -> dict[str, Any]:
     return {name: sum(part[name] for part in parts) for name in DERIVATIVES}
 
 
-def _out_of_reach(at: Floats) -> Derivatives:
-    if not at.any():
+def _out_of_reach(parameters: Floats) -> Derivatives:
+    """Return an infinite loss after an overflow. At the start, only the offset can have caused one."""
+    if not parameters.any():
         raise AlgorithmError("the offset differs by hundreds between rows; give it as a logarithm")
-    return Derivatives(np.inf, np.zeros(len(at)), np.eye(len(at)))
+    return Derivatives(np.inf, np.zeros(len(parameters)), np.eye(len(parameters)))

@@ -1,6 +1,11 @@
-"""The score test of each term's product with time, as R's ``cox.zph(transform = "identity")``.
+"""Test whether a fitted Cox model's hazard ratios are constant over time, as R's ``cox.zph(transform = "identity")``.
 
-Grambsch and Therneau, "Proportional Hazards Tests and Diagnostics Based on Weighted Residuals", Biometrika 81, 1994.
+Each of the p columns gets a twin, its product with time. The sites evaluate this model once, at the fitted coefficients
+and 0 for the twins, which gives a score of ``(2p,)`` and an information of ``(2p, 2p)``. A large score of a twin means
+that the effect changes (Grambsch and Therneau, Biometrika 81, 1994).
+
+Its variance excludes what the fitted coefficients explain. With the score [0, 6] and the information [[4, 2], [2, 10]],
+the variance is 10 - 2² / 4 = 9, and chi-squared is 6² / 9 = 4.
 """
 
 from collections.abc import Collection, Mapping
@@ -20,16 +25,17 @@ from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.survival.likelihood import CoxLikelihood
 
 GLOBAL: Final = "GLOBAL"
+"""R's name for the test of all terms together."""
 _SINGULAR: Final = 1e-11
 
 
 @dataclass(frozen=True)
 class Proportionality(Task):
-    """Evaluates a likelihood that has a ``typical_time`` at the estimates."""
+    """The task that evaluates the likelihood with the twins, which it has if its ``typical_time`` is set."""
 
     likelihood: CoxLikelihood
     fit: Memory
-    """The last memory of the `NewtonFit`."""
+    """The last memory of the main fit, with its parameters ``at`` and their ``covariance``."""
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
@@ -46,20 +52,27 @@ class Proportionality(Task):
 
     def tests(self, memory: Memory, without: Collection[int]) -> list[tuple[str, HypothesisTest | None]]:
         """Return the test of each term and of all, without some columns; ``None`` if the events do not allow it."""
-        columns, information = self.likelihood.design.columns, memory["information"]
-        kept = [at for at in range(len(columns)) if at not in without]
+        columns = self.likelihood.design.columns
+        tested = [position for position in range(len(columns)) if position not in without]
         by_term: dict[str, list[int]] = {label(column.term): [] for column in columns}
-        for at in kept:
-            by_term[label(columns[at].term)].append(at)
-        plain, timed = slice(len(columns)), slice(len(columns), None)
-        slopes = information[timed, plain] @ self.fit["covariance"]
-        variance = information[timed, timed] - slopes @ information[plain, timed]
-        score, sizes = memory["score"][timed] - slopes @ memory["score"][plain], np.diagonal(information)[timed]
+        for position in tested:
+            by_term[label(columns[position].term)].append(position)
 
-        def test(name: str, at: list[int]) -> HypothesisTest | None:
-            own = variance[np.ix_(at, at)]
-            if not at or np.linalg.eigvalsh(own)[0] <= _SINGULAR * sizes[at].max():
+        plain = slice(len(columns))
+        twins = slice(len(columns), None)
+        information = memory["information"]
+        slopes = information[twins, plain] @ self.fit["covariance"]
+        score = memory["score"][twins] - slopes @ memory["score"][plain]
+        variance = information[twins, twins] - slopes @ information[plain, twins]
+        unadjusted_variances = np.diagonal(information)[twins]
+
+        def test(name: str, positions: list[int]) -> HypothesisTest | None:
+            if not positions:
                 return None
-            return chi_squared_test(name, "Score", float(score[at] @ np.linalg.solve(own, score[at])), len(at))
+            term_variance = variance[np.ix_(positions, positions)]
+            if np.linalg.eigvalsh(term_variance)[0] <= _SINGULAR * unadjusted_variances[positions].max():
+                return None
+            statistic = float(score[positions] @ np.linalg.solve(term_variance, score[positions]))
+            return chi_squared_test(name, "Score", statistic, len(positions))
 
-        return [(name, test(name, at)) for name, at in (*by_term.items(), (GLOBAL, kept))]
+        return [(name, test(name, positions)) for name, positions in (*by_term.items(), (GLOBAL, tested))]

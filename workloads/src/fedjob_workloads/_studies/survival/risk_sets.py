@@ -1,7 +1,17 @@
-"""Which rows are at risk at which event, and sums in both directions."""
+"""Record which of a site's rows are at risk at which event, and sum over that relation in both directions.
+
+Cox's likelihood needs a sum over the rows at risk for each event, and a sum over these events for each row. A *slot* is
+a stratum and time with events. Each slot has a *cell* for its rows at risk. If its events are tied, they are not in
+that cell, but in a second one. Events on the days 2, 5 and 5 give two slots and three cells.
+
+A row is at risk in a range of slots. A running sum that subtracts the rows which leave would lose all digits when
+hazards differ widely. So each range is split at a multiple of a power of two into two *runs*, as in a disjoint sparse
+table. In *blocks* of four, the slots 2 to 5 are a run from 2 to the end of its block, and one from 5 back to the
+beginning of the next. Cumulative sums within the blocks then serve all such rows at once, and only add.
+"""
 
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
@@ -9,14 +19,19 @@ from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.survival.times import Times
 
+_FORWARD: Final = 1
+_BACKWARD: Final = -1
+
 
 class Timeline(NamedTuple):
-    """A *slot* for each stratum and time with an event, in this order."""
+    """The slots, sorted by stratum and then by time. Each array has the shape ``(slots,)``."""
 
     strata: Any
     times: Floats
     events: Any
+    """The number of events in each slot."""
     tolerance: float
+    """The distance up to which two times count as tied."""
 
     @property
     def cells(self) -> Any:
@@ -24,60 +39,80 @@ class Timeline(NamedTuple):
         return np.concatenate([np.arange(len(self.times)), np.flatnonzero(self.events > 1)])
 
     def passed(self, strata: Any, times: Floats) -> Any:
-        """Return the number of slots up to and including each stratum and time."""
+        """Return the number of slots up to and including each row's stratum and time."""
         edges, ranks = np.unique(self.times - self.tolerance, return_inverse=True)
+        # With ranks for times, a stratum and a time become one integer that sorts as the pair does.
         width = len(edges) + 1
-        return np.searchsorted(self.strata * width + ranks, strata * width + np.searchsorted(edges, times, "right"))
+        slot_keys = self.strata * width + ranks
+        row_keys = strata * width + np.searchsorted(edges, times, "right")
+        return np.searchsorted(slot_keys, row_keys)
 
 
 def timeline_of(strata: Any, times: Floats, events: Any, tolerance: float) -> Timeline:
-    """Sort events into slots. As with R's ``timefix``, a run of nearly tied times becomes the first of them."""
+    """Sort events into slots. As with R's ``timefix``, a series of nearly tied times becomes the first of them."""
     ordered = np.unique(times)
-    firsts = ordered[np.diff(ordered, prepend=-np.inf) > tolerance]
-    width = len(firsts) + 1
-    keys, slots = np.unique(strata * width + np.searchsorted(firsts, times, "right") - 1, return_inverse=True)
-    return Timeline(keys // width, firsts[keys % width], np.bincount(slots, events).astype(np.int64), tolerance)
+    distinct = ordered[np.diff(ordered, prepend=-np.inf) > tolerance]
+    ranks = np.searchsorted(distinct, times, "right") - 1
+    width = len(distinct) + 1
+    keys, slots = np.unique(strata * width + ranks, return_inverse=True)
+    return Timeline(
+        strata=keys // width,
+        times=distinct[keys % width],
+        events=np.bincount(slots, events).astype(np.int64),
+        tolerance=tolerance,
+    )
 
 
 class _Runs(NamedTuple):
-    """Rows that are in each cell from their own to the end of its block, or back to the beginning."""
+    """The runs of some rows, all with the same width of blocks and the same direction."""
 
     rows: Any
     cells: slice
+    """The whole blocks in which these runs lie."""
     positions: Any
+    """The cell at which each row's run begins, counted within `cells`."""
     width: int
     direction: int
 
     def accumulated(self, values: Any, direction: int) -> Any:
-        return values.reshape(-1, self.width)[:, ::direction].cumsum(axis=1)[:, ::direction].ravel()
+        """Return the cumulative sums within each block."""
+        blocks = values.reshape(-1, self.width)
+        sums = blocks[:, ::direction].cumsum(axis=1)
+        return sums[:, ::direction].ravel()
 
 
 class RiskSets:
-    """The rows in the cells of a timeline. At its own time, a tied event is only in the second cell.
-
-    A running sum that subtracts the rows which leave would lose all digits when hazards differ widely. So each row's
-    range is split at a power of two into two runs, as in a disjoint sparse table, and sums only add.
-    """
+    """A site's rows in the cells of a timeline."""
 
     def __init__(self, timeline: Timeline, strata: Any, times: Times) -> None:
-        first, last = timeline.passed(strata, times.start), timeline.passed(strata, times.stop) - 1
-        self.timeline, self.has_event, self.is_compared = timeline, times.has_event, first <= last
+        first = timeline.passed(strata, times.start)
+        last = timeline.passed(strata, times.stop) - 1
+        self.timeline = timeline
+        self.has_event = times.has_event
+        self.is_compared = first <= last
+        """For each row, whether it is at risk at any event."""
         if not self.is_compared[self.has_event].all():
             raise FormulaError("a row with an event starts and stops at nearly the same time; correct or round them")
         self.event_slots = last[self.has_event]
-        tied = np.flatnonzero(self.has_event)[timeline.events[self.event_slots] > 1]
-        second_cells = len(timeline.times) - 1 + np.cumsum(timeline.events > 1)
-        self._runs = [*_runs(tied, second_cells[last[tied]], 1, 1)]
-        last[tied] -= 1
-        levels = np.where(first <= last, np.frexp(first ^ last)[1], -1)
-        for level in range(levels.max() + 1):
-            rows, width = np.flatnonzero(levels == level), 1 << max(level - 1, 0)
-            self._runs += _runs(rows, first[rows], width, 1)
-            self._runs += _runs(rows, last[rows], width, -1) if level else ()
         self._size = len(timeline.cells)
 
+        # In its last slot, a tied event moves to the second cell.
+        tied_rows = np.flatnonzero(self.has_event)[timeline.events[self.event_slots] > 1]
+        second_cells = len(timeline.times) - 1 + np.cumsum(timeline.events > 1)
+        self._runs = list(_runs(tied_rows, second_cells[last[tied_rows]], 1, _FORWARD))
+        last[tied_rows] -= 1
+
+        # The highest bit in which the ends of a range differ gives the width that puts them into neighbouring blocks.
+        levels = np.where(first <= last, np.frexp(first ^ last)[1], -1)
+        for level in range(levels.max() + 1):
+            rows = np.flatnonzero(levels == level)
+            width = 1 << max(level - 1, 0)
+            self._runs += _runs(rows, first[rows], width, _FORWARD)
+            if level > 0:  # otherwise the range is a single slot
+                self._runs += _runs(rows, last[rows], width, _BACKWARD)
+
     def by_cell(self, by_row: Floats) -> Floats:
-        """Return for each cell the sum over its rows."""
+        """Return for each cell the sum over its rows, from ``(rows,)`` to ``(cells,)``."""
         sums = np.zeros(2 * self._size)  # the last block may reach beyond the last cell
         for runs in self._runs:
             part = sums[runs.cells]
@@ -85,8 +120,9 @@ class RiskSets:
         return sums[: self._size]
 
     def by_row(self, by_cell: Floats) -> Floats:
-        """Return for each row the sum over its cells."""
-        sums, padded = np.zeros(len(self.has_event)), np.concatenate([by_cell, np.zeros(self._size)])
+        """Return for each row the sum over its cells, from ``(cells,)`` to ``(rows,)``."""
+        sums = np.zeros(len(self.has_event))
+        padded = np.concatenate([by_cell, np.zeros(self._size)])
         for runs in self._runs:
             sums[runs.rows] += runs.accumulated(padded[runs.cells], -runs.direction)[runs.positions]
         return sums
@@ -94,5 +130,6 @@ class RiskSets:
 
 def _runs(rows: Any, cells: Any, width: int, direction: int) -> Iterator[_Runs]:
     if len(rows):
-        begin, end = cells.min() // width * width, (cells.max() // width + 1) * width
+        begin = cells.min() // width * width
+        end = (cells.max() // width + 1) * width
         yield _Runs(rows, slice(begin, end), cells - begin, width, direction)

@@ -1,7 +1,12 @@
-"""Find the union of the sites' keys from one sum.
+"""Recover the union of the sites' keys, with their counts, from one sum of tables that have a fixed shape.
 
-This is the table of Goodrich and Mitzenmacher, "Invertible Bloom Lookup Tables", Allerton 2011. Each key is added to
-three cells. A cell that holds only one key gives it away, and removing that key frees further cells.
+A survival study finds its event times in this way, since secure aggregation carries sums and no lists. The table, or
+*sketch*, is that of Goodrich and Mitzenmacher, "Invertible Bloom Lookup Tables", Allerton 2011. A site adds each key,
+with a count and checksums, to three *cells* that hashes of the key choose. A *salt* changes these hashes.
+
+A cell with the count 2 and the sum 14 may hold 7 twice, or 5 and 9; the checksums tell which. A cell with only one key
+gives that key away, and subtracting it from its three cells frees further ones. Keys have the shape ``(keys, limbs)``,
+where a *limb* is a small integer, and a table has the shape ``(cells, 1 + limbs + 2)``.
 """
 
 from typing import Any, Final
@@ -11,12 +16,14 @@ import numpy as np
 LIMB_BITS: Final = 21
 """A key is a row of whole numbers of this size, so that float64 holds the sum of 2^32 of them."""
 _PARTS: Final = 3
+"""The table has so many equal parts, and a key has one cell in each."""
+_CHECKSUMS: Final = 2
 _MAX_PASSES: Final = 200
 
 
 def sketch_shape(capacity: int, limbs: int) -> tuple[int, int]:
     """Return the shape for some number of distinct keys. A cell has a count, the key, and two checksums."""
-    return _PARTS * (capacity * 9 // 20 + 32), limbs + 3
+    return _PARTS * (capacity * 9 // 20 + 32), 1 + limbs + _CHECKSUMS
 
 
 def sketch(keys: Any, counts: Any, cells: int, salt: int) -> Any:
@@ -31,30 +38,45 @@ def sketch(keys: Any, counts: Any, cells: int, salt: int) -> Any:
 
 def listed(total: Any, salt: int) -> tuple[Any, Any] | None:
     """Return the keys of a sum of tables with their counts; ``None`` if they are too many, or rarely by chance."""
-    table, found = total.astype(np.int64), []
+    table = total.astype(np.int64)
+    all_keys = []
+    all_counts = []
     for _ in range(_MAX_PASSES):
-        used = table[table[:, 0] > 0]
-        means, rest = np.divmod(used[:, 1:], used[:, :1])
-        is_single = ~rest.any(axis=1) & (_hashed(means[:, :-2], len(table), salt)[1] == means[:, -2:]).all(axis=1)
-        keys, first = np.unique(means[is_single, :-2], axis=0, return_index=True)
-        found.append((keys, used[is_single, 0][first]))
+        keys, counts = _single_keys(table, salt)
+        all_keys.append(keys)
+        all_counts.append(counts)
         if not len(keys):
             break
-        table -= sketch(*found[-1], len(table), salt)
-    keys, counts = map(np.concatenate, zip(*found, strict=True))
-    return None if table.any() else (keys, counts)
+        table -= sketch(keys, counts, len(table), salt)
+    if table.any():
+        return None
+    return np.concatenate(all_keys), np.concatenate(all_counts)
+
+
+def _single_keys(table: Any, salt: int) -> tuple[Any, Any]:
+    """Return the keys that have a cell to themselves, with their counts."""
+    used = table[table[:, 0] > 0]
+    counts = used[:, 0]
+    means, remainders = np.divmod(used[:, 1:], counts[:, None])
+    candidates = means[:, :-_CHECKSUMS]
+    _, checksums = _hashed(candidates, len(table), salt)
+    is_single = ~remainders.any(axis=1) & (checksums == means[:, -_CHECKSUMS:]).all(axis=1)
+    keys, first_cells = np.unique(candidates[is_single], axis=0, return_index=True)
+    return keys, counts[is_single][first_cells]
 
 
 def _hashed(keys: Any, cells: int, salt: int) -> tuple[Any, Any]:
-    state: Any = _mixed(np.arange(_PARTS + 2, dtype=np.uint64) + (salt << 8))
+    """Return the cells of each key, ``(keys, 3)``, and its checksums, ``(keys, 2)``."""
+    state: Any = _mixed(np.arange(_PARTS + _CHECKSUMS, dtype=np.uint64) + (salt << 8))
     for limb in keys.astype(np.uint64).T:
         state = _mixed(state + limb[:, None])
-    numbers, width = (state >> (64 - LIMB_BITS)).astype(np.int64), cells // _PARTS
+    numbers = (state >> (64 - LIMB_BITS)).astype(np.int64)
+    width = cells // _PARTS
     return numbers[:, :_PARTS] % width + width * np.arange(_PARTS), numbers[:, _PARTS:]
 
 
 def _mixed(words: Any) -> Any:
-    """The output function of SplitMix64."""
+    """Scramble words of 64 bits with the output function of SplitMix64."""
     for shift, factor in ((30, 0xBF58476D1CE4E5B9), (27, 0x94D049BB133111EB)):
         words = (words ^ (words >> shift)) * np.uint64(factor)
     return words ^ (words >> 31)

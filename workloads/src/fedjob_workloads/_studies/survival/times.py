@@ -1,4 +1,9 @@
-"""The times of a site's rows, exact or on the study's grid."""
+"""Read the times and strata of a survival study from a site's *frame*, its analysed rows.
+
+``Surv(start, stop, event)`` gives each row an interval in which it is at risk. With the parameter ``timeGrid``, both
+ends are rounded up to multiples of the *grid*, so that no sum tells an exact time. On a grid of 30, the interval
+(10, 45] becomes (30, 60], and (35, 45] becomes empty. All arrays have the shape ``(rows,)``.
+"""
 
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
@@ -11,11 +16,11 @@ from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.design.model_frame import Frame
 
 NEARLY_TIED: Final = 2.0**-26
-"""The tolerance of R's ``aeqSurv``."""
+"""The relative distance up to which two times are tied, as in R's ``aeqSurv``."""
 
 
 class Times(NamedTuple):
-    """Each row is at risk after its start, up to and including its stop."""
+    """The intervals of a site's rows. Each row is at risk after its start, up to and including its stop."""
 
     start: Floats
     """Minus infinity for ``Surv(time, event)``, whose rows are at risk at 0, too."""
@@ -31,7 +36,8 @@ class Times(NamedTuple):
         """Round both times up. A row that lies within one step is then never at risk, and loses its event."""
         if grid is None:
             return self
-        start, stop = _rounded_up(self.start, grid), _rounded_up(self.stop, grid)
+        start = _rounded_up(self.start, grid)
+        stop = _rounded_up(self.stop, grid)
         return Times(start, stop, self.has_event & (start < stop))
 
 
@@ -57,15 +63,16 @@ def combinations(columns: Iterable[Any], rows: int) -> Any:
     """Return a number from 0 for each row, which is the same for rows that are equal in all columns."""
     codes = np.zeros(rows, dtype=np.int64)
     for column in columns:
-        codes = np.unique(codes * rows + np.unique(column, return_inverse=True)[1], return_inverse=True)[1]
+        _, column_codes = np.unique(column, return_inverse=True)
+        _, codes = np.unique(codes * rows + column_codes, return_inverse=True)
     return codes
 
 
-def own_strata(frame: Frame) -> Any:
+def local_strata(frame: Frame) -> Any:
     """Return each row's stratum, numbered by first rows so that sums do not depend on how a file was saved."""
     columns = (frame.values[node.key].data for node in frame.selection.formula.strata if node.columns)
-    _, first, codes = np.unique(combinations(columns, len(frame)), return_index=True, return_inverse=True)
-    return first[codes]
+    _, first_rows, codes = np.unique(combinations(columns, len(frame)), return_index=True, return_inverse=True)
+    return first_rows[codes]
 
 
 def _rounded_up(times: Floats, grid: float) -> Floats:

@@ -1,4 +1,9 @@
-"""Warnings about a formula with ``Surv()`` that need no fit: competing events, and the outcome among the terms."""
+"""Warn of two mistakes in a formula with ``Surv()`` that no fit would show.
+
+A *competing event* prevents the studied one, yet counts as censored: ``status == "relapse"`` does that to ``dead``. And
+a term that reads the time or the event lets the outcome predict itself. The aggregator calls `survival_warnings` for
+the results, with the *plan*, which has the formula and the levels that the sites have counted in round 1.
+"""
 
 import re
 from collections.abc import Iterator
@@ -19,11 +24,12 @@ _CENSORING: Final = re.compile(
     r"0|no|none|ltfu|unknown|no[\W_]event|event[\W_]free"
     r"|(\d+[\W_]+)?(alive|living|censor|lost|withdr[ae]w|drop|emigrat|moved|end[\W_]of|completed|ongoing).*"
 )
+"""The values that mean an ordinary end of follow-up."""
 _DEATH: Final = re.compile(r"dead|death|died|deceased")
 
 
-def survival_doubts(plan: Plan) -> Iterator[str]:
-    """Yield the warnings."""
+def survival_warnings(plan: Plan) -> Iterator[str]:
+    """Yield the warnings about competing events, and about the outcome among the terms."""
     formula = plan.formula
     if formula.time is None:
         return
@@ -50,6 +56,7 @@ def _censored_levels(plan: Plan) -> list[str]:
 
 
 def _may_compete(censored: list[str]) -> bool:
+    """Return whether the censored values include another outcome. A single one does only if it means death."""
     if len(censored) == 1:
         return bool(_DEATH.fullmatch(censored[0]))
     return not all(map(_CENSORING.fullmatch, censored))
@@ -60,7 +67,8 @@ def _selects_one_cause(event: Node, time: Node) -> bool:
     event = unwrapped(event)
     if not event.is_call("&"):
         return False
-    return len({part.columns for part in event.arguments if part.columns.isdisjoint(time.columns)}) > 1
+    tested_columns = {part.columns for part in event.arguments if part.columns.isdisjoint(time.columns)}
+    return len(tested_columns) > 1
 
 
 def _outcome_among_terms(formula: Formula, time: Node) -> Iterator[str]:

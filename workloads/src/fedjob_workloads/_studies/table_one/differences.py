@@ -1,4 +1,10 @@
-"""Standardised differences between groups (Yang and Dalton, SAS Global Forum 2012, paper 335)."""
+"""Compute the standardised differences of Table 1, which show how much the groups differ in a variable.
+
+The aggregator derives them from the groups' pooled summaries (Yang and Dalton, SAS Global Forum 2012, paper 335). For
+numbers, it divides the difference of two means by the root of their mean variance: the mean ages 60 and 65, each with
+the standard deviation 10, give 0.5. For categories, it takes the Mahalanobis distance of the levels' shares: 20 % and
+80 % smokers, each with the variance 0.16, give 0.6 / 0.4 = 1.5.
+"""
 
 import math
 from collections.abc import Sequence
@@ -12,21 +18,32 @@ from fedjob_protocol._schemas.study_result import Summary
 
 def standardised_difference(groups: Sequence[Summary]) -> float | None:
     """Return the absolute difference; of more than two groups, its mean over all pairs."""
-    pairs = [_of_levels(*pair) if pair[0].counts else _of_numbers(*pair) for pair in combinations(groups, 2)]
-    return fmean(pairs) if pairs and all(map(math.isfinite, pairs)) else None
+    differences = []
+    for first, second in combinations(groups, 2):
+        difference_of = _of_levels if first.counts else _of_numbers
+        differences.append(difference_of(first, second))
+    if not differences or not all(map(math.isfinite, differences)):
+        return None
+    return fmean(differences)
 
 
 def _of_numbers(first: Summary, second: Summary) -> float:
-    if first.mean is None or second.mean is None or None in (first.standard_deviation, second.standard_deviation):
+    if first.mean is None or first.standard_deviation is None:
         return math.nan
-    spread = math.hypot(first.standard_deviation or 0, second.standard_deviation or 0) / math.sqrt(2)
-    return abs(first.mean - second.mean) / spread if spread > 1e-12 * abs(first.mean) else math.nan
+    if second.mean is None or second.standard_deviation is None:
+        return math.nan
+    spread = math.hypot(first.standard_deviation, second.standard_deviation) / math.sqrt(2)
+    varies = spread > 1e-12 * abs(first.mean)
+    return abs(first.mean - second.mean) / spread if varies else math.nan
 
 
 def _of_levels(first: Summary, second: Summary) -> float:
     counts = np.array([first.counts, second.counts], dtype=float)
     if not counts.all(axis=0).any():  # groups without a common level are infinitely far apart
         return math.nan
-    shares = (counts / counts.sum(axis=1, keepdims=True))[:, counts.any(axis=0)][:, 1:]
-    covariance, difference = (np.diag(shares.sum(axis=0)) - shares.T @ shares) / 2, shares[0] - shares[1]
+    shares = counts / counts.sum(axis=1, keepdims=True)  # of the shape (2, levels)
+    shares = shares[:, counts.any(axis=0)]
+    shares = shares[:, 1:]  # the first level follows from the others
+    covariance = (np.diag(shares.sum(axis=0)) - shares.T @ shares) / 2
+    difference = shares[0] - shares[1]
     return math.sqrt(max(difference @ np.linalg.solve(covariance, difference), 0))

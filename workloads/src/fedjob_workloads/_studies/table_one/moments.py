@@ -1,4 +1,13 @@
-"""Counts, means and standard deviations by group."""
+"""Pool the counts, means and standard deviations of Table 1 in three rounds.
+
+1. Each site flags the variables in which it has too few patients, overall or in some group. If one site withholds a
+   figure, no site sends it. Otherwise a subtraction would isolate that site despite the masks.
+2. The sites send counts and sums. With the values 1 and 3 at one site and 8 at another, the mean is 12 / 3 = 4.
+3. They send the same with the squared deviations from that mean, 10 and 16. Plain squares would lose digits.
+
+Each variable has a *table* with a row for each group, where group 0 has all rows. The memory's ``rows`` says how many
+of these each table has: none, only group 0, or all. Its ``cells`` are the entries of all tables in one flat array.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -16,10 +25,7 @@ from fedjob_workloads._studies.table_one.samples import Samples
 
 @dataclass(frozen=True)
 class Moments(Task):
-    """Asks what the sites withhold; then for counts and sums; then for the squares about the means.
-
-    If one site withholds a figure, no site sends it. Otherwise a subtraction would isolate that site despite the masks.
-    """
+    """The task that pools the table of each variable."""
 
     variables: Sequence[Samples]
 
@@ -40,30 +46,53 @@ class Moments(Task):
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         if not memory:
-            return {"flags": np.array([_flags(each, frame) for each in self.variables], dtype=float)}
-        cells, earlier = [np.zeros(0)], self.tables(memory) if "cells" in memory else None
-        for at, (samples, (rows, width)) in enumerate(zip(self.variables, self._shapes(memory), strict=True)):
-            for group in range(rows):
-                values = samples.values(frame, group)
-                if samples.levels:
-                    cells.append(np.bincount(values.astype(int), minlength=width).astype(np.float64))
-                else:
-                    mean = earlier[at][group, 1] / max(earlier[at][group, 0], 1) if earlier else values
-                    cells.append(np.array([len(values), values.sum(), np.square(values - mean).sum()]))
+            return {"flags": np.array([_flags(samples, frame) for samples in self.variables], dtype=float)}
+        pooled_tables = self.tables(memory) if "cells" in memory else None
+        cells = [np.zeros(0)]
+        for position, samples in enumerate(self.variables):
+            for group in range(int(memory["rows"][position])):
+                pooled_row = pooled_tables[position][group] if pooled_tables else None
+                cells.append(_table_row(samples, samples.values(frame, group), pooled_row))
         return {"cells": np.concatenate(cells)}
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
         if not memory:
-            overall, by_group, is_measured = totals["flags"].T > 0
-            rows = np.where(overall, 0, np.where(by_group, 1, 1 + len(self.variables[0].groups)))
-            return {"rows": rows, "is_measured": is_measured} | ({} if rows.any() else {"cells": [], DONE: 1})
-        return {**memory, **totals} | ({DONE: 1} if "cells" in memory else {})
+            return self._after_flags(totals["flags"])
+        if "cells" not in memory:
+            return {**memory, **totals}
+        return {**memory, **totals, DONE: 1}
+
+    def _after_flags(self, flags: Floats) -> Memory:
+        withheld_overall, withheld_by_group, is_measured = flags.T > 0
+        rows = np.where(withheld_by_group, 1, 1 + len(self.variables[0].groups))
+        rows = np.where(withheld_overall, 0, rows)
+        memory = {"rows": rows, "is_measured": is_measured}
+        if not rows.any():
+            return {**memory, "cells": [], DONE: 1}
+        return memory
 
     def _shapes(self, memory: Memory) -> list[tuple[int, int]]:
-        return [(int(rows), len(each.levels) or 3) for each, rows in zip(self.variables, memory["rows"], strict=True)]
+        widths = [len(samples.levels) or 3 for samples in self.variables]
+        return [(int(rows), width) for rows, width in zip(memory["rows"], widths, strict=True)]
+
+
+def _table_row(samples: Samples, values: Floats, pooled_row: Floats | None) -> Floats:
+    """Return a site's part of one row, given that row's total from the last round if there is one."""
+    if samples.levels:
+        return np.bincount(values.astype(int), minlength=len(samples.levels)).astype(np.float64)
+    squares = 0.0
+    if pooled_row is not None:
+        count, total, _ = pooled_row
+        mean = total / max(count, 1)
+        squares = np.square(values - mean).sum()
+    return np.array([len(values), values.sum(), squares])
 
 
 def _flags(samples: Samples, frame: Frame) -> tuple[bool, bool, bool]:
+    """Return whether a site withholds a variable overall, and by group, and has other numbers in it than 0 and 1."""
     overall, by_group = samples.withholds(frame)
-    return overall, by_group, not (overall or samples.levels or np.isin(samples.values(frame, 0), (0, 1)).all())
+    if overall or samples.levels:
+        return overall, by_group, False
+    is_binary = np.isin(samples.values(frame, 0), (0, 1)).all()
+    return overall, by_group, not is_binary

@@ -1,4 +1,13 @@
-"""The quartiles of the pooled rows, from counts of the values up to thresholds."""
+"""Find the quartiles of the pooled rows for Table 1, although sites only count their values up to thresholds.
+
+A quartile lies between two neighbours in the sorted values; the median of 10 is halfway between the 5th and the 6th. So
+each variable and group has six *targets*, each a rank with an interval that contains its value. A round divides each
+interval into equal parts, and keeps one. If 2, 4 and 7 values are at most 25, 50 and 75, the 5th is in (50, 75]. With
+up to 128 parts, a few rounds reach seven digits. The memory's arrays have the shape ``(targets,)``.
+
+Thresholds could also find a site's most extreme patients. So it first moves the values in its two *tails* inwards, and
+tells whether that may have changed a quartile.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -15,10 +24,12 @@ from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.table_one.samples import Samples
 
 PRECISION: Final = 1e-7
-"""Of a value, relative to its size and to the standard deviation. Values with fewer digits are found exactly."""
+"""The final width of an interval, relative to its values and their spread. Values with fewer digits are exact."""
 COUNTS_PER_ROUND: Final = 1 << 14
 MAX_PARTS: Final = 128
 _QUARTERS: Final = np.array([0.25, 0.5, 0.75])
+_TARGETS: Final = 6
+"""The targets of one distribution: the lower neighbours of its three quartiles, then the upper ones."""
 
 
 class Distribution(NamedTuple):
@@ -31,7 +42,9 @@ class Distribution(NamedTuple):
     deviation: float
 
 
-class _Sorted(NamedTuple):
+class _Winsorised(NamedTuple):
+    """A site's sorted values with their tails moved inwards, and the range in which counts of them are true."""
+
     values: Floats
     exact_above: float
     exact_below: float
@@ -44,15 +57,19 @@ class Quartiles(Task):
     distributions: Sequence[Distribution]
 
     def quartiles(self, memory: Memory) -> Iterator[tuple[tuple[float, float, float], bool]]:
-        """Yield those of each distribution, by R's type 7, and whether they are exact."""
-        values = np.array([*map(_shortest_decimal, memory["low"], memory["high"])]).reshape(-1, 2, 3)
-        quartiles = values[:, 0] + self._positions % 1 * (values[:, 1] - values[:, 0])
-        for (first, median, third), flags in zip(quartiles.tolist(), memory["in_tail"].reshape(-1, 6), strict=True):
+        """Yield the quartiles of each distribution, by R's type 7, and whether they are exact."""
+        values = list(map(_shortest_decimal, memory["low"], memory["high"]))
+        neighbours = np.array(values).reshape(-1, 2, 3)
+        lower = neighbours[:, 0]
+        upper = neighbours[:, 1]
+        quartiles = lower + (self._positions % 1) * (upper - lower)
+        in_tail = memory["in_tail"].reshape(-1, _TARGETS)
+        for (first, median, third), flags in zip(quartiles.tolist(), in_tail, strict=True):
             yield (first, median, third), not flags.any()
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        targets, bounds = self._open(memory)
+        targets, bounds = self._open_targets(memory)
         return {
             "below": Sum(bounds[:, 1:-1].shape, about="the rows up to some thresholds, for the quartiles of Table 1"),
             "in_tail": Sum(len(targets), about="whether a quartile may be among the extreme values that stay here"),
@@ -62,64 +79,93 @@ class Quartiles(Task):
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         if not frame.consent.quantiles:
             raise DisclosureError("statistics.allowQuantiles: this site tells no quantiles; start a new job")
-        below, in_tail = [], []
-        for target, bounds in zip(*self._open(memory), strict=True):
-            samples, group, *_ = self.distributions[target // 6]
-            own = frame.once(("sorted", samples, group), partial(_winsorised, samples, group, frame))
-            below.append(np.searchsorted(own.values, bounds[1:-1], side="right"))
-            in_tail.append(float(bounds[0] <= own.exact_above or bounds[-1] >= own.exact_below))
+        below = []
+        in_tail = []
+        for target, bounds in zip(*self._open_targets(memory), strict=True):
+            samples, group, *_ = self.distributions[target // _TARGETS]
+            winsorised = frame.once(("sorted", samples, group), partial(_winsorised, samples, group, frame))
+            below.append(np.searchsorted(winsorised.values, bounds[1:-1], side="right"))
+            in_tail.append(float(bounds[0] <= winsorised.exact_above or bounds[-1] >= winsorised.exact_below))
         return {"below": below, "in_tail": in_tail}
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        targets, bounds = self._open(memory)
+        targets, bounds = self._open_targets(memory)
         ranks = np.hstack([np.floor(self._positions), np.ceil(self._positions)]).ravel() + 1
-        parts, lines = (totals["below"] < ranks[targets, None]).sum(axis=1), np.arange(len(targets))
-        after = {name: np.array(values) for name, values in (memory or self._first).items()}
-        after["low"][targets], after["high"][targets] = bounds[lines, parts], bounds[lines, parts + 1]
-        size, width = np.maximum(np.abs(after["low"]), np.abs(after["high"])), after["high"] - after["low"]
-        wanted = PRECISION * np.clip(size, 1e-5 * self._reach, self._reach)
-        after["is_open"] = width > np.maximum(wanted, 4 * np.spacing(size))
+        kept_parts = (totals["below"] < ranks[targets, None]).sum(axis=1)
+        rows = np.arange(len(targets))
+        after = {name: np.array(values) for name, values in (memory or self._initial_memory).items()}
+        after["low"][targets] = bounds[rows, kept_parts]
+        after["high"][targets] = bounds[rows, kept_parts + 1]
+        after["is_open"] = self._is_too_wide(after["low"], after["high"])
         after["in_tail"][targets] = (totals["in_tail"] > 0) & ~after["is_open"][targets]
         return after if after["is_open"].any() else {**after, DONE: 1}
 
+    def _is_too_wide(self, low: Floats, high: Floats) -> Any:
+        size = np.maximum(np.abs(low), np.abs(high))
+        wanted_width = PRECISION * np.clip(size, 1e-5 * self._reach, self._reach)
+        least_possible_width = 4 * np.spacing(size)
+        return high - low > np.maximum(wanted_width, least_possible_width)
+
     @cached_property
     def _positions(self) -> Floats:
-        return np.outer([each.rows - 1 for each in self.distributions], _QUARTERS)
+        """``(distributions, 3)``: the position of each quartile in the sorted values, from 0 and with a fraction."""
+        return np.outer([distribution.rows - 1 for distribution in self.distributions], _QUARTERS)
 
     @cached_property
     def _reach(self) -> Floats:
-        """By Cantelli's inequality, these values are within √3 standard deviations of the mean."""
-        return np.repeat([2 * each.deviation + 1e-12 * abs(each.mean) for each in self.distributions], 6)
+        """The farthest that each target can be from its mean. Cantelli's inequality allows √3 standard deviations."""
+        reaches = [2 * distribution.deviation + 1e-12 * abs(distribution.mean) for distribution in self.distributions]
+        return np.repeat(reaches, _TARGETS)
 
     @property
-    def _first(self) -> Memory:
-        means, ones = np.repeat([each.mean for each in self.distributions], 6), np.ones_like(self._reach)
-        return {"low": means - self._reach, "high": means + self._reach, "is_open": ones, "in_tail": 0 * ones}
+    def _initial_memory(self) -> Memory:
+        means = np.repeat([distribution.mean for distribution in self.distributions], _TARGETS)
+        return {
+            "low": means - self._reach,
+            "high": means + self._reach,
+            "is_open": np.ones(len(means)),
+            "in_tail": np.zeros(len(means)),
+        }
 
-    def _open(self, memory: Memory) -> tuple[Any, Floats]:
-        """Return the values that are still sought, and for each the bounds of the parts of its interval."""
-        memory = memory or self._first
+    def _open_targets(self, memory: Memory) -> tuple[Any, Floats]:
+        """Return the targets that are still sought, and the bounds of their parts as ``(open targets, parts + 1)``."""
+        memory = memory or self._initial_memory
         targets = np.flatnonzero(memory["is_open"])
         parts = min(max(COUNTS_PER_ROUND // len(targets), 8), MAX_PARTS)
         return targets, np.linspace(memory["low"][targets], memory["high"][targets], parts + 1, axis=1)
 
 
-def _winsorised(samples: Samples, group: int, frame: Frame) -> _Sorted:
+def _winsorised(samples: Samples, group: int, frame: Frame) -> _Winsorised:
     """Move the values of the few most extreme patients inwards, so that no thresholds can find them."""
     unsorted = samples.values(frame, group)
     values = np.sort(unsorted)
-    lowest = highest = values
-    if (patients := samples.patients(frame, group)) is not None:
-        owners = patients[np.argsort(unsorted)]
-        lowest = np.sort(values[np.unique(owners, return_index=True)[1]])
-        highest = np.sort(values[::-1][np.unique(owners[::-1], return_index=True)[1]])
-    if (tail := min(frame.consent.min_cell - 1, (len(lowest) - 1) // 2)) < 1:
-        return _Sorted(values, -np.inf, np.inf)
-    low, high = lowest[tail], highest[-1 - tail]
-    return _Sorted(values.clip(low, high), low if values[0] < low else -np.inf, high if values[-1] > high else np.inf)
+    patients = samples.patients(frame, group)
+    if patients is None:
+        minima = values
+        maxima = values
+    else:
+        patients = patients[np.argsort(unsorted)]
+        minima = _first_of_each_patient(values, patients)
+        maxima = _first_of_each_patient(values[::-1], patients[::-1])
+    tail = min(frame.consent.min_cell - 1, (len(minima) - 1) // 2)
+    if tail < 1:
+        return _Winsorised(values, -np.inf, np.inf)
+    low = minima[tail]
+    high = maxima[-1 - tail]
+    return _Winsorised(
+        values.clip(low, high),
+        exact_above=low if values[0] < low else -np.inf,
+        exact_below=high if values[-1] > high else np.inf,
+    )
+
+
+def _first_of_each_patient(values: Floats, patients: Any) -> Floats:
+    _, first_rows = np.unique(patients, return_index=True)
+    return np.sort(values[first_rows])
 
 
 def _shortest_decimal(low: float, high: float) -> float:
+    """Return the number with the fewest digits in an interval, such as 61.5 in 61.499998 to 61.500001."""
     candidates = (0.0, *(float(f"{(low + high) / 2:.{digits}e}") for digits in range(17)))
     return next(value for value in candidates if low <= value <= high)

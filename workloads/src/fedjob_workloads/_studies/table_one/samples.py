@@ -1,4 +1,10 @@
-"""A variable's values in the groups of Table 1, and whether a site may tell them apart."""
+"""Select a site's values of one variable in each group of Table 1, and decide whether it must withhold them.
+
+The tasks of Table 1 read the *frame*, a site's analysed rows, only through `Samples`, so none can skip the check. A
+*cell* is small if it has patients, but fewer than the site's ``minCell``. For a category, each level in each group is a
+cell: with ``minCell`` 5, two smokers in one arm and nine in the other are told only as eleven overall. For numbers, the
+cells are a group's patients, and those of them who differ from its most common value.
+"""
 
 from dataclasses import dataclass
 
@@ -21,47 +27,58 @@ from fedjob_workloads._studies.design.outcome import Outcome
 
 @dataclass(frozen=True)
 class Samples:
-    """Group 0 has all rows, and the following ones have those of each level of ``by``."""
+    """One variable of Table 1. Group 0 has all rows, and the following ones have those of each level of ``by``."""
 
     variable: Node
     levels: Levels
-    """Empty for numbers."""
+    """The levels of a category; empty for numbers."""
     by: Node | None
     groups: Levels
+    """The levels of ``by``."""
     outcome: Outcome | None = None
     """If set, the values are 1 for its events, and otherwise 0."""
 
     def values(self, frame: Frame, group: int) -> Floats:
-        """Return the numbers or the positions of the levels, without gaps; raise `DisclosureError` if they are few."""
-        if self.withholds(frame)[group > 0]:
+        """Return a group's known numbers or positions of levels; raise `DisclosureError` if they are withheld."""
+        overall, by_group = self.withholds(frame)
+        is_withheld = by_group if group else overall
+        if is_withheld:
             raise DisclosureError(
                 f"Table 1 asks for {self.variable.text}, which this site has withheld; start a new job"
             )
-        return self._known(frame, group - 1 if group else None)[0]
+        values, _ = self._known(frame, _code_of(group))
+        return values
 
     def patients(self, frame: Frame, group: int) -> Array | None:
-        """Return the patient of each of `values`."""
-        return None if frame.patients is None else self._known(frame, group - 1 if group else None)[1]
+        """Return the patient of each of `values`; ``None`` if each row is another patient."""
+        if frame.patients is None:
+            return None
+        _, patients = self._known(frame, _code_of(group))
+        return patients
 
     def withholds(self, frame: Frame) -> tuple[bool, bool]:
         """Return whether the site has a small cell in all its rows, and in some group."""
+        if frame.consent.min_cell <= 1:
+            return False, False
+        return frame.once(("withholds", self), lambda: self._find_small_cells(frame))
 
-        def compute() -> tuple[bool, bool]:
-            if self.levels and not self.outcome and frame.has_rare_level(self.variable):
-                return True, True
-            # The rows with a gap in `by` follow by subtraction.
-            codes = (None, *(range(-1, len(self.groups)) if self.by else ()))
-            flags = [self._has_small_cell(*self._known(frame, code), frame.consent.min_cell) for code in codes]
-            return flags[0], any(flags)
-
-        return frame.once(("withholds", self), compute) if frame.consent.min_cell > 1 else (False, False)
+    def _find_small_cells(self, frame: Frame) -> tuple[bool, bool]:
+        if self.levels and not self.outcome and frame.has_rare_level(self.variable):
+            return True, True
+        codes: list[int | None] = [None]
+        if self.by:
+            # The rows in which `by` is missing, with the code -1, would follow by subtraction.
+            codes += range(-1, len(self.groups))
+        is_small = [self._has_small_cell(*self._known(frame, code), frame.consent.min_cell) for code in codes]
+        return is_small[0], any(is_small)
 
     def _known(self, frame: Frame, code: int | None) -> tuple[Floats, Array | None]:
-        """Return the values without gaps, and their patients."""
+        """Return the values that are not missing and their patients, for one code of ``by`` or for all rows."""
         if self.outcome:
             values = self.outcome.values(frame)
         elif self.levels:
-            values = np.where((codes := frame.codes(self.variable, self.levels)) < 0, np.nan, codes)
+            codes = frame.codes(self.variable, self.levels)
+            values = np.where(codes < 0, np.nan, codes)
         else:
             values = frame.numbers(self.variable)
         is_known = np.isfinite(values)
@@ -69,9 +86,14 @@ class Samples:
             is_known &= frame.codes(self.by, self.groups) == code
         return np.compress(is_known, values), patients_of(frame.patients, is_known)
 
-    def _has_small_cell(self, values: Floats, patients: Array | None, least: int) -> bool:
+    def _has_small_cell(self, values: Floats, patients: Array | None, min_cell: int) -> bool:
         if self.levels or np.isin(values, (0, 1)).all():
             cells = patients_by_value(values, patients)
         else:
             cells = np.array([patient_total(len(values), patients), differing_patients(values, patients)])
-        return bool(((cells > 0) & (cells < least)).any())
+        return bool(((cells > 0) & (cells < min_cell)).any())
+
+
+def _code_of(group: int) -> int | None:
+    """Return a group's position among the levels of ``by``; ``None`` for the group of all rows."""
+    return group - 1 if group else None
