@@ -1,1 +1,7 @@
-"""Boosted trees from exact sums. Importing `parameters` needs no NumPy."""
+"""Gradient-boosted trees on tables: the model ``trees``, with the trees that the pooled rows would give.
+
+The model brings its own algorithm, Boosting. A round adds one tree for each *output*: one in all, or one for each of
+more than two classes. Each level of a tree is a *query*, which the aggregator puts to all sites within the round. The
+model is a *forest*. The folder ``boosting`` has the method, and imports only the protocol and `parameters`. Each other
+file may import the program that loads it. Start with `algorithm`.
+"""

@@ -1,7 +1,11 @@
-"""Gradient boosting of trees, from the sums of all sites' histograms (Chen and Guestrin, "XGBoost", KDD 2016).
+"""The algorithm Boosting, which adds trees to a *forest* round by round (Chen and Guestrin, "XGBoost", KDD 2016).
+
+Within a round, the aggregator runs `Boosting.queries`, and every site calls `Boosting.answer` for each *query*. A query
+asks for histograms of the rows' gradients, from whose total one more level of the trees is chosen. The usual exchange
+of `ask`, `contribute` and `update` then only confirms the number of rows, and records the training loss.
 
 Each row's gradient is rounded once, and then only integers are added. So the same training rows give the same trees,
-however they are spread over the sites.
+however they are spread over the sites. A forest's *magnitude* is the power of two that sets the unit of these integers.
 """
 
 from collections.abc import Generator, Mapping, Sequence
@@ -53,9 +57,10 @@ class Boosting(TreeParameters, Algorithm):
             return
         if "leaf rows" not in site.cache:
             site.cache["leaf rows"] = rows_for_patients(site.min_cell, site.table.patients)
-        if (least := site.cache["leaf rows"]) > self.min_leaf_rows:
-            found = f"this site's groups need {least} rows, and a leaf may have {self.min_leaf_rows}"
-            raise DisclosureError(f"statistics.minCell: {found}; set model.parameters.minLeafRows to {least}")
+        least_rows = site.cache["leaf rows"]
+        if least_rows > self.min_leaf_rows:
+            problem = f"this site's groups need {least_rows} rows, and a leaf may have {self.min_leaf_rows}"
+            raise DisclosureError(f"statistics.minCell: {problem}; set model.parameters.minLeafRows to {least_rows}")
 
     @override
     def queries(self, state: State) -> Generator[Query, Any, State]:
@@ -66,18 +71,20 @@ class Boosting(TreeParameters, Algorithm):
 
     @override
     def answer(self, state: State, query: Query, site: Site) -> Any:
-        with respondent(state, site) as own:
-            return own.answer(query, self)
+        with respondent(state, site) as responder:
+            return responder.answer(query, self)
 
     @override
     def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
-        with respondent(state, site) as own:
-            return {"rows": len(site.table), "loss": own.loss()}
+        with respondent(state, site) as responder:
+            return {"rows": len(site.table), "loss": responder.loss()}
 
     @override
     def update(self, state: State, totals: Totals) -> State:
-        model, rows = state.model, float(totals["rows"])
-        if rows != model["rows"][-int(model["sizes"][-1])]:
+        model = state.model
+        rows = float(totals["rows"])
+        last_root = -int(model["sizes"][-1])
+        if rows != model["rows"][last_root]:
             raise AlgorithmError(CHANGED)
         if _HAS_LOSS not in state.notes:
             return state

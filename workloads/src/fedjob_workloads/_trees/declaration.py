@@ -1,4 +1,8 @@
-"""Name and traits of boosted trees. Their algorithm grows them, and `fedjob_workloads._trees.trainer` uses them."""
+"""Declare the name and the traits of the model ``trees``, gradient-boosted trees on tables.
+
+``make generate`` copies them into the protocol's table of built-ins. From the traits, the programs learn that such a
+job runs the algorithm Boosting, and how its table is prepared, without importing any code of trees.
+"""
 
 from fedjob_protocol.declaration import ModelTraits, built_in
 from fedjob_workloads._trees.parameters import BOOSTING, TREES, TreeParameters

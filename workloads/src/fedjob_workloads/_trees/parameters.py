@@ -1,4 +1,8 @@
-"""The settings of boosted trees. Each round adds one tree, or with more than two classes one for each."""
+"""The settings of boosted trees, which a manifest gives in ``model.parameters``, and the names of model and algorithm.
+
+The number of trees is no setting here: each round adds one, or with more than two classes one for each. This module
+must not import NumPy, since the operator uses it.
+"""
 
 from typing import Annotated, Final
 
@@ -9,7 +13,7 @@ from fedjob_protocol.wire import Message, Number, Whole
 TREES: Final = "trees"
 """The name of the model."""
 BOOSTING: Final = "Boosting"
-"""The name of its algorithm."""
+"""The name of the algorithm that grows the trees."""
 TRAINING_LOSS: Final = "trainingLoss"
 """A note of the state: the mean log loss or squared error of the training rows, before the last round's trees."""
 

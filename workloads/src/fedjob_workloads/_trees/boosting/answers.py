@@ -1,4 +1,15 @@
-"""At a site: the answers to queries, and what it keeps so that the next one costs less."""
+"""Answer the aggregator's queries for boosted trees at a site, and keep the work that the next query can reuse.
+
+Most queries ask for the *histograms* of some nodes: the sums of their rows' gradients in each bin of each column. That
+takes four things, each of which is renewed only when it is outdated::
+
+    the bin of each value                       once for a job
+    the margins, each row's score so far        once for a round, by adding the last trees
+    the gradients, rounded to integer units     once for a round
+    the partition of the rows into nodes        one level further for each query
+
+All of it follows from the site's rows, the state and one query. So a site that restarts gives the same answers.
+"""
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -21,95 +32,103 @@ from fedjob_workloads._trees.boosting.start import forest_of, preparation_of
 from fedjob_workloads._trees.boosting.units import MAX_ROW_BITS, Units, loss_factor, weights_magnitude
 from fedjob_workloads._trees.parameters import TreeParameters
 
-_KEY: Final = "trees"
+_CACHE_KEY: Final = "trees"
 
 
 @contextmanager
 def respondent(state: State, site: Site) -> Iterator["Respondent"]:
     """Take a site's work out of its cache. After an error it stays out, since it may be half done."""
-    own = site.cache.pop(_KEY, None) or Respondent(state, site)
-    own.turn_to(state, site)
-    yield own
-    site.cache[_KEY] = own
+    cached = site.cache.pop(_CACHE_KEY, None) or Respondent(state, site)
+    cached.turn_to(state, site)
+    yield cached
+    site.cache[_CACHE_KEY] = cached
 
 
 class Respondent:
-    """Everything in it follows from the site's rows, the state and one query."""
+    """A site's rows in the forms that the queries need."""
 
     def __init__(self, state: State, site: Site) -> None:
-        self._preparation, self._table, self._threads = preparation_of(state), site.table, site.threads
+        self._preparation = preparation_of(state)
+        self._table = site.table
+        self._threads = site.threads
         self._model: Mapping[str, Any] = state.model
         self._forest = forest_of(state)
         self._labels = labels_of(site.table, self._preparation)
         self._weights = np.array(self._preparation.class_weights or [1.0] * len(self._preparation.classes))
-        self._keys: dict[int, Array] = {}
+        self._sorted_keys: dict[int, Array] = {}
         self._partition: Partition | None = None
         self._histogrammer: Histogrammer | None = None
         self._margins = np.empty((self._forest.outputs, len(self._labels)))
-        self._summed: Forest | None = None
-        """The forest whose margins these are."""
+        self._margins_forest: Forest | None = None
+        """The forest whose trees have been added to the margins."""
         self._pairs = np.empty((*self._margins.shape, 2), np.int64)
         self._gradients: Gradients | None = None
 
     def turn_to(self, state: State, site: Site) -> None:
-        """Begin a call."""
-        self._table, self._threads = site.table, site.threads
+        """Adopt the state and the site of the current call."""
+        self._table = site.table
+        self._threads = site.threads
         if state.model is not self._model:
-            self._model, self._forest = state.model, forest_of(state)
+            self._model = state.model
+            self._forest = forest_of(state)
 
     def answer(self, query: Query, parameters: TreeParameters) -> Array:
-        """Return the site's integers."""
+        """Check a query, and return the site's integers for it."""
         match question := questions.read(query, self._forest, parameters):
             case questions.Classes():
                 return np.bincount(self._labels.astype(np.int64), minlength=question.classes)
             case questions.Magnitudes():
-                self._sum_margins(question.base_margin)
+                self._update_margins(question.base_margin)
                 return count_magnitudes(self._margins[0] - self._labels)
             case questions.Labels():
                 return sum_labels(self._labels, question.magnitude)
             case questions.Ranges():
-                return self._count(question)
+                return self._count_ranges(question)
             case questions.Histograms():
                 return self._histograms(question)
 
     def loss(self) -> tuple[int, int]:
-        """Return the limbs of the loss of the state's trees, or zeros if it has none."""
+        """Return the loss of the state's trees as a high and a low integer, or zeros if it has none."""
         forest = self._forest
         if not forest.rounds:
             return 0, 0
-        self._sum_margins(forest.base_margin)
+        self._update_margins(forest.base_margin)
         any_units = Units(int(forest.classes[0]), MAX_ROW_BITS, int(forest.magnitude[0]))
-        return (self._gradients or self._rounded(any_units)).loss
+        return (self._gradients or self._gradients_in(any_units)).loss
 
-    def _count(self, question: questions.Ranges) -> Array:
-        counts, features, begin = [], self._preparation.inputs, 0
-        for column, own in groupby(question.columns.tolist()):
-            if column not in self._keys:
-                self._keys[column] = sorted_keys(column_of(self._table, features[column]))
-            end = begin + len([*own])
-            counts.append(count_parts(self._keys[column], question.prefixes[begin:end], question.shift))
+    def _count_ranges(self, question: questions.Ranges) -> Array:
+        features = self._preparation.inputs
+        counts = []
+        begin = 0
+        for column, ranges in groupby(question.columns.tolist()):
+            if column not in self._sorted_keys:
+                self._sorted_keys[column] = sorted_keys(column_of(self._table, features[column]))
+            end = begin + len(list(ranges))
+            counts.append(count_parts(self._sorted_keys[column], question.prefixes[begin:end], question.shift))
             begin = end
         return np.concatenate(counts)
 
     def _histograms(self, question: questions.Histograms) -> Array:
-        units, bins = question.units, question.bins
-        is_bound = not units.classes or units.magnitude == weights_magnitude(self._preparation)
-        questions.require(is_bound, "its unit is not that of the classes' weights")
-        self._keys.clear()
+        """Return ``(nodes * cells + 1, 2)``. The last pair counts all rows, and those too large for the units."""
+        units = question.units
+        bins = question.bins
+        has_right_unit = not units.classes or units.magnitude == weights_magnitude(self._preparation)
+        questions.require(has_right_unit, "its unit is not that of the classes' weights")
+        self._sorted_keys.clear()
         if self._partition is None or self._histogrammer is None or not self._partition.bins.equals(bins):
             by_column = bins_of(self._table, self._preparation, bins, self._threads)
             self._partition = Partition(bins, by_column, self._forest.outputs)
             self._histogrammer = Histogrammer(bins, by_column)
-        self._sum_margins(question.base_margin)
-        gradients = self._rounded(units)
+        self._update_margins(question.base_margin)
+        gradients = self._gradients_in(units)
         self._partition.follow(question.splits, self._threads)
-        nodes = [(gradients.pairs[place[0]], self._partition.rows_of(place)) for place in question.nodes]
+        nodes = [(gradients.pairs[output], self._partition.rows_of((output, node))) for output, node in question.nodes]
         out = np.empty((len(nodes) * bins.cells + 1, 2), np.int64)
         self._histogrammer.fill(nodes, out[:-1].reshape(-1, bins.cells, 2), self._threads)
         out[-1] = len(self._labels), gradients.excess
         return out
 
-    def _rounded(self, units: Units) -> Gradients:
+    def _gradients_in(self, units: Units) -> Gradients:
         if self._gradients is None or self._gradients.units != units:
             factor = loss_factor(units.classes, int(self._forest.magnitude[0]))
             self._gradients = gradients_of(
@@ -123,21 +142,32 @@ class Respondent:
             )
         return self._gradients
 
-    def _sum_margins(self, base_margin: Array) -> None:
+    def _update_margins(self, base_margin: Array) -> None:
         """Bring the margins to those of the state's trees. Every way adds the same leaves in the same order."""
-        forest, before = self._forest, self._summed
+        forest = self._forest
+        before = self._margins_forest
         if forest is before:
             return
-        forest = forest if forest.rounds else replace(forest, base_margin=base_margin)
-        if before is None or not forest.extends(before):
-            self._margins[:], self._gradients, done = forest.base_margin[:, None], None, 0
+        if not forest.rounds:
+            forest = replace(forest, base_margin=base_margin)
+        if before is not None and forest.extends(before):
+            added_rounds = before.rounds
+            if not np.array_equal(forest.magnitude, before.magnitude):
+                self._gradients = None
         else:
-            done = before.rounds
-            self._gradients = self._gradients if np.array_equal(forest.magnitude, before.magnitude) else None
-        if done < forest.rounds:
+            added_rounds = 0
+            self._margins[:] = forest.base_margin[:, None]
             self._gradients = None
-            partition = self._partition if done == forest.rounds - 1 else None
-            if partition is None or not partition.add_last_round(forest, self._margins, self._threads):
-                x = np.column_stack([column_of(self._table, feature) for feature in self._preparation.inputs])
-                forest.margins(x, first_round=done, out=self._margins.T, threads=self._threads)
-        self._summed = forest
+        if added_rounds < forest.rounds:
+            self._gradients = None
+            self._add_trees(forest, added_rounds)
+        self._margins_forest = forest
+
+    def _add_trees(self, forest: Forest, first_round: int) -> None:
+        """Add the later rounds to the margins. For the last alone, the partition has most rows at their leaves."""
+        partition = self._partition
+        is_only_last = first_round == forest.rounds - 1
+        if is_only_last and partition is not None and partition.add_last_round(forest, self._margins, self._threads):
+            return
+        x = np.column_stack([column_of(self._table, feature) for feature in self._preparation.inputs])
+        forest.margins(x, first_round=first_round, out=self._margins.T, threads=self._threads)

@@ -1,4 +1,12 @@
-"""The bins of all inputs, and their cells in a histogram."""
+"""The *bins* into which boosted trees divide each input, and splits in terms of these bins.
+
+A number with the *edges* 40 and 60 has four bins: below 40, from 40, from 60, and missing. A category has one for each
+level, and one for missing values. In a histogram, the bins of all inputs follow each other as its *cells*. With that
+number and a category of two levels, the sizes are [4, 3], the starts are [0, 4, 7], and there are 7 cells.
+
+While a tree grows, aggregator and sites name a split by its *cut*, the first bin that goes right. The finished tree
+stores the *threshold* instead: here, the cut 2 is the threshold 60.
+"""
 
 from bisect import bisect_right
 from functools import lru_cache
@@ -11,7 +19,7 @@ from fedjob_workloads._trees.boosting.arrays import Array, as_bits, offsets
 from fedjob_workloads._trees.boosting.forest import Forest
 
 LOWEST: Final = float(np.finfo(np.float32).min)
-_KNOWN: Final["WeakKeyDictionary[Forest, Bins]"] = WeakKeyDictionary()
+_BINS_OF_FOREST: Final["WeakKeyDictionary[Forest, Bins]"] = WeakKeyDictionary()
 
 
 class Split(NamedTuple):
@@ -19,17 +27,25 @@ class Split(NamedTuple):
 
     column: int
     cut: int
-    """For a number, the first bin that goes right. With 0, only gaps can go left."""
-    gaps_go_left: bool
+    """For a number, the first bin that goes right. With 0, only missing values can go left."""
+    missing_go_left: bool
     words: tuple[int, ...] = ()
-    """For a category, the set that goes right."""
+    """For a category, the levels that go right, as bits in words of 32."""
 
 
 class Bins:
-    """A number has a bin more than edges, and a category one for each level. Both have a last one for gaps."""
+    """The bins of all inputs.
+
+    Args:
+        levels: The number of levels of each input, or 0 for a number.
+        edge_counts: The number of edges of each input.
+        edges: All edges, input after input.
+    """
 
     def __init__(self, levels: Array, edge_counts: Array, edges: Array) -> None:
-        self.levels, self.edge_counts, self.edges = levels, edge_counts, edges
+        self.levels = levels
+        self.edge_counts = edge_counts
+        self.edges = edges
         self.sizes = np.where(levels > 0, levels, edge_counts + 1) + 1
         self.starts = offsets(self.sizes)
         self.cells = int(self.starts[-1])
@@ -53,28 +69,30 @@ class Bins:
 
     def cut(self, column: int, threshold: float) -> int | None:
         """Return the first bin that goes right, or ``None`` if the threshold divides a bin."""
-        first, edges = self._edge_starts[column], self.edges.data
+        edges = self.edges.data  # a memoryview gives Python's floats, which bisect compares fastest
+        first = self._edge_starts[column]
         end = bisect_right(edges, threshold, first, self._edge_starts[column + 1])
-        return end - first if threshold == (edges[end - 1] if end > first else LOWEST) else None
+        edge_below = edges[end - 1] if end > first else LOWEST
+        return end - first if threshold == edge_below else None
 
     def goes_left(self, split: Split) -> Array:
         """Return 1 or 0 for each bin of the split's column. The array is shared, so it must not be changed."""
-        return _sides(self._sizes[split.column], *split[1:])
+        return _sides(self._sizes[split.column], split.cut, split.missing_go_left, split.words)
 
 
 def bins_of_forest(forest: Forest) -> Bins:
     """Return the bins of a forest that has its edges. Each query of a round needs them."""
-    if (bins := _KNOWN.get(forest)) is None:
-        bins = _KNOWN[forest] = Bins(forest.levels, forest.edge_counts, forest.edges)
-    return bins
+    if forest not in _BINS_OF_FOREST:
+        _BINS_OF_FOREST[forest] = Bins(forest.levels, forest.edge_counts, forest.edges)
+    return _BINS_OF_FOREST[forest]
 
 
 @lru_cache(2048)
-def _sides(size: int, cut: int, gaps_go_left: int, words: tuple[int, ...]) -> Array:
+def _sides(size: int, cut: int, missing_go_left: int, words: tuple[int, ...]) -> Array:
     sides = np.zeros(size, np.uint8)
     if words:
         sides[:-1] = 1 - as_bits(words)[: size - 1]
     else:
         sides[:cut] = 1
-    sides[-1] = gaps_go_left
+    sides[-1] = missing_go_left
     return sides

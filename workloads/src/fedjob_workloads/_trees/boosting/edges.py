@@ -1,8 +1,12 @@
-"""The edges of the bins, from summed counts.
+"""Find the *edges* that divide each numeric column into bins of about equal size, from summed counts alone.
 
-The bits of a float32 become a *key* with the same order. A *range* is all keys with some prefix. Sites count their rows
-in the 16 parts of some ranges, and the parts with many rows are the next ranges. Eight steps reach single values, at
-any scale and whatever the outliers.
+The aggregator runs `find_edges` before the first tree, and the sites answer with `count_parts`. The bits of a float32
+become a *key*, an integer with the same order. A *range* is all keys with some *prefix*. Sites count their rows in the
+16 *parts* of some ranges, and the parts with many rows stay *open*, as the next ranges.
+
+So each step reads one more hexadecimal digit, whose position is the *shift*. The key of 50.0 is C2480000. Its ranges
+are C (from 2 to 2³³), C2 (32 to 128), C24 (48 to 52), and so on. Eight steps reach single values, at any scale and
+whatever the outliers. In the end, neighbouring ranges are joined to bins.
 """
 
 from collections.abc import Generator
@@ -19,58 +23,81 @@ from fedjob_workloads._trees.parameters import TreeParameters
 _SIGN: Final = np.uint32(1 << 31)
 
 
-class _Counted(NamedTuple):
-    """Ranges that have rows."""
+class _CountedRanges(NamedTuple):
+    """Ranges that have rows: for each, its column, its lowest and highest key, and its number of rows."""
 
     columns: Array
     lowest: Array
     highest: Array
     rows: Array
 
+    def take(self, positions: Array) -> "_CountedRanges":
+        return _CountedRanges(*(array[positions] for array in self))
+
 
 def sorted_keys(values: Array) -> Array:
-    """At a site: return the keys of a column of float32, without its gaps."""
+    """At a site: return the keys of a column of float32, without its missing values."""
     return np.sort(_keys(values[~np.isnan(values)]))
 
 
 def count_parts(keys: Array, prefixes: Array, shift: int) -> Array:
-    """At a site: return the rows in each part of some ranges."""
+    """At a site: return the number of rows in each part of some ranges, as ``(ranges, 16)``."""
     borders = (prefixes[:, None] * PARTS + np.arange(PARTS + 1)) << shift
     below = keys.searchsorted(np.maximum(borders - 1, 0).astype(np.uint32), side="right")
     return np.diff(below * (borders > 0))
 
 
 def find_edges(levels: Array, parameters: TreeParameters) -> Generator[Query, Array, list[Array]]:
-    """Return the edges of each input."""
-    columns = np.flatnonzero(levels == 0)
-    prefixes, found = np.zeros(len(columns), np.int64), []
-    rows, closed = np.zeros(len(levels), np.int64), np.zeros(len(levels), np.int64)
+    """Yield the queries, and return the edges of each input. ``levels`` is 0 for the inputs that are numbers."""
+    inputs = len(levels)
+    columns = np.flatnonzero(levels == 0)  # this and `prefixes` have an entry for each open range
+    prefixes = np.zeros(len(columns), np.int64)
+    rows_by_input = np.zeros(inputs, np.int64)
+    closed_by_input = np.zeros(inputs, np.int64)
+    closed_ranges = []
     for shift in SHIFTS:
-        counts = np.empty((len(columns), PARTS), np.int64)
-        for begin in range(0, len(columns), MAX_VALUES // PARTS):
-            some = slice(begin, begin + MAX_VALUES // PARTS)
-            counts[some] = yield Ranges(shift, columns[some], prefixes[some]).query()
+        counts = yield from _ask_counts(shift, columns, prefixes)
         ranges, parts = np.nonzero(counts)
-        columns, prefixes, counts = columns[ranges], prefixes[ranges] * PARTS + parts, counts[ranges, parts]
+        columns = columns[ranges]
+        prefixes = prefixes[ranges] * PARTS + parts
+        rows = counts[ranges, parts]
         if shift == SHIFTS[0]:
-            np.add.at(rows, columns, counts)
-        has_few_values = closed + np.bincount(columns, minlength=len(levels)) <= parameters.bins
-        is_open = has_few_values[columns] | (counts * most_ranges(parameters) > rows[columns])
+            np.add.at(rows_by_input, columns, rows)
+
+        has_few_values = closed_by_input + np.bincount(columns, minlength=inputs) <= parameters.bins
+        is_large = rows * most_ranges(parameters) > rows_by_input[columns]
         # A closer look at fewer rows than a leaf has would tell their values, and hardly improve a split.
-        is_open &= (counts >= max(parameters.min_leaf_rows, 2)) & (shift > 0)
+        may_divide = (rows >= max(parameters.min_leaf_rows, 2)) & (shift > 0)
+        is_open = (has_few_values[columns] | is_large) & may_divide
+
         lowest = prefixes[~is_open] << shift
-        found.append(_Counted(columns[~is_open], lowest, lowest + (1 << shift) - 1, counts[~is_open]))
-        closed += np.bincount(columns[~is_open], minlength=len(levels))
-        columns, prefixes = columns[is_open], prefixes[is_open]
-    counted = _Counted(*map(np.concatenate, zip(*found, strict=True)))
-    order = np.split(np.lexsort((counted.lowest, counted.columns)), np.cumsum(closed)[:-1])
-    return [_edges(_Counted(*(each[own] for each in counted)), parameters.bins) for own in order]
+        highest = lowest + (1 << shift) - 1
+        closed_ranges.append(_CountedRanges(columns[~is_open], lowest, highest, rows[~is_open]))
+        closed_by_input += np.bincount(columns[~is_open], minlength=inputs)
+        columns = columns[is_open]
+        prefixes = prefixes[is_open]
+
+    all_ranges = _CountedRanges(*map(np.concatenate, zip(*closed_ranges, strict=True)))
+    order = np.lexsort((all_ranges.lowest, all_ranges.columns))
+    order_by_input = np.split(order, np.cumsum(closed_by_input)[:-1])
+    return [_edges(all_ranges.take(positions), parameters.bins) for positions in order_by_input]
 
 
-def _edges(ranges: _Counted, bins: int) -> Array:
+def _ask_counts(shift: int, columns: Array, prefixes: Array) -> Generator[Query, Array, Array]:
+    """Return the pooled rows in the parts of some ranges, from as many queries as that takes."""
+    counts = np.empty((len(columns), PARTS), np.int64)
+    ranges_per_query = MAX_VALUES // PARTS
+    for begin in range(0, len(columns), ranges_per_query):
+        batch = slice(begin, begin + ranges_per_query)
+        counts[batch] = yield Ranges(shift, columns[batch], prefixes[batch]).query()
+    return counts
+
+
+def _edges(ranges: _CountedRanges, bins: int) -> Array:
     """Put each edge halfway between two ranges of a column."""
     first = _first_ranges(ranges.rows, bins)
-    below, above = _values(ranges.highest[first - 1]), _values(ranges.lowest[first])
+    below = _values(ranges.highest[first - 1])
+    above = _values(ranges.lowest[first])
     middle = ((below.astype(np.float64) + above) / 2).astype(np.float32)
     return np.unique(np.where(middle > below, middle, above))
 
@@ -79,24 +106,40 @@ def _first_ranges(rows: Array, bins: int) -> Array:
     """Return the ranges at which a new bin begins: bins are even, but a frequent value has one to itself."""
     if len(rows) <= bins:
         return np.arange(1, len(rows))
-    descending = np.sort(rows)[::-1][:bins]
-    sizes = (rows.sum() - np.cumsum(descending) + descending) / (bins - np.arange(bins))
-    size = sizes[np.argmax(descending <= sizes)]  # of a bin, once the larger ranges have theirs
-    frequent, borders = np.flatnonzero(rows > size), np.append(0, np.cumsum(np.minimum(rows, size)))
-    own, middles = np.union1d(frequent, frequent + 1), (borders[1:] + borders[:-1]) / 2
-    for extra, count in [*((own, count) for count in range(bins, bins // 2, -1)), (own[:0], bins)]:
-        first = np.union1d(extra, middles.searchsorted(np.arange(1, count) * (borders[-1] / count)))
-        first = first[(first > 0) & (first < len(rows))]
+    bin_size = _even_bin_size(rows, bins)
+    frequent = np.flatnonzero(rows > bin_size)
+    around_frequent = np.union1d(frequent, frequent + 1)
+    borders = np.append(0, np.cumsum(np.minimum(rows, bin_size)))
+    middles = (borders[1:] + borders[:-1]) / 2
+
+    def divided(even_bins: int, required: Array) -> Array:
+        even_borders = np.arange(1, even_bins) * (borders[-1] / even_bins)
+        first = np.union1d(required, middles.searchsorted(even_borders))
+        return np.asarray(first[(first > 0) & (first < len(rows))])
+
+    # The edges around frequent values may add bins, so give up to half of the even ones for them.
+    for even_bins in range(bins, bins // 2, -1):
+        first = divided(even_bins, around_frequent)
         if len(first) < bins:
-            break
-    return first
+            return first
+    return divided(bins, np.empty(0, np.intp))
+
+
+def _even_bin_size(rows: Array, bins: int) -> float:
+    """Return the rows of a bin, once each larger range has its own: 10 for the rows [80, 5, 5, 5, 5] in 3 bins."""
+    descending = np.sort(rows)[::-1][:bins]
+    remaining_rows = rows.sum() - np.cumsum(descending) + descending
+    sizes = remaining_rows / (bins - np.arange(bins))
+    return float(sizes[np.argmax(descending <= sizes)])
 
 
 def _keys(values: Array) -> Array:
+    """Return the key of each float32: flip all bits of a negative one, and only the sign of the others."""
     bits = (values + np.float32(0)).view(np.uint32)  # the sum turns -0 into 0
     return np.asarray(bits ^ ((bits.view(np.int32) >> 31).view(np.uint32) | _SIGN))
 
 
 def _values(keys: Array) -> Array:
+    """Return the float32 of each key, or the nearest finite one."""
     keys = np.clip(keys, *_keys(np.array([LOWEST, -LOWEST], np.float32)).tolist()).astype(np.uint32)
     return np.where(keys >= _SIGN, keys ^ _SIGN, ~keys).view(np.float32)

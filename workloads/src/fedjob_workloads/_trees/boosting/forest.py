@@ -1,7 +1,16 @@
-"""Boosted trees as the tensors of a checkpoint, and their predictions.
+"""The model of boosted trees, the *forest*: its tensors in a checkpoint, their validation, and its predictions.
+
+Aggregator, sites, reports and exports all read a checkpoint with `Forest.of`. A row's *margin* is the base margin plus
+the value of its leaf in each tree. It is the predicted number, or the log odds of two classes. More classes have one
+*output* each, with its own margin and trees.
 
 The nodes of all trees follow each other in flat arrays. Those of one tree are in breadth-first order, so the children
-of its k-th split are its nodes 2k + 1 and 2k + 2, and no array of links could form a cycle.
+of its k-th split are its nodes 2k + 1 and 2k + 2, and no array of links could form a cycle. This tree splits input 0 at
+60, and then its right side by input 3 at 1.5::
+
+    node          0    1    2    3    4
+    columns       0   -1    3   -1   -1
+    thresholds   60    0  1.5    0    0
 """
 
 from collections.abc import Iterator, Mapping
@@ -18,10 +27,11 @@ from fedjob_workloads._trees.boosting.walk import LinkedTrees, add_leaves
 from fedjob_workloads._trees.parameters import TreeParameters
 
 MAX_NODES: Final = 2047
-"""Of one tree."""
+"""The most nodes of one tree, which a depth of 10 gives."""
 NODE_FIELDS: Final = ("columns", "thresholds", "gaps_go_left", "values", "gains", "rows", "covers")
-_WIDE: Final = frozenset({"base_margin", "values", "gains", "rows", "sets"})
-_WHOLE: Final = {
+"""The tensors with an entry for each node. `Tree` explains them."""
+_FLOAT64_TENSORS: Final = frozenset({"base_margin", "values", "gains", "rows", "sets"})
+_INTEGER_RANGES: Final = {
     "classes": (0, (1 << 16) - 1),
     "levels": (0, (1 << 16) - 1),
     "edge_counts": (0, 254),
@@ -40,7 +50,7 @@ class Tree(NamedTuple):
     output: int
     """The margin to which its leaves are added."""
     left: Array
-    """-1 for a leaf."""
+    """The left child; -1 for a leaf."""
     right: Array
     column: Array
     """A position in ``preparation.inputs``; -1 for a leaf."""
@@ -49,18 +59,19 @@ class Tree(NamedTuple):
     categories: tuple[tuple[int, ...] | None, ...]
     """For a split of categories, those that go right; otherwise ``None``."""
     gaps_go_left: Array
+    """True if rows with a missing value go left."""
     value: Array
-    """What a leaf adds to the margin, with the learning rate; for a split, what it would have added as a leaf."""
+    """The amount that a leaf adds to the margin, with the learning rate; for a split, the amount as a leaf."""
     gain: Array
-    """As XGBoost counts it: twice the estimated decrease of the loss. It is 0 for a leaf."""
+    """Twice the estimated decrease of the loss by a split, as XGBoost counts it. It is 0 for a leaf."""
     rows: Array
-    """The training rows of all sites."""
+    """The number of training rows in the node, over all sites."""
     cover: Array
-    """The sum of their curvatures."""
+    """The sum of the curvatures of these rows' losses."""
 
 
 class Importance(NamedTuple):
-    """An entry for each of ``preparation.inputs``."""
+    """The total gain and the number of the splits on each of ``preparation.inputs``."""
 
     gain: Array
     splits: Array
@@ -75,6 +86,7 @@ class Forest:
     levels: Array
     """For each input, the number of its categories, or 0 for a number."""
     edge_counts: Array
+    """For each input, the number of its `edges`."""
     edges: Array
     """The borders of the bins, input after input. Round 1 finds them."""
     base_margin: Array
@@ -97,17 +109,24 @@ class Forest:
     def empty(cls, preparation: Preparation, parameters: TreeParameters | None = None) -> Self:  # noqa: ARG003
         """Return the model before round 1, which is the same for all parameters."""
         classes = len(preparation.classes)
-        levels = [len(each.levels or ()) for each in preparation.inputs]
-        tensors: dict[str, Any] = {each.name: [] for each in fields(cls)}
-        tensors |= {"classes": [classes], "levels": levels, "edge_counts": [0] * len(levels), "magnitude": [0]}
-        return cls.of(tensors | {"base_margin": [0.0] * (classes if classes > 2 else 1)})
+        levels = _levels_of(preparation)
+        tensors: dict[str, Any] = {field.name: [] for field in fields(cls)}
+        tensors |= {
+            "classes": [classes],
+            "levels": levels,
+            "edge_counts": [0] * len(levels),
+            "magnitude": [0],
+            "base_margin": [0.0] * _outputs_for(classes),
+        }
+        return cls.of(tensors)
 
     @classmethod
     def of(cls, tensors: Mapping[str, Any]) -> Self:
         """Read the tensors of a checkpoint, of any type of floats; raise `ValueError` unless they are a forest."""
-        names = [each.name for each in fields(cls)]
-        if odd := sorted({*names} ^ {*tensors}):
-            raise ValueError(f"the model is no forest: it {'lacks' if odd[0] in names else 'has'} a tensor {odd[0]!r}")
+        names = [field.name for field in fields(cls)]
+        if differing := sorted({*names} ^ {*tensors}):
+            verb = "lacks" if differing[0] in names else "has"
+            raise ValueError(f"the model is no forest: it {verb} a tensor {differing[0]!r}")
         forest = cls(**{name: _read(name, tensors[name]) for name in names})
         if fault := forest._fault():
             raise ValueError(f"the model is no forest: {fault}")
@@ -115,7 +134,7 @@ class Forest:
 
     def tensors(self) -> dict[str, Array]:
         """Return the tensors of the checkpoint."""
-        return {each.name: getattr(self, each.name).astype(_stored_type(each.name)) for each in fields(self)}
+        return {field.name: getattr(self, field.name).astype(_stored_type(field.name)) for field in fields(self)}
 
     @property
     def outputs(self) -> int:
@@ -140,21 +159,26 @@ class Forest:
     @cached_property
     def lefts(self) -> Array:
         """The left child of each node, counted within its tree, or -1. The right one follows it."""
-        before = offsets(self.columns >= 0)
-        return np.where(self.columns >= 0, 2 * (before[:-1] - np.repeat(before[self.starts[:-1]], self.sizes)) + 1, -1)
+        is_split = self.columns >= 0
+        earlier_splits = offsets(is_split)
+        in_earlier_trees = np.repeat(earlier_splits[self.starts[:-1]], self.sizes)
+        split_numbers = earlier_splits[:-1] - in_earlier_trees
+        return np.where(is_split, 2 * split_numbers + 1, -1)
 
     def fits(self, preparation: Preparation) -> bool:
         """Tell whether a preparation has the forest's numbers of classes, inputs and levels."""
-        levels = [len(each.levels or ()) for each in preparation.inputs]
-        return bool(self.classes[0] == len(preparation.classes)) and self.levels.tolist() == levels
+        return bool(self.classes[0] == len(preparation.classes)) and self.levels.tolist() == _levels_of(preparation)
 
     def extends(self, earlier: "Forest") -> bool:
         """Tell whether the margins of another forest are those of this one's first rounds, so a cache may go on."""
-        same = ("levels", "base_margin")
-        begun = ("sizes", "columns", "thresholds", "gaps_go_left", "values", "sets")
-        return all(np.array_equal(getattr(self, name), getattr(earlier, name)) for name in same) and all(
-            np.array_equal(getattr(self, name)[: len(part := getattr(earlier, name))], part) for name in begun
-        )
+        for name in ("levels", "base_margin"):
+            if not np.array_equal(getattr(self, name), getattr(earlier, name)):
+                return False
+        for name in ("sizes", "columns", "thresholds", "gaps_go_left", "values", "sets"):
+            beginning = getattr(earlier, name)
+            if not np.array_equal(getattr(self, name)[: len(beginning)], beginning):
+                return False
+        return True
 
     def with_nodes(self, parts: Mapping[str, Any]) -> Self:
         """Return the forest with further ``sizes``, ``sets`` and `NODE_FIELDS`."""
@@ -167,7 +191,7 @@ class Forest:
         Trees are added in their order, so the bits are the same in one call or several, and with any threads.
 
         Args:
-            x: ``(rows, inputs)``, read as float32. A category is its position, and a gap is NaN.
+            x: ``(rows, inputs)``, read as float32. A category is its position, and a missing value is NaN.
             first_round: The number of rounds to skip. With 0, the sums start at the base margin.
             out: Receives the result. If rounds are skipped, it has their margins.
             threads: The most that may be used.
@@ -204,10 +228,7 @@ class Forest:
             right=np.where(left < 0, -1, left + 1),
             column=self.columns[nodes],
             threshold=self.thresholds[nodes],
-            categories=tuple(
-                tuple(np.flatnonzero(as_bits(self.sets[begin:end])).tolist()) if end > begin else None
-                for begin, end in pairwise(borders)
-            ),
+            categories=tuple(_categories(self.sets[begin:end]) for begin, end in pairwise(borders)),
             gaps_go_left=self.gaps_go_left[nodes].astype(bool),
             value=self.values[nodes],
             gain=self.gains[nodes],
@@ -228,10 +249,10 @@ class Forest:
         return Importance(gain, np.bincount(columns, minlength=inputs))
 
     def _fault(self) -> str | None:
-        """Check all on which an index depends, since kernels check none."""
+        """Return why the tensors are no forest, if so. Kernels check no index, so this has to cover them all."""
         if len(self.classes) != 1 or len(self.magnitude) != 1 or len(self.edge_counts) != len(self.levels):
             return "its description has the wrong length"
-        if self.outputs != (self.classes[0] if self.classes[0] > 2 else 1) or len(self.sizes) % self.outputs:
+        if self.outputs != _outputs_for(self.classes[0]) or len(self.sizes) % self.outputs:
             return "its trees do not match its classes"
         if not are_edges(self.edges, self.edge_counts, self.levels):
             return "the edges of its bins are not in order"
@@ -240,10 +261,26 @@ class Forest:
         if self.columns.max(initial=-1) >= len(self.levels) or len(self.sets) != self.set_starts[-1]:
             return "its splits do not match its inputs"
         splits = np.diff(offsets(self.columns >= 0)[self.starts])
-        places = np.arange(self.starts[-1]) - np.repeat(self.starts[:-1], self.sizes)
-        if (2 * splits + 1 != self.sizes).any() or ((self.lefts >= 0) & (self.lefts <= places)).any():
+        nodes = np.arange(self.starts[-1]) - np.repeat(self.starts[:-1], self.sizes)
+        has_wrong_size = 2 * splits + 1 != self.sizes
+        links_backwards = (self.lefts >= 0) & (self.lefts <= nodes)
+        if has_wrong_size.any() or links_backwards.any():
             return "its nodes do not form trees"
         return None
+
+
+def _levels_of(preparation: Preparation) -> list[int]:
+    return [len(feature.levels or ()) for feature in preparation.inputs]
+
+
+def _outputs_for(classes: int) -> int:
+    return classes if classes > 2 else 1
+
+
+def _categories(words: Array) -> tuple[int, ...] | None:
+    if not len(words):
+        return None
+    return tuple(np.flatnonzero(as_bits(words)).tolist())
 
 
 def are_edges(edges: Array, counts: Array, levels: Array) -> bool:
@@ -291,17 +328,18 @@ def _depths(roots: Array, sizes: Array, lefts: Array, is_split: Array) -> Array:
 
 
 def _stored_type(name: str) -> type[np.floating[Any]]:
-    return np.float64 if name in _WIDE else np.float32
+    return np.float64 if name in _FLOAT64_TENSORS else np.float32
 
 
 def _read(name: str, tensor: Any) -> Array:
+    """Check one tensor, and return it in its stored type, or as integers if it has whole numbers."""
     with np.errstate(over="ignore"):
         values = np.array(tensor, dtype=_stored_type(name))
     if values.ndim != 1 or not np.isfinite(values).all():
         raise ValueError(f"the model is no forest: its tensor {name!r} is no list of finite numbers")
-    if name not in _WHOLE:
+    if name not in _INTEGER_RANGES:
         return values
-    low, high = _WHOLE[name]
+    low, high = _INTEGER_RANGES[name]
     if len(values) and not (low <= values.min() and values.max() <= high and (np.rint(values) == values).all()):
         raise ValueError(f"the model is no forest: its tensor {name!r} needs whole numbers from {low} to {high}")
     return values.astype(np.int64)

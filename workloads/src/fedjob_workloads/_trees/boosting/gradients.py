@@ -1,4 +1,13 @@
-"""At a site: each row's gradient and curvature, rounded once, and the sums of its labels."""
+"""Compute each row's *gradient* and *curvature* at a site, and round them once to integers.
+
+They are the first two derivatives of the row's loss with respect to its *margin*, its score from the earlier trees.
+For a number, the gradient is the error, margin less label, and the curvature is 1. For two classes and the probability
+q, they are q - label and q (1 - q): a row of class 1 at the margin 0 has -0.5 and 0.25. A site computes them once in a
+round, as a *pair* of integers for each row.
+
+A regression also needs the *magnitude* of its errors, a power of two above them, and the mean label. The last three
+functions give these. A sum that might overflow travels as a high and a low part, its *limbs*.
+"""
 
 from dataclasses import dataclass
 from typing import Final
@@ -6,71 +15,81 @@ from typing import Final
 import numpy as np
 
 from fedjob_workloads._trees.boosting.arrays import Array
-from fedjob_workloads._trees.boosting.running import compiled, each, shares, worthwhile
+from fedjob_workloads._trees.boosting.running import compiled, even_slices, map_in_threads, useful_threads
 from fedjob_workloads._trees.boosting.units import MAGNITUDES, Units
 
 _LIMB_BITS: Final = 31
 _PIECE: Final = 1 << 16
-"""Margins whose powers stay in the processor's cache."""
+"""The number of margins whose exponentials stay in the processor's cache."""
 
 
 @dataclass(frozen=True, slots=True)
 class Gradients:
-    """Those of one round."""
+    """The rounded gradients and curvatures of a site's rows in one round."""
 
     units: Units
     pairs: Array
-    """``(outputs, rows, 2)``: what each row adds to its cells."""
+    """``(outputs, rows, 2)``: the gradient, and the curvature with a count of 1 in its low bits."""
     excess: int
-    """Rows whose gradient is too large for the units. They add none."""
+    """The number of rows whose gradient is too large for the units. They add none."""
     loss: tuple[int, int]
-    """See `units.total_loss`."""
+    """The two limbs of the loss of all rows."""
 
 
 def gradients_of(
     margins: Array, labels: Array, weights: Array, units: Units, *, to_loss: float, out: Array, threads: int
 ) -> Gradients:
-    """Return the gradients at margins of the shape ``(outputs, rows)``, with a weight for each class."""
-    kernels, threads = compiled(), worthwhile(threads, margins.size)
+    """Write the pairs to ``out``, for margins of the shape ``(outputs, rows)`` and a weight for each class.
+
+    ``to_loss`` is the factor that brings a row's loss, or the error of a number, below 1.
+    """
+    kernels = compiled()
+    threads = useful_threads(threads, margins.size)
     factors = np.array([1 / units.gradient, 1 / units.curvature, 2.0**units.magnitude, to_loss])
 
     def compute(rows: slice) -> tuple[int, int, int]:
         if units.classes > 2:
             return _softmax(margins[:, rows], labels[rows], weights, factors, units.row_bits, out[:, rows])
-        common = (margins[0, rows], labels[rows], factors, units.row_bits, out[0, rows].reshape(-1))
-        return tuple(kernels.logistic(*common, weights) if units.classes else kernels.squared_error(*common))
+        arguments = (margins[0, rows], labels[rows], factors, units.row_bits, out[0, rows].reshape(-1))
+        if units.classes:
+            return tuple(kernels.logistic(*arguments, weights))
+        return tuple(kernels.squared_error(*arguments))
 
-    pieces = shares(len(labels), max(threads, margins.size // _PIECE if units.classes > 2 else 1))
-    excess, high, low = map(sum, zip(*each(compute, pieces, threads), strict=True))
+    pieces = threads
+    if units.classes > 2:
+        pieces = max(threads, margins.size // _PIECE)
+    by_piece = map_in_threads(compute, even_slices(len(labels), pieces), threads)
+    excess, high, low = map(sum, zip(*by_piece, strict=True))
     return Gradients(units, out, excess, (high, low))
 
 
 def _softmax(
     margins: Array, labels: Array, weights: Array, factors: Array, row_bits: int, out: Array
 ) -> tuple[int, int, int]:
-    kernels, classes = compiled(), labels.astype(np.intp)
-    tops, powers, totals, weights = (
-        margins.max(axis=0),
-        np.empty(margins.shape),
-        np.zeros(len(labels)),
-        weights[classes],
-    )
-    for own, power in zip(margins, powers, strict=True):
-        kernels.add_powers(own, tops, power, totals)
-    for output, power in enumerate(powers):
-        kernels.softmax(power, totals, labels, weights, output, factors, row_bits, out[output].reshape(-1))
-    return tuple(kernels.softmax_loss(totals, tops - margins[classes, np.arange(len(labels))], weights, factors[3]))
+    """Write the pairs of some rows for more than two classes; return their excess, and the limbs of their loss."""
+    kernels = compiled()
+    classes = labels.astype(np.intp)
+    row_weights = weights[classes]
+    highest = margins.max(axis=0)
+    powers = np.empty(margins.shape)
+    totals = np.zeros(len(labels))
+    for class_margins, class_powers in zip(margins, powers, strict=True):
+        kernels.add_powers(class_margins, highest, class_powers, totals)
+    for output, class_powers in enumerate(powers):
+        kernels.softmax(class_powers, totals, labels, row_weights, output, factors, row_bits, out[output].reshape(-1))
+    shortfalls = highest - margins[classes, np.arange(len(labels))]
+    return tuple(kernels.softmax_loss(totals, shortfalls, row_weights, factors[3]))
 
 
 def count_magnitudes(errors: Array) -> Array:
-    """Return for each of `MAGNITUDES` the errors for which it is the first that is above them."""
-    powers = np.where(errors == 0, MAGNITUDES[0], np.frexp(errors)[1])
-    places = np.clip(-((MAGNITUDES[0] - powers) // MAGNITUDES.step), 0, len(MAGNITUDES) - 1)
-    return np.bincount(places, minlength=len(MAGNITUDES))
+    """Count each error under the first of `MAGNITUDES` that is above it: 5 under 2⁴, and 20 under 2⁸."""
+    exponents = np.where(errors == 0, MAGNITUDES[0], np.frexp(errors)[1])
+    positions = -((MAGNITUDES[0] - exponents) // MAGNITUDES.step)  # a division that rounds up
+    return np.bincount(np.clip(positions, 0, len(MAGNITUDES) - 1), minlength=len(MAGNITUDES))
 
 
 def sum_labels(labels: Array, magnitude: int) -> Array:
-    """Return the answer to `questions.Labels`."""
+    """Return the two limbs of the sum of the labels, in multiples of ``2 ** (magnitude - 62)``."""
     limit = 2.0**magnitude
     whole = np.rint(np.ldexp(np.clip(labels, -limit, limit), 2 * _LIMB_BITS - magnitude)).astype(np.int64)
     return np.array([(whole >> _LIMB_BITS).sum(), (whole & ((1 << _LIMB_BITS) - 1)).sum()])
@@ -78,4 +97,6 @@ def sum_labels(labels: Array, magnitude: int) -> Array:
 
 def mean_label(limbs: Array, magnitude: int, rows: int) -> float:
     """Return the mean from the total of `sum_labels`."""
-    return float(np.ldexp(((int(limbs[0]) << _LIMB_BITS) + int(limbs[1])) / rows, magnitude - 2 * _LIMB_BITS))
+    high, low = map(int, limbs)
+    total = (high << _LIMB_BITS) + low
+    return float(np.ldexp(total / rows, magnitude - 2 * _LIMB_BITS))

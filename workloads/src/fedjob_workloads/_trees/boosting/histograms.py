@@ -1,4 +1,12 @@
-"""At a site: the sums of some rows' gradients in every bin."""
+"""Compute a site's *histograms*: for each node of a tree, the sums of its rows' gradients in every bin of every column.
+
+This is the inner loop of boosting, and runs for each level of each tree. Each row has a *pair* of integers, gradient
+and curvature. Rows in the bins 0, 1 and 0 with the gradients 5, 7 and -2 give the sums 3 and 7 for that column. In an
+answer, the bins of all columns follow each other as *cells*, so a histogram has the shape ``(cells, 2)``.
+
+The kernel first adds to a *table* in which the columns are a fixed *stride* apart, four columns at a time. A column
+with more bins than the stride *shifts* all later ones. A row's *slot* in a column is its bin plus that shift.
+"""
 
 from collections.abc import Sequence
 
@@ -6,47 +14,59 @@ import numpy as np
 
 from fedjob_workloads._trees.boosting.arrays import Array, offsets
 from fedjob_workloads._trees.boosting.bins import Bins
-from fedjob_workloads._trees.boosting.running import compiled, each, shares, worthwhile
+from fedjob_workloads._trees.boosting.running import compiled, even_slices, map_in_threads, useful_threads
 
 
 class Histogrammer:
-    """Keeps the bins row by row, since a histogram reads all bins of few rows.
-
-    The kernel adds to a table with a fixed stride, four columns at a time. A column with more bins shifts the rest.
-    """
+    """Keeps the bins of ``by_column``, ``(columns, rows)``, row by row, since a node reads all bins of few rows."""
 
     def __init__(self, bins: Bins, by_column: Array) -> None:
-        stride, (columns, rows) = compiled().STRIDE, by_column.shape
-        shifts, width = offsets(np.maximum(bins.sizes - stride, 0)), -(-columns // 4) * 4
-        self._slots = np.empty((rows, width), np.min_scalar_type(max(shifts[-1], (shifts[:-1] + bins.sizes - 1).max())))
+        stride = compiled().STRIDE
+        columns, rows = by_column.shape
+        padding = -columns % 4
+        shifts = offsets(np.maximum(bins.sizes - stride, 0))
+        column_shifts = shifts[:-1]
+        total_shift = shifts[-1]
+
+        highest_slot = max(total_shift, (column_shifts + bins.sizes - 1).max())
+        self._slots = np.empty((rows, columns + padding), np.min_scalar_type(highest_slot))
         self._slots[:, :columns] = by_column.T
         self._slots[:, columns:] = 0
-        if shifts[-1]:
-            self._slots += np.pad(shifts[:-1], (0, width - columns), constant_values=shifts[-1]).astype(
-                self._slots.dtype
-            )
-        firsts = stride * np.arange(columns) + shifts[:-1]
-        self._cells = np.repeat(firsts - bins.starts[:-1], bins.sizes) + np.arange(bins.cells)
+        if total_shift:
+            padded_shifts = np.pad(column_shifts, (0, padding), constant_values=total_shift)
+            self._slots += padded_shifts.astype(self._slots.dtype)
+
+        starts_in_table = stride * np.arange(columns) + column_shifts
+        self._cells = np.repeat(starts_in_table - bins.starts[:-1], bins.sizes) + np.arange(bins.cells)
         """The place in the table of each cell of an answer."""
-        self._size = stride * width + int(shifts[-1])
+        self._table_size = stride * (columns + padding) + int(total_shift)
 
     def fill(self, nodes: Sequence[tuple[Array, Array]], out: Array, threads: int) -> None:
-        """Write a histogram to ``out`` for each node, which is the pairs of all rows and the numbers of its own."""
-        kernels, total = compiled(), sum(len(rows) for _, rows in nodes)
-        threads, starts = worthwhile(threads, total), offsets(np.array([len(rows) for _, rows in nodes])).tolist()
+        """Write a histogram to ``out`` for each node, given as the pairs of all rows and the numbers of its own."""
+        kernels = compiled()
+        sizes = [len(rows) for _, rows in nodes]
+        starts = offsets(np.array(sizes)).tolist()
+        total = sum(sizes)
+        threads = useful_threads(threads, total)
 
         def add(share: slice) -> list[tuple[int, Array]]:
-            """Take a share of all nodes' rows. Return the sums for a node that began in an earlier share."""
-            table, rests = np.zeros((self._size, 2), np.int64), []
-            for at, (pairs, rows) in enumerate(nodes):
-                begin = share.start - starts[at]
-                if len(own := rows[max(begin, 0) : max(share.stop - starts[at], 0)]):
-                    cells = np.empty_like(out[at]) if begin > 0 else out[at]
-                    kernels.add_rows(self._slots, pairs, own, table, self._cells, cells)
-                    rests += [(at, cells)] if begin > 0 else []
-            return rests
+            """Sum a thread's share of all nodes' rows. Return the part of a node that another thread has begun."""
+            table = np.zeros((self._table_size, 2), np.int64)
+            remainders = []
+            for node, (pairs, rows) in enumerate(nodes):
+                begin = max(share.start - starts[node], 0)
+                end = max(share.stop - starts[node], 0)
+                rows_in_share = rows[begin:end]
+                if not len(rows_in_share):
+                    continue
+                histogram = out[node]
+                if begin > 0:
+                    histogram = np.empty_like(histogram)
+                    remainders.append((node, histogram))
+                kernels.add_rows(self._slots, pairs, rows_in_share, table, self._cells, histogram)
+            return remainders
 
-        out[[not len(rows) for _, rows in nodes]] = 0
-        for rests in each(add, shares(total, threads), threads):
-            for at, cells in rests:
-                out[at] += cells
+        out[[size == 0 for size in sizes]] = 0
+        for remainders in map_in_threads(add, even_slices(total, threads), threads):
+            for node, histogram in remainders:
+                out[node] += histogram

@@ -1,4 +1,9 @@
-"""At a site: its table as the numbers that trees read."""
+"""Convert a site's table to the arrays from which boosted trees grow: inputs, labels, and the bin of each value.
+
+The *preparation*, on which all sites have agreed, lists the inputs with their levels, and the classes. Trees neither
+scale inputs nor fill missing values. A site finds the *bins* once for a job: with the edges 40 and 60, the ages 35, 60
+and NaN have the bins 0, 2 and 3, since the last bin is for missing values.
+"""
 
 from typing import Final
 
@@ -9,14 +14,14 @@ from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.algorithms._site import Rows
 from fedjob_workloads._trees.boosting.arrays import Array
 from fedjob_workloads._trees.boosting.bins import LOWEST, Bins
-from fedjob_workloads._trees.boosting.running import compiled, each, worthwhile
+from fedjob_workloads._trees.boosting.running import compiled, map_in_threads, useful_threads
 
 _HEAP: Final = np.concatenate([[0], *(np.arange((1 << level) - 1, 255, 2 << level) for level in range(7, -1, -1))])
 """The order of 255 edges in which the middle one is at 1, and those that halve its halves are at 2n and 2n + 1."""
 
 
 def column_of(table: Rows, feature: Feature) -> Array:
-    """Return an input as float32: a category is its position, and a gap is NaN."""
+    """Return an input as float32: a category is its position, and a missing value is NaN."""
     if feature.levels is not None:
         codes = table.codes(feature.key)
         return np.where(codes < 0, np.float32(np.nan), codes.astype(np.float32))
@@ -39,20 +44,22 @@ def labels_of(table: Rows, preparation: Preparation) -> Array:
 
 
 def bins_of(table: Rows, preparation: Preparation, bins: Bins, threads: int) -> Array:
-    """Return the bin of each input and row. It is one byte, unless a column has more than 255 levels."""
-    features, kernels = preparation.inputs, compiled()
+    """Return the bins as ``(inputs, rows)``. Each is one byte, unless a column has more than 255 levels."""
+    features = preparation.inputs
+    kernels = compiled()
     out = np.empty((len(features), len(table)), np.uint8 if bins.sizes.max() <= 256 else np.uint16)
 
     def fill(column: int) -> None:
-        values, gap = column_of(table, features[column]), int(bins.sizes[column]) - 1
+        values = column_of(table, features[column])
+        missing_bin = int(bins.sizes[column]) - 1
         if bins.levels[column]:
-            out[column] = np.fmin(values, gap)
+            out[column] = np.fmin(values, missing_bin)
         else:
             edges = np.full(255, np.inf, np.float32)
-            edges[: gap - 1] = bins.edges_of(column)
-            kernels.find_bins(values, edges[_HEAP], gap, out[column])
+            edges[: missing_bin - 1] = bins.edges_of(column)
+            kernels.find_bins(values, edges[_HEAP], missing_bin, out[column])
 
-    each(fill, range(len(features)), worthwhile(threads, len(table)))
+    map_in_threads(fill, range(len(features)), useful_threads(threads, len(table)))
     return out
 
 

@@ -1,8 +1,15 @@
-"""The loops of boosted trees, for Numba. Import them through `running.compiled`; each is compiled at its first call.
+"""The inner loops of boosted trees, for Numba. Load them with `running.compiled`; each is compiled at its first call.
 
-They check no index. They use neither ``fastmath`` nor a library's ``exp`` and ``log``, only operations that IEEE 754
-defines to the bit, so a row's result depends on neither the processor nor its place in a vector. Indices are unsigned,
-which spares the test for negative ones. All is in one file, because Numba's cache notices changes of no other.
+In order, they compute gradients, find bins, sum histograms, divide rows at a split, choose a split, and predict.
+
+A row's *margin* is its score so far. Its *pair* is two integers: its gradient, and its *packed* curvature, which is
+shifted left by ``row_bits`` above a count of 1. ``factors`` has the integers per unit of gradient and of curvature, the
+largest gradient, and the scale of the loss. A loss is summed as two *limbs*, its high and its low bits. A *cell* of a
+histogram has the sum of the pairs in one bin, and the last bin of each column is for missing values.
+
+The kernels check no index. They use neither ``fastmath`` nor a library's ``exp`` and ``log``, only operations that IEEE
+754 defines to the bit, so a row's result depends on neither the processor nor its place in a vector. Indices are
+unsigned, which spares the test for negative ones. All is in one file, since Numba's cache notices changes of no other.
 """
 
 # mypy: disable-error-code="untyped-decorator"
@@ -25,7 +32,7 @@ BLOCK: Final = 256
 STRIDE: Final = 260
 """Cells from one column to the next. With 256, the first cells of all would compete for one set of the cache."""
 ROUNDER: Final = 1.5 * 2.0**52
-"""A sum with it has the other term, rounded, in its last bits."""
+"""Adding this to a number leaves that number, rounded to an integer, in the last bits of the sum."""
 LIMB_BITS: Final = 25
 LIMB_MASK: Final = (1 << LIMB_BITS) - 1
 LOSS_STEPS: Final = 4.0**LIMB_BITS
@@ -44,25 +51,31 @@ def _add_four(_: Any, cells: Any, cell: Any, slots: Any, slot: Any, first: Any, 
     """Add a pair to the cells of four columns, each with one vector instruction, which LLVM does not find by itself."""
 
     def generate(context: Any, builder: Any, signature: Any, values: Any) -> None:
-        whole, lane = ir.IntType(64), ir.IntType(32)
-        pair = ir.VectorType(whole, 2)
-        to, source = (context.make_array(signature.args[at])(context, builder, values[at]).data for at in (0, 2))
-        to, source = builder.gep(builder.bitcast(to, pair.as_pointer()), [values[1]]), builder.gep(source, [values[3]])
-        both = builder.insert_element(builder.insert_element(pair(None), values[4], lane(0)), values[5], lane(1))
+        table, first_cell, all_slots, first_slot, gradient, packed = values
+        int64 = ir.IntType(64)
+        lane = ir.IntType(32)
+        pair_type = ir.VectorType(int64, 2)
+        table_data = context.make_array(signature.args[0])(context, builder, table).data
+        slots_data = context.make_array(signature.args[2])(context, builder, all_slots).data
+        target = builder.gep(builder.bitcast(table_data, pair_type.as_pointer()), [first_cell])
+        source = builder.gep(slots_data, [first_slot])
+        pair = builder.insert_element(pair_type(None), gradient, lane(0))
+        pair = builder.insert_element(pair, packed, lane(1))
         for column in range(4):
-            own = builder.zext(builder.load(builder.gep(source, [whole(column)])), whole)
-            place = builder.gep(builder.gep(to, [own]), [whole(column * STRIDE)])
-            builder.store(builder.add(builder.load(place, align=8), both), place, align=8)
+            row_slot = builder.zext(builder.load(builder.gep(source, [int64(column)])), int64)
+            address = builder.gep(builder.gep(target, [row_slot]), [int64(column * STRIDE)])
+            builder.store(builder.add(builder.load(address, align=8), pair), address, align=8)
 
     return types.void(cells, types.int64, slots, types.int64, types.int64, types.int64), generate
 
 
 @intrinsic
-def _prefetch(_: Any, array: Any, at: Any) -> Any:  # noqa: ARG001 - as above
-    """Begin to load ``array.flat[at]``."""
+def _prefetch(_: Any, array: Any, index: Any) -> Any:  # noqa: ARG001 - as above
+    """Begin to load ``array.flat[index]``."""
 
     def generate(context: Any, builder: Any, signature: Any, values: Any) -> None:
-        address, flag = ir.IntType(8).as_pointer(), ir.IntType(32)
+        address = ir.IntType(8).as_pointer()
+        flag = ir.IntType(32)
         data = context.make_array(signature.args[0])(context, builder, values[0]).data
         kind = ir.FunctionType(ir.VoidType(), [address, flag, flag, flag])
         place = builder.bitcast(builder.gep(data, [values[1]]), address)
@@ -77,8 +90,8 @@ def _polynomial(_: Any, value: Any, terms: Any) -> Any:  # noqa: ARG001 - as abo
 
     def generate(_: Any, builder: Any, __: Any, values: Any) -> Any:
         total = builder.extract_value(values[1], 0)
-        for at in range(1, len(terms)):
-            total = builder.fadd(builder.fmul(total, values[0]), builder.extract_value(values[1], at))
+        for index in range(1, len(terms)):
+            total = builder.fadd(builder.fmul(total, values[0]), builder.extract_value(values[1], index))
         return total
 
     return types.float64(types.float64, terms), generate
@@ -93,7 +106,7 @@ def _same_bits(_: Any, value: Any) -> Any:
 
 @inlined
 def _exp(value: float) -> Any:
-    """For values up to 0, with a relative error below 1e-12."""
+    """Return exp of a value up to 0, as a power of two times a Taylor series. The relative error is below 1e-12."""
     value = value if value > -700.0 else -700.0  # noqa: FURB136 - also replaces NaN
     shifted = value * (1 / LN2) + ROUNDER
     rest = value - (shifted - ROUNDER) * LN2
@@ -102,7 +115,7 @@ def _exp(value: float) -> Any:
 
 @inlined
 def _log(value: float) -> Any:
-    """For values from 1, with an error below 1e-9."""
+    """Return log of a value from 1, from its exponent and a series for its fraction. The error is below 1e-9."""
     bits = _same_bits(value)
     fraction = _same_bits(bits & ((1 << 52) - 1) | (1023 << 52))
     ratio = (fraction - 1.0) / (fraction + 1.0)
@@ -118,15 +131,21 @@ def _whole(value: float) -> Any:
 @kernel
 def squared_error(margins: Array, labels: Array, factors: Array, row_bits: int, out: Array) -> tuple[int, int, int]:
     """Write the pairs of some rows; return the number that exceed the limit, and the two limbs of the loss."""
-    to_gradient, limit, to_loss = factors[0], factors[2], factors[3]
-    excess = high = low = 0
+    to_gradient = factors[0]
+    limit = factors[2]
+    to_loss = factors[3]
+    excess = 0
+    high = 0
+    low = 0
     for row in range(len(labels)):
         error = margins[row] - labels[row]
         fits = abs(error) <= limit
         out[2 * row] = _whole((error if fits else 0.0) * to_gradient)
         out[2 * row + 1] = (1 << row_bits) + 1
         loss = _whole(min((error * to_loss) * (error * to_loss), 1.0) * LOSS_STEPS)
-        excess, high, low = excess + (not fits), high + (loss >> LIMB_BITS), low + (loss & LIMB_MASK)
+        excess += not fits
+        high += loss >> LIMB_BITS
+        low += loss & LIMB_MASK
     return excess, high, low
 
 
@@ -134,26 +153,35 @@ def squared_error(margins: Array, labels: Array, factors: Array, row_bits: int, 
 def logistic(
     margins: Array, labels: Array, factors: Array, row_bits: int, out: Array, weights: Array
 ) -> tuple[int, int, int]:
-    """As `squared_error`, for two classes. A curvature is at least one unit, so that no sum of them is 0."""
-    to_gradient, to_curvature, to_loss, of_no, of_yes = factors[0], factors[1], factors[3], weights[0], weights[1]
-    high = low = 0
+    """Do as `squared_error` for two classes. A curvature is at least one unit, so that no sum of them is 0."""
+    to_gradient = factors[0]
+    to_curvature = factors[1]
+    to_loss = factors[3]
+    weight_of_no = weights[0]
+    weight_of_yes = weights[1]
+    high = 0
+    low = 0
     for row in range(len(labels)):
         sign = 1.0 - 2.0 * labels[row]
-        against, weight = sign * margins[row], of_no if sign > 0.0 else of_yes
-        power = _exp(-abs(against))
+        wrong_log_odds = sign * margins[row]
+        weight = weight_of_no if sign > 0.0 else weight_of_yes
+        power = _exp(-abs(wrong_log_odds))
         likelier = 1.0 / (1.0 + power)
-        out[2 * row] = _whole(sign * (likelier if against > 0.0 else power * likelier) * weight * to_gradient)
-        out[2 * row + 1] = (max(_whole(power * likelier * likelier * weight * to_curvature), 1) << row_bits) + 1
-        loss = _whole(min((_log(1.0 + power) + max(against, 0.0)) * weight * to_loss, 1.0) * LOSS_STEPS)
-        high, low = high + (loss >> LIMB_BITS), low + (loss & LIMB_MASK)
+        wrong_probability = likelier if wrong_log_odds > 0.0 else power * likelier
+        out[2 * row] = _whole(sign * wrong_probability * weight * to_gradient)
+        curvature = max(_whole(power * likelier * likelier * weight * to_curvature), 1)
+        out[2 * row + 1] = (curvature << row_bits) + 1
+        loss = _whole(min((_log(1.0 + power) + max(wrong_log_odds, 0.0)) * weight * to_loss, 1.0) * LOSS_STEPS)
+        high += loss >> LIMB_BITS
+        low += loss & LIMB_MASK
     return 0, high, low
 
 
 @kernel
-def add_powers(margins: Array, tops: Array, powers: Array, totals: Array) -> None:
-    """The first step of `softmax`, for one class."""
+def add_powers(margins: Array, highest: Array, powers: Array, totals: Array) -> None:
+    """Write the exponentials of one class's margins, less each row's highest, and add them to the rows' totals."""
     for row in range(len(margins)):
-        powers[row] = _exp(margins[row] - tops[row])
+        powers[row] = _exp(margins[row] - highest[row])
         totals[row] += powers[row]
 
 
@@ -162,31 +190,36 @@ def softmax(
     powers: Array, totals: Array, labels: Array, weights: Array, output: int, factors: Array, row_bits: int, out: Array
 ) -> None:
     """Write the pairs of some rows for one of several classes, with a weight for each row."""
-    to_gradient, to_curvature = factors[0], 2.0 * factors[1]  # XGBoost's factor
+    to_gradient = factors[0]
+    to_curvature = 2.0 * factors[1]  # XGBoost's factor
     for row in range(len(labels)):
         share = powers[row] / totals[row]
         out[2 * row] = _whole((share - (labels[row] == output)) * weights[row] * to_gradient)
-        out[2 * row + 1] = (max(_whole(share * (1.0 - share) * weights[row] * to_curvature), 1) << row_bits) + 1
+        curvature = max(_whole(share * (1.0 - share) * weights[row] * to_curvature), 1)
+        out[2 * row + 1] = (curvature << row_bits) + 1
 
 
 @kernel
 def softmax_loss(totals: Array, shortfalls: Array, weights: Array, to_loss: float) -> tuple[int, int, int]:
-    """Return as `squared_error`, given how far the margin of each row's class is below its highest."""
-    high = low = 0
+    """Return 0 and the limbs of the loss, given how far the margin of each row's class is below its highest."""
+    high = 0
+    low = 0
     for row in range(len(totals)):
         loss = _whole(min((_log(totals[row]) + shortfalls[row]) * weights[row] * to_loss, 1.0) * LOSS_STEPS)
-        high, low = high + (loss >> LIMB_BITS), low + (loss & LIMB_MASK)
+        high += loss >> LIMB_BITS
+        low += loss & LIMB_MASK
     return 0, high, low
 
 
 @kernel
-def find_bins(values: Array, edges: Array, gap: int, out: Array) -> None:
+def find_bins(values: Array, edges: Array, missing_bin: int, out: Array) -> None:
     """Write how many of 255 edges are at most each value. They form a heap, whose search needs no branch."""
     for row in range(len(values)):
-        value, node = values[row], 1
+        value = values[row]
+        node = 1
         for _ in range(8):
             node = 2 * node + (edges[u64(node)] <= value)
-        out[row] = gap if math.isnan(value) else node - 256
+        out[row] = missing_bin if math.isnan(value) else node - 256
 
 
 @kernel
@@ -196,34 +229,43 @@ def add_rows(slots: Array, pairs: Array, rows: Array, table: Array, places: Arra
     A row and column have the place ``column * STRIDE + slots[row, column]``. A constant stride is part of the
     instruction, which saves a quarter of the time.
     """
-    count, width = len(rows), slots.shape[1]
-    for at in range(count):
-        later = np.int64(rows[u64(min(at + AHEAD, count - 1))])
+    count = len(rows)
+    width = slots.shape[1]
+    for index in range(count):
+        later = np.int64(rows[u64(min(index + AHEAD, count - 1))])
         _prefetch(slots, later * width)
         _prefetch(slots, later * width + width - 1)
         _prefetch(pairs, 2 * later)
-        row, column = rows[u64(at)], 0
-        first, second = pairs[row, 0], pairs[row, 1]
+        row = rows[u64(index)]
+        column = 0
+        gradient = pairs[row, 0]
+        packed = pairs[row, 1]
         while column < width:
-            _add_four(table, column * STRIDE, slots, row * width + column, first, second)
+            _add_four(table, column * STRIDE, slots, row * width + column, gradient, packed)
             column += 4
     for cell in range(len(places)):
         place = u64(places[cell])
-        out[cell, 0], out[cell, 1] = table[place, 0], table[place, 1]
-        table[place, 0] = table[place, 1] = 0
+        out[cell, 0] = table[place, 0]
+        out[cell, 1] = table[place, 1]
+        table[place, 0] = 0
+        table[place, 1] = 0
 
 
 @kernel
 def divide(rows: Array, bins: Array, goes_left: Array, scratch: Array) -> int:
     """Move the rows that go left to the front, and return their number. Both parts keep their order."""
-    left = right = u64(0)
-    for at in range(u64(len(rows))):
-        row = rows[at]
+    left = u64(0)
+    right = u64(0)
+    for index in range(u64(len(rows))):
+        row = rows[index]
         step = u64(goes_left[bins[row]])
-        rows[left] = scratch[right] = row
-        left, right = left + step, right + (u64(1) - step)
-    for at in range(right):
-        rows[left + at] = scratch[at]
+        # Writing to both sides spares a branch. Only the side that advances keeps the row.
+        rows[left] = row
+        scratch[right] = row
+        left += step
+        right += u64(1) - step
+    for index in range(right):
+        rows[left + index] = scratch[index]
     return np.int64(left)  # type: ignore[return-value]
 
 
@@ -231,33 +273,48 @@ def divide(rows: Array, bins: Array, goes_left: Array, scratch: Array) -> int:
 def add_leaves(rows: Array, bins: Array, goes_left: Array, left: float, right: float, margins: Array) -> None:
     """Add the value of its side to the margin of each of some rows."""
     mask = _same_bits(left) ^ _same_bits(right)
-    for at in range(len(rows)):
-        row = rows[at]
+    for index in range(len(rows)):
+        row = rows[index]
         margins[row] += _same_bits(_same_bits(right) ^ (mask * goes_left[bins[row]]))  # without a branch
 
 
 @kernel
 def best_split(
-    cells: Array, starts: Array, gradient: int, packed: int, row_bits: int, l2: float, rows: int, curvature: float
+    cells: Array,
+    starts: Array,
+    gradient: int,
+    packed: int,
+    row_bits: int,
+    l2: float,
+    min_rows: int,
+    min_curvature: float,
 ) -> tuple[float, int, int, int, int, int]:
     """Find the split of a node with the highest score, among those that leave enough rows and curvature on each side.
 
     Returns:
-        The score; the column, or -1; the first bin that goes right; 1 if gaps go left; both sums of the left side.
+        The score; the column, or -1; the first bin that goes right; 1 if missing values go left;
+        and both sums of the left side.
     """
-    best, mask = (0.0, -1, 0, 0, 0, 0), (1 << row_bits) - 1
+    best = (0.0, -1, 0, 0, 0, 0)
+    rows_mask = (1 << row_bits) - 1
     for column in range(len(starts) - 1):
-        first, gap = starts[column], starts[column + 1] - 1
-        for gaps_go_left in range(2 if cells[gap, 1] else 1):
-            left, left_packed = gaps_go_left * cells[gap, 0], gaps_go_left * cells[gap, 1]
-            for cell in range(first, gap):
-                right, right_packed = float(gradient - left), packed - left_packed
-                below, above = float(left_packed >> row_bits), float(right_packed >> row_bits)
-                if min(left_packed & mask, right_packed & mask) >= rows and min(below, above) >= curvature:
-                    score = float(left) * float(left) / (below + l2) + right * right / (above + l2)
+        first = starts[column]
+        missing = starts[column + 1] - 1
+        for missing_go_left in range(2 if cells[missing, 1] else 1):
+            left = missing_go_left * cells[missing, 0]
+            left_packed = missing_go_left * cells[missing, 1]
+            for cell in range(first, missing):
+                right = float(gradient - left)
+                right_packed = packed - left_packed
+                left_curvature = float(left_packed >> row_bits)
+                right_curvature = float(right_packed >> row_bits)
+                fewest_rows = min(left_packed & rows_mask, right_packed & rows_mask)
+                if fewest_rows >= min_rows and min(left_curvature, right_curvature) >= min_curvature:
+                    score = float(left) * float(left) / (left_curvature + l2) + right * right / (right_curvature + l2)
                     if score > best[0]:
-                        best = (score, column, cell - first, gaps_go_left, left, left_packed)
-                left, left_packed = left + cells[u64(cell), 0], left_packed + cells[u64(cell), 1]
+                        best = (score, column, cell - first, missing_go_left, left, left_packed)
+                left += cells[u64(cell), 0]
+                left_packed += cells[u64(cell), 1]
     return best
 
 
@@ -271,27 +328,32 @@ def walk(  # noqa: PLR0913, PLR0917 - a kernel takes no objects
     roots: Array,
     depths: Array,
     out: Array,
-    at: Array,
+    nodes: Array,
 ) -> None:
-    """Add the leaves of some trees to the margins. See `walk.Links`; ``at`` is unsigned, and has `BLOCK` entries.
+    """Add the leaves that the rows ``x`` reach in some trees to their margins, ``out``.
 
-    The rows of a block descend together, so that their loads overlap.
+    For each node, ``links`` has its left child, its column, the step of missing values (1 to the right), the levels of
+    its column, and its first word in ``sets``. A leaf links to itself. The rows of a block descend together, so that
+    their loads overlap; ``nodes`` is unsigned scratch space for their `BLOCK` positions.
     """
     for first in range(0, len(x), BLOCK):
-        begin, size = u64(first), u64(min(BLOCK, len(x) - first))
+        begin = u64(first)
+        size = u64(min(BLOCK, len(x) - first))
         for tree in range(len(roots)):
             for row in range(size):
-                at[row] = roots[tree]
+                nodes[row] = roots[tree]
             for _ in range(depths[tree]):
                 for row in range(size):
-                    node = at[row]
+                    node = nodes[row]
                     value = x[begin + row, links[node, 1]]
                     step = np.int64(value >= thresholds[node])
                     if math.isnan(value):
                         step = np.int64(links[node, 2])
                     elif links[node, 3] and 0 <= value < links[node, 3]:
-                        step = sets[links[node, 4] + (np.int64(value) >> 5)] >> (np.int64(value) & 31) & 1
-                    at[row] = links[node, 0] + step
+                        level = np.int64(value)
+                        word = sets[links[node, 4] + (level >> 5)]
+                        step = word >> (level & 31) & 1
+                    nodes[row] = links[node, 0] + step
             output = u64(tree % out.shape[1])
             for row in range(size):
-                out[begin + row, output] += values[at[row]]
+                out[begin + row, output] += values[nodes[row]]

@@ -1,4 +1,12 @@
-"""At a site: its rows in the order of a growing tree's nodes, so that each level costs one pass."""
+"""Keep a site's rows sorted by the nodes of the growing trees, so that each level costs one pass over them.
+
+There is one tree for each *output*. Its root is node 1, and the children of n are 2n and 2n + 1. The rows of a node are
+a *span* of one array. If the root sends the rows 1 and 3 of five to the left, the array becomes [1, 3, 0, 2, 4]; node 2
+has the span (0, 2), and node 3 has (2, 5).
+
+Each query brings the splits above its nodes, which `Partition.follow` applies. In the next round, the same spans serve
+to add the finished trees' leaves to the rows' *margins*, their scores so far.
+"""
 
 from collections.abc import Iterable, Mapping
 from itertools import groupby
@@ -8,44 +16,51 @@ import numpy as np
 from fedjob_workloads._trees.boosting.arrays import Array
 from fedjob_workloads._trees.boosting.bins import Bins, Split
 from fedjob_workloads._trees.boosting.forest import Forest
-from fedjob_workloads._trees.boosting.questions import Place
-from fedjob_workloads._trees.boosting.running import compiled, each, worthwhile
+from fedjob_workloads._trees.boosting.questions import NodeId
+from fedjob_workloads._trees.boosting.running import compiled, map_in_threads, useful_threads
 
 
 class Partition:
-    """The rows of each node are a slice. It follows any splits, and repeats no work for those that it has."""
+    """The rows of each node, given their bins ``by_column`` as ``(columns, rows)``. No split is applied twice."""
 
     def __init__(self, bins: Bins, by_column: Array, outputs: int) -> None:
-        self.bins, self._by_column = bins, by_column
+        self.bins = bins
+        self._by_column = by_column
         self._all = np.arange(by_column.shape[1], dtype=np.uint32)
         self._rows = np.empty((outputs, len(self._all)), np.uint32)
         self._scratch = np.empty_like(self._rows)
-        self._spans: dict[Place, tuple[int, int]] = {}
-        self._splits: dict[Place, Split] = {}
+        self._spans: dict[NodeId, tuple[int, int]] = {}
+        self._splits: dict[NodeId, Split] = {}
         self.reset()
 
     def reset(self) -> None:
-        """Begin new trees. Rows that rise are read fastest."""
+        """Begin new trees, with the rows in ascending order, in which they are read fastest."""
         self._rows[:] = self._all
         self._spans = {(output, 1): (0, len(self._all)) for output in range(len(self._rows))}
         self._splits = {}
 
-    def follow(self, splits: Mapping[Place, Split], threads: int) -> None:
+    def follow(self, splits: Mapping[NodeId, Split], threads: int) -> None:
         """Divide the rows by splits whose parents are among them."""
-        if any(self._splits.get(place, split) != split for place, split in splits.items()):
+        if any(self._splits.get(node_id, split) != split for node_id, split in splits.items()):
             self.reset()
         divide = compiled().divide
 
-        def apply(place: Place) -> None:
-            (output, node), split, (begin, end) = place, splits[place], self._spans[place]
-            column, scratch = self._by_column[split.column], self._scratch[output, begin:end]
-            middle = begin + divide(self.rows_of(place), column, self.bins.goes_left(split), scratch)
-            self._spans[output, 2 * node], self._spans[output, 2 * node + 1] = (begin, middle), (middle, end)
-            self._splits[place] = split
+        def apply(node_id: NodeId) -> None:
+            output, node = node_id
+            split = splits[node_id]
+            begin, end = self._spans[node_id]
+            column = self._by_column[split.column]
+            scratch = self._scratch[output, begin:end]
+            middle = begin + divide(self.rows_of(node_id), column, self.bins.goes_left(split), scratch)
+            self._spans[output, 2 * node] = (begin, middle)
+            self._spans[output, 2 * node + 1] = (middle, end)
+            self._splits[node_id] = split
 
-        for _, level in groupby(sorted(splits.keys() - self._splits.keys(), key=_level), _level):
-            places = list(level)
-            each(apply, places, min(len(places), worthwhile(threads, self._count(places) // 8)))
+        new_splits = sorted(splits.keys() - self._splits.keys(), key=_level)
+        for _, level in groupby(new_splits, _level):
+            node_ids = list(level)
+            level_threads = useful_threads(threads, self._count(node_ids) // 8)
+            map_in_threads(apply, node_ids, min(len(node_ids), level_threads))
 
     def add_last_round(self, forest: Forest, margins: Array, threads: int) -> bool:
         """Add the leaves of the forest's last trees to margins of the shape ``(outputs, rows)``, and begin new trees.
@@ -53,30 +68,35 @@ class Partition:
         Returns:
             False, with the margins unchanged, if a threshold of theirs is no edge.
         """
-        if (found := self._last_round(forest)) is None:
+        last_round = self._last_round(forest)
+        if last_round is None:
             return False
-        splits, leaves = found
-        # The last splits need not move rows.
-        twigs = {(output, node // 2) for output, node in leaves if node > 1 and (output, node ^ 1) in leaves}
-        self.follow({place: split for place, split in splits.items() if place not in twigs}, threads)
+        splits, leaves = last_round
+        # A split into two leaves need not move its rows.
+        last_splits = {(output, node // 2) for output, node in leaves if node > 1 and (output, node ^ 1) in leaves}
+        self.follow({node_id: split for node_id, split in splits.items() if node_id not in last_splits}, threads)
         add_leaves = compiled().add_leaves
 
-        def add(place: Place) -> None:
-            output, node = place
-            if split := splits.get(place):
-                sides = (leaves[output, 2 * node], leaves[output, 2 * node + 1])
-            else:
-                split, sides = Split(0, 0, gaps_go_left=False), (leaves[place], leaves[place])
+        def add(node_id: NodeId) -> None:
+            output, node = node_id
+            if split := splits.get(node_id):
+                leaf_values = (leaves[output, 2 * node], leaves[output, 2 * node + 1])
+            else:  # for a leaf, any split will do, with the same value on both sides
+                split = Split(0, 0, missing_go_left=False)
+                leaf_values = (leaves[node_id], leaves[node_id])
             column = self._by_column[split.column]
-            add_leaves(self.rows_of(place), column, self.bins.goes_left(split), *sides, margins[output])
+            add_leaves(self.rows_of(node_id), column, self.bins.goes_left(split), *leaf_values, margins[output])
 
-        single = [(output, node) for output, node in leaves if (output, node // 2) not in twigs]
-        each(add, [*twigs, *single], worthwhile(threads, margins.size // 8))
+        other_leaves = [(output, node) for output, node in leaves if (output, node // 2) not in last_splits]
+        map_in_threads(add, [*last_splits, *other_leaves], useful_threads(threads, margins.size // 8))
         self.reset()
         return True
 
-    def _last_round(self, forest: Forest) -> tuple[dict[Place, Split], dict[Place, float]] | None:
-        splits, leaves, first = {}, {}, forest.starts[-forest.outputs - 1]
+    def _last_round(self, forest: Forest) -> tuple[dict[NodeId, Split], dict[NodeId, float]] | None:
+        """Return the splits and the leaves' values of the last trees; ``None`` if a threshold is no edge of a bin."""
+        splits = {}
+        leaves = {}
+        first = forest.starts[-forest.outputs - 1]
         arrays = (
             forest.columns,
             forest.thresholds,
@@ -88,25 +108,28 @@ class Partition:
         stored = zip(*(array[first:].tolist() for array in arrays), strict=False)
         for output in range(forest.outputs):
             numbers = [1]  # grows in the order in which nodes are stored
-            for node, (column, threshold, gaps_go_left, value, begin, end) in zip(numbers, stored, strict=False):
+            for node, (column, threshold, missing_go_left, value, begin, end) in zip(numbers, stored, strict=False):
                 if column < 0:
                     leaves[output, node] = value
                     continue
-                if (cut := 0 if end > begin else self.bins.cut(column, threshold)) is None:
+                is_category = end > begin
+                cut = 0 if is_category else self.bins.cut(column, threshold)
+                if cut is None:
                     return None
-                words = tuple(forest.sets[begin:end].tolist()) if end > begin else ()
-                splits[output, node] = Split(column, cut, bool(gaps_go_left), words)
+                words = tuple(forest.sets[begin:end].tolist()) if is_category else ()
+                splits[output, node] = Split(column, cut, bool(missing_go_left), words)
                 numbers.extend((2 * node, 2 * node + 1))
         return splits, leaves
 
-    def rows_of(self, place: Place) -> Array:
+    def rows_of(self, node_id: NodeId) -> Array:
         """Return the rows of a node."""
-        begin, end = self._spans[place]
-        return self._rows[place[0], begin:end]
+        begin, end = self._spans[node_id]
+        return self._rows[node_id[0], begin:end]
 
-    def _count(self, places: Iterable[Place]) -> int:
-        return sum(end - begin for begin, end in map(self._spans.__getitem__, places))
+    def _count(self, node_ids: Iterable[NodeId]) -> int:
+        spans = (self._spans[node_id] for node_id in node_ids)
+        return sum(end - begin for begin, end in spans)
 
 
-def _level(place: Place) -> int:
-    return place[1].bit_length()
+def _level(node_id: NodeId) -> int:
+    return node_id[1].bit_length()

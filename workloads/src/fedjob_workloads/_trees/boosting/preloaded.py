@@ -1,4 +1,7 @@
-"""Importing this starts Numba, which takes over a second. Processes that are forked afterwards need not repeat that."""
+"""Start Numba as a side effect of this import, by running one kernel of boosted trees on empty arrays.
+
+That takes over a second. A local run imports this module before it forks its processes, so none of them repeats it.
+"""
 
 import numpy as np
 

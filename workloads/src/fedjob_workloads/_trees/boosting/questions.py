@@ -1,6 +1,11 @@
-"""The queries of boosted trees: how the aggregator writes them, and how a site reads and checks them.
+"""The five queries of boosted trees: how the aggregator writes each, and how a site reads and checks it.
 
-The coordinator may write anything, so a site computes only with what `read` returns.
+A `Query` is the engine's message: named arrays, the shape of the answer, and a description for the site's audit log.
+A *question* is its typed form. The coordinator may write anything, and the compiled kernels check no index, so a site
+computes only with what `read` returns.
+
+Before the first tree, `Classes`, or `Magnitudes` and `Labels`, give the *base margin*, which is every row's first
+score. `Ranges` give the *edges* that divide numbers into bins. After that, `Histograms` grow each level of each tree.
 """
 
 import math
@@ -18,13 +23,15 @@ from fedjob_workloads._trees.boosting.units import MAGNITUDES, MAX_ROW_BITS, Uni
 from fedjob_workloads._trees.parameters import TreeParameters
 
 MAX_VALUES: Final = 1 << 22
-"""In one answer. While a tree grows, the aggregator holds one answer for each level."""
+"""The most integers in one answer. While a tree grows, the aggregator holds one answer for each level."""
 MAX_ASKED: Final = 4096
-"""Nodes in one query."""
+"""The most nodes in one query."""
 PARTS: Final = 16
+"""The number of parts into which `Ranges` divides each range: one for each hexadecimal digit."""
 SHIFTS: Final = range(28, -1, -4)
+"""The positions of the eight hexadecimal digits of a float32, from the highest."""
 
-Place: TypeAlias = tuple[int, int]
+NodeId: TypeAlias = tuple[int, int]
 """An output, and a node of its tree. The root is 1, and the children of ``n`` are ``2n`` and ``2n + 1``."""
 
 
@@ -34,31 +41,36 @@ def most_ranges(parameters: TreeParameters) -> int:
 
 
 class _Reader:
+    """Reads the arrays of a query, and refuses those with a wrong shape or with values out of range."""
+
     def __init__(self, query: Query, forest: Forest, parameters: TreeParameters) -> None:
-        self.arrays, self.forest, self.parameters = query.arrays, forest, parameters
+        self.arrays = query.arrays
+        self.forest = forest
+        self.parameters = parameters
 
     def numbers(self, name: str, shape: tuple[int, ...]) -> Array:
         """Return an array; -1 in its shape stands for any size."""
         require(name in self.arrays, f"it lacks {name}")
         values = np.asarray(self.arrays[name], dtype=np.float64)
-        fits = values.ndim == len(shape) and all(
-            own in (-1, size) for own, size in zip(shape, values.shape, strict=True)
-        )
-        require(fits and np.isfinite(values).all(), f"{name} is malformed")
+        fault = f"{name} is malformed"
+        require(values.ndim == len(shape), fault)
+        require(all(wanted in (-1, size) for wanted, size in zip(shape, values.shape, strict=True)), fault)
+        require(np.isfinite(values).all(), fault)
         return values
 
-    def whole(self, name: str, shape: tuple[int, ...], low: Any, high: Any) -> Array:
+    def integers(self, name: str, shape: tuple[int, ...], low: Any, high: Any) -> Array:
+        """Return an array of whole numbers. The limits are inclusive, and may differ along its last axis."""
         values = self.numbers(name, shape)
         require(((low <= values) & (values <= high) & (np.rint(values) == values)).all(), f"{name} is out of range")
         return values.astype(np.int64)
 
-    def one(self, name: str, low: int, high: int) -> int:
+    def integer(self, name: str, low: int, high: int) -> int:
         value = np.asarray(self.arrays.get(name, ())).tolist()
         require(isinstance(value, float) and value.is_integer() and low <= value <= high, f"{name} is out of range")
         return int(value)
 
     def magnitude(self) -> int:
-        return self.one("magnitude", MAGNITUDES[0], MAGNITUDES[-1])
+        return self.integer("magnitude", MAGNITUDES[0], MAGNITUDES[-1])
 
     def base_margin(self) -> Array:
         return self.forest.base_margin if self.forest.rounds else self.numbers("base_margin", (self.forest.outputs,))
@@ -73,39 +85,39 @@ class Classes:
 
     @property
     def shape(self) -> tuple[int, ...]:
-        """That of the answer."""
+        """The shape of the answer."""
         return (self.classes,)
 
     def query(self) -> Query:
-        """Return it for the engine."""
+        """Write the question as a query."""
         return _query(self, {})
 
     @classmethod
     def read(cls, reader: _Reader) -> Self:
-        """Check it."""
+        """Read the question from a query, and refuse it unless the job's trees can need it."""
         require(reader.forest.classes[0] and not reader.forest.rounds, "classes are counted before their first tree")
         return cls(int(reader.forest.classes[0]))
 
 
 @dataclass(frozen=True)
 class Magnitudes:
-    """Asks for the rows whose error has each of `MAGNITUDES`."""
+    """Asks for the number of rows by the *magnitude* of their error, which is a power of two above it."""
 
     about: ClassVar = "the number of training rows by the size of their label or its error, in steps of a factor of 16"
     base_margin: Array
 
     @property
     def shape(self) -> tuple[int, ...]:
-        """That of the answer."""
+        """The shape of the answer."""
         return (len(MAGNITUDES),)
 
     def query(self) -> Query:
-        """Return it for the engine."""
+        """Write the question as a query."""
         return _query(self, {"base_margin": self.base_margin})
 
     @classmethod
     def read(cls, reader: _Reader) -> Self:
-        """Check it."""
+        """Read the question from a query, and refuse it unless the job's trees can need it."""
         require(not reader.forest.classes[0], "the label is no number")
         return cls(reader.base_margin())
 
@@ -119,23 +131,23 @@ class Labels:
 
     @property
     def shape(self) -> tuple[int, ...]:
-        """That of the answer."""
+        """The shape of the answer."""
         return (2,)
 
     def query(self) -> Query:
-        """Return it for the engine."""
+        """Write the question as a query."""
         return _query(self, {"magnitude": self.magnitude})
 
     @classmethod
     def read(cls, reader: _Reader) -> Self:
-        """Check it."""
+        """Read the question from a query, and refuse it unless the job's trees can need it."""
         require(not reader.forest.classes[0] and not reader.forest.rounds, "numbers are added before their first tree")
         return cls(reader.magnitude())
 
 
 @dataclass(frozen=True)
 class Ranges:
-    """Asks for the rows in the parts of some ranges; see `edges`."""
+    """Asks for the rows in the 16 parts of some ranges. A range is a column's values whose bits have one prefix."""
 
     about: ClassVar = "the number of training rows in intervals of each column of numbers, for the edges of its bins"
     shift: int
@@ -144,28 +156,29 @@ class Ranges:
 
     @property
     def shape(self) -> tuple[int, ...]:
-        """That of the answer."""
+        """The shape of the answer."""
         return (len(self.columns), PARTS)
 
     def query(self) -> Query:
-        """Return it for the engine."""
+        """Write the question as a query."""
         return _query(self, vars(self))
 
     @classmethod
     def read(cls, reader: _Reader) -> Self:
-        """Check it."""
-        levels, shift = reader.forest.levels, reader.one("shift", 0, SHIFTS[0])
-        columns = reader.whole("columns", (-1,), 0, len(levels) - 1)
+        """Read the question from a query, and refuse it unless the job's trees can need it."""
+        levels = reader.forest.levels
+        shift = reader.integer("shift", 0, SHIFTS[0])
+        columns = reader.integers("columns", (-1,), 0, len(levels) - 1)
         require(not reader.forest.rounds, "the bins already have their edges")
         require(shift in SHIFTS and not levels[columns].any(), "its intervals are not those of numbers")
         require((np.diff(columns) >= 0).all(), "its columns are not in order")
         require(np.bincount(columns).max(initial=0) <= most_ranges(reader.parameters), "it has too many intervals")
-        return cls(shift, columns, reader.whole("prefixes", columns.shape, 0, (1 << (SHIFTS[0] - shift)) - 1))
+        return cls(shift, columns, reader.integers("prefixes", columns.shape, 0, (1 << (SHIFTS[0] - shift)) - 1))
 
 
 @dataclass(frozen=True, kw_only=True)
 class Histograms:
-    """Asks for the cells of some nodes. A last cell has the site's rows, and those whose gradient is too large."""
+    """Asks for the sums of some nodes in each bin. A last pair counts all rows, and those with too large a gradient."""
 
     about: ClassVar = (
         "for some nodes of the next tree, in each bin of each column: the number of training rows, and the sums of "
@@ -175,38 +188,42 @@ class Histograms:
     bins: Bins
     base_margin: Array
     is_first: bool
-    """The state has no tree yet, so bins and base margin travel with the query."""
-    splits: Mapping[Place, Split]
-    """Those above the nodes, each after its parent."""
-    nodes: list[Place]
+    """True if the state has no tree yet, so that bins and base margin travel with the query."""
+    splits: Mapping[NodeId, Split]
+    """The splits above the nodes, each after its parent."""
+    nodes: list[NodeId]
 
     @property
     def shape(self) -> tuple[int, ...]:
-        """That of the answer."""
+        """The shape of the answer."""
         return (len(self.nodes) * self.bins.cells + 1, 2)
 
     def query(self) -> Query:
-        """Return it for the engine."""
-        arrays = {
+        """Write the question as a query."""
+        splits = [(*node_id, split.column, split.cut, split.missing_go_left) for node_id, split in self.splits.items()]
+        words = [word for split in self.splits.values() for word in split.words]
+        arrays: dict[str, Any] = {
             "row_bits": self.units.row_bits,
             "magnitude": self.units.magnitude,
             "nodes": np.array(self.nodes, np.float64).reshape(-1, 2),
-            "splits": np.array([(*at, *split[:3]) for at, split in self.splits.items()], np.float64).reshape(-1, 5),
-            "sets": np.array([word for split in self.splits.values() for word in split.words], np.float64),
+            "splits": np.array(splits, np.float64).reshape(-1, 5),
+            "sets": np.array(words, np.float64),
         }
-        first = {"base_margin": self.base_margin, "edge_counts": self.bins.edge_counts, "edges": self.bins.edges}
-        return _query(self, arrays | (first if self.is_first else {}))
+        if self.is_first:
+            arrays |= {"base_margin": self.base_margin, "edge_counts": self.bins.edge_counts, "edges": self.bins.edges}
+        return _query(self, arrays)
 
     @classmethod
     def read(cls, reader: _Reader) -> Self:
-        """Check it."""
-        forest, bins = reader.forest, _read_bins(reader)
+        """Read the question from a query, and refuse it unless the job's trees can need it."""
+        forest = reader.forest
+        bins = _read_bins(reader)
         last = (forest.outputs - 1, (1 << reader.parameters.depth) - 1)  # the nodes below are leaves
         splits = _read_splits(reader, bins, last)
-        nodes = [(output, node) for output, node in reader.whole("nodes", (-1, 2), (0, 1), last).tolist()]
+        nodes = [(output, node) for output, node in reader.integers("nodes", (-1, 2), (0, 1), last).tolist()]
         require(len(nodes) <= MAX_ASKED and len({*nodes}) == len(nodes), "it has too many nodes")
-        require(all(node == 1 or (output, node // 2) in splits for output, node in nodes), "a node has no parent")
-        units = Units(int(forest.classes[0]), reader.one("row_bits", 1, MAX_ROW_BITS), reader.magnitude())
+        require(all(_is_attached(node_id, splits) for node_id in nodes), "a node has no parent")
+        units = Units(int(forest.classes[0]), reader.integer("row_bits", 1, MAX_ROW_BITS), reader.magnitude())
         base_margin = reader.base_margin()
         return cls(
             units=units, bins=bins, base_margin=base_margin, is_first=not forest.rounds, splits=splits, nodes=nodes
@@ -220,7 +237,7 @@ _KINDS: Final[tuple[type[Question], ...]] = (Classes, Magnitudes, Labels, Ranges
 def read(query: Query, forest: Forest, parameters: TreeParameters) -> Question:
     """Return what a query asks; raise `AlgorithmError` unless the job's trees could need it."""
     reader = _Reader(query, forest, parameters)
-    question = _KINDS[reader.one("kind", 0, len(_KINDS) - 1)].read(reader)
+    question = _KINDS[reader.integer("kind", 0, len(_KINDS) - 1)].read(reader)
     require(question.shape == query.shape and 0 < math.prod(question.shape) <= MAX_VALUES, "it has the wrong shape")
     require(question.about == query.about, "its description is not ours")  # which the audit log quotes
     return question
@@ -238,25 +255,43 @@ def _query(question: Question, arrays: Mapping[str, Any]) -> Query:
 
 
 def _read_bins(reader: _Reader) -> Bins:
-    forest, most = reader.forest, reader.parameters.bins - 1
+    forest = reader.forest
+    most_edges = reader.parameters.bins - 1
     if forest.rounds:
-        require(forest.edge_counts.max() <= most, "the model has more bins than the job")
+        require(forest.edge_counts.max() <= most_edges, "the model has more bins than the job")
         return bins_of_forest(forest)
-    counts = reader.whole("edge_counts", forest.levels.shape, 0, most)
+    counts = reader.integers("edge_counts", forest.levels.shape, 0, most_edges)
     with np.errstate(over="ignore"):
         edges = reader.numbers("edges", (-1,)).astype(np.float32)
     require(np.isfinite(edges).all() and are_edges(edges, counts, forest.levels), "its edges are not in order")
     return Bins(forest.levels, counts, edges)
 
 
-def _read_splits(reader: _Reader, bins: Bins, last: Place) -> dict[Place, Split]:
-    rows = reader.whole("splits", (-1, 5), (0, 1, 0, 0, 0), (last[0], last[1] // 2, len(bins.levels) - 1, 254, 1))
-    require((rows[:, 3] <= bins.edge_counts[rows[:, 2]]).all(), "a split has no edge")
-    lengths = words_for(bins.levels[rows[:, 2]])
-    words = reader.whole("sets", (int(lengths.sum()),), 0, (1 << WORD) - 1).tolist()
-    splits: dict[Place, Split] = {}
+def _read_splits(reader: _Reader, bins: Bins, last: NodeId) -> dict[NodeId, Split]:
+    """Read the splits, given the highest output and node that may be asked for."""
+    last_output, last_node = last
+    # A row has the output, the node, the column, the first bin that goes right, and 1 if missing values go left.
+    lowest = (0, 1, 0, 0, 0)
+    highest = (last_output, last_node // 2, len(bins.levels) - 1, 254, 1)
+    rows = reader.integers("splits", (-1, 5), lowest, highest)
+    columns = rows[:, 2]
+    cuts = rows[:, 3]
+    require((cuts <= bins.edge_counts[columns]).all(), "a split has no edge")
+    lengths = words_for(bins.levels[columns])
+    words = reader.integers("sets", (int(lengths.sum()),), 0, (1 << WORD) - 1).tolist()
+
+    splits: dict[NodeId, Split] = {}
     begin = 0
-    for (output, node, column, cut, gaps_go_left), end in zip(rows.tolist(), lengths.cumsum().tolist(), strict=True):
-        require((output, node) not in splits and (node == 1 or (output, node // 2) in splits), "its splits are no tree")
-        splits[output, node], begin = Split(column, cut, bool(gaps_go_left), tuple(words[begin:end])), end
+    for row, end in zip(rows.tolist(), lengths.cumsum().tolist(), strict=True):
+        output, node, column, cut, missing_go_left = row
+        node_id = (output, node)
+        require(node_id not in splits and _is_attached(node_id, splits), "its splits are no tree")
+        splits[node_id] = Split(column, cut, bool(missing_go_left), tuple(words[begin:end]))
+        begin = end
     return splits
+
+
+def _is_attached(node_id: NodeId, splits: Mapping[NodeId, Split]) -> bool:
+    """Return whether a node is a root, or a child of one of the splits."""
+    output, node = node_id
+    return node == 1 or (output, node // 2) in splits

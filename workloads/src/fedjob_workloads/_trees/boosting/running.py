@@ -1,4 +1,8 @@
-"""Load the kernels, and run them on several threads."""
+"""Load the *kernels* of boosted trees, their loops that Numba compiles, and run them on several threads.
+
+Sites and aggregator call `compiled` only when they need a kernel, so that other work does not wait for Numba. Kernels
+release the GIL, so plain threads run them in parallel, each on its own rows.
+"""
 
 import os
 from collections.abc import Callable, Iterable
@@ -14,28 +18,29 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 ROWS_PER_THREAD: Final = 30_000
-"""Fewer do not pay for its start."""
+"""The fewest rows that pay for starting a thread."""
 
 
 @cache
 def compiled() -> Any:
-    """Return the module `kernels`. Only now is Numba imported, which takes half a second."""
+    """Return the module `kernels`. The first call imports Numba, which takes half a second."""
     if NUMBA_CACHE_VARIABLE not in os.environ:  # the installation may be read-only
         os.environ[NUMBA_CACHE_VARIABLE] = str(compiled_code_folder(os.environ))
     return import_module("fedjob_workloads._trees.boosting.kernels")
 
 
-def worthwhile(threads: int, rows: int) -> int:
+def useful_threads(threads: int, rows: int) -> int:
     """Return the threads to use for a pass over some rows."""
     return max(1, min(threads, rows // ROWS_PER_THREAD))
 
 
-def shares(rows: int, parts: int) -> list[slice]:
+def even_slices(rows: int, parts: int) -> list[slice]:
     """Divide rows evenly."""
-    return [slice(*ends) for ends in pairwise(rows * part // parts for part in range(parts + 1))]
+    borders = [rows * part // parts for part in range(parts + 1)]
+    return [slice(begin, end) for begin, end in pairwise(borders)]
 
 
-def each(work: Callable[[Item], Result], items: Iterable[Item], threads: int) -> list[Result]:
+def map_in_threads(work: Callable[[Item], Result], items: Iterable[Item], threads: int) -> list[Result]:
     """Return the results in order. Unlike Numba's, the threads end with the call, so the process can still fork."""
     if threads == 1:
         return [work(item) for item in items]

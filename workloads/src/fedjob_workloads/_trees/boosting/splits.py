@@ -1,4 +1,14 @@
-"""At the aggregator: the best split of a node, from its summed histogram."""
+"""Choose the best split of a tree's node at the aggregator, from the histogram that all sites have summed.
+
+Let G and H be the sums of a node's gradients and curvatures. As in XGBoost, its *value* as a leaf is -G / (H + l2),
+times the learning rate, and its *score* is G² / (H + l2). A split *gains* the scores of its sides less that of the
+node. With l2 = 1, and G = -4 and 4 on two sides that each have H = 3, the gain is 4 + 4 - 0, and the values are 1 and
+-1 before the learning rate.
+
+The histogram has the shape ``(cells, 2)``, with a *cell* for each bin of each column. Its sums are integers in the
+round's *units*. Each border between two bins is tried, with the missing values on either side. The levels of a category
+are first sorted by their value, and then cut like the bins of a number.
+"""
 
 from typing import Final, NamedTuple
 
@@ -11,77 +21,91 @@ from fedjob_workloads._trees.boosting.units import Units
 from fedjob_workloads._trees.parameters import TreeParameters
 
 MIN_CURVATURE: Final = 1e-3
-"""Of a leaf, in rows of the largest weight. Without a penalty, less would give it a huge value."""
+"""The least curvature of a leaf, in rows of the largest weight. Without a penalty, less would give it a huge value."""
 NOISE: Final = 1e-13
 """A gain below this share of a node's score may be an error of rounding."""
 
 
-class Sums(NamedTuple):
+class NodeSums(NamedTuple):
     """The two integers of a cell or a node."""
 
     gradient: int
     packed: int
+    """The sum of the curvatures in the high bits, and the number of rows in the low ones."""
 
 
-class Found(NamedTuple):
+class BestSplit(NamedTuple):
     """A split, with what it gains and the sums of its sides."""
 
     split: Split
     gain: float
-    left: Sums
-    right: Sums
+    left: NodeSums
+    right: NodeSums
 
 
 class Splitter:
     """Judges nodes by the second-order estimate of the loss, as XGBoost does."""
 
     def __init__(self, bins: Bins, units: Units, parameters: TreeParameters) -> None:
-        self._bins, self._units, self._parameters = bins, units, parameters
-        self._gradient, self._curvature = units.gradient, units.curvature
+        self._bins = bins
+        self._units = units
+        self._parameters = parameters
+        self._gradient_unit = units.gradient
+        self._curvature_unit = units.curvature
         self._l2 = parameters.l2 / units.curvature
-        self._least = MIN_CURVATURE * 2.0**units.magnitude / units.curvature if units.classes else 0.0
+        self._min_curvature = MIN_CURVATURE * 2.0**units.magnitude / units.curvature if units.classes else 0.0
         is_level = np.repeat(bins.levels > 0, bins.sizes)
         is_level[bins.starts[1:] - 1] = False
-        self._levels = np.flatnonzero(is_level)
-        self._columns = np.repeat(np.arange(len(bins.sizes)), bins.sizes)[self._levels]
+        self._level_cells = np.flatnonzero(is_level)
+        self._level_columns = np.repeat(np.arange(len(bins.sizes)), bins.sizes)[self._level_cells]
 
-    def cover(self, sums: Sums) -> float:
+    def cover(self, sums: NodeSums) -> float:
         """Return the sum of a node's curvatures."""
-        return (sums.packed >> self._units.row_bits) * self._curvature
+        return (sums.packed >> self._units.row_bits) * self._curvature_unit
 
-    def value(self, sums: Sums) -> float:
+    def value(self, sums: NodeSums) -> float:
         """Return what a node adds to the margin as a leaf."""
-        step = -sums.gradient * self._gradient / (self.cover(sums) + self._parameters.l2)
+        step = -sums.gradient * self._gradient_unit / (self.cover(sums) + self._parameters.l2)
         return self._parameters.learning_rate * step
 
-    def best(self, cells: Array, sums: Sums) -> Found | None:
+    def best(self, cells: Array, sums: NodeSums) -> BestSplit | None:
         """Return the split that gains most, if any gains. Of equal ones it is the first."""
-        units, order = self._units, None
-        if len(self._levels):
+        units = self._units
+        order = None
+        if len(self._level_cells):
             order = self._order(cells)
             cells = cells.take(order, axis=0)
-        limits = (self._l2, self._parameters.min_leaf_rows, self._least)
-        score, column, cut, gaps_go_left, *sides = compiled().best_split(
-            cells, self._bins.starts, *sums, units.row_bits, *limits
+        limits = (self._l2, self._parameters.min_leaf_rows, self._min_curvature)
+        score, column, cut, missing_go_left, left_gradient, left_packed = compiled().best_split(
+            cells, self._bins.starts, sums.gradient, sums.packed, units.row_bits, *limits
         )
-        unsplit = float(sums.gradient) * sums.gradient / ((sums.packed >> units.row_bits) + self._l2)
-        if column < 0 or score - unsplit <= NOISE * unsplit:
+        unsplit_score = float(sums.gradient) * sums.gradient / ((sums.packed >> units.row_bits) + self._l2)
+        if column < 0 or score - unsplit_score <= NOISE * unsplit_score:
             return None
-        left, right = Sums(*sides), Sums(sums.gradient - sides[0], sums.packed - sides[1])
-        first, gap = self._bins.starts[column], self._bins.starts[column + 1] - 1
-        # Gaps and levels that no row of the node has follow the majority.
+        gain = (score - unsplit_score) * self._gradient_unit / self._curvature_unit * self._gradient_unit
+        left = NodeSums(left_gradient, left_packed)
+        right = NodeSums(sums.gradient - left_gradient, sums.packed - left_packed)
+
+        # Missing values and levels that no row of the node has follow the majority.
         is_left_larger = units.rows(left.packed) >= units.rows(right.packed)
-        split = Split(column, cut, bool(gaps_go_left) if cells[gap, 1] else is_left_larger)
-        if order is not None and self._bins.levels[column]:
-            goes_right = np.empty(gap - first, bool)
-            is_after = np.arange(gap - first) >= cut
-            goes_right[order[first:gap] - first] = np.where(cells[first:gap, 1] != 0, is_after, not is_left_larger)
-            split = split._replace(cut=0, words=as_words(goes_right))
-        return Found(split, (score - unsplit) * self._gradient / self._curvature * self._gradient, left, right)
+        first_cell = self._bins.starts[column]
+        missing_cell = self._bins.starts[column + 1] - 1
+        if not cells[missing_cell, 1]:
+            missing_go_left = is_left_larger
+        if order is None or not self._bins.levels[column]:
+            return BestSplit(Split(column, cut, bool(missing_go_left)), gain, left, right)
+
+        sorted_levels = order[first_cell:missing_cell] - first_cell
+        has_rows = cells[first_cell:missing_cell, 1] != 0
+        is_after_cut = np.arange(len(sorted_levels)) >= cut
+        goes_right = np.empty(len(sorted_levels), bool)
+        goes_right[sorted_levels] = np.where(has_rows, is_after_cut, not is_left_larger)
+        return BestSplit(Split(column, 0, bool(missing_go_left), as_words(goes_right)), gain, left, right)
 
     def _order(self, cells: Array) -> Array:
         """Sort each column's levels by their value as a leaf, so that they can be cut as numbers are."""
-        own, order = cells.take(self._levels, axis=0), np.arange(len(cells))
-        ratios = own[:, 0] / (np.maximum(own[:, 1] >> self._units.row_bits, 1) + self._l2)
-        order[self._levels] = self._levels[np.lexsort((ratios, self._columns))]
+        level_sums = cells.take(self._level_cells, axis=0)
+        order = np.arange(len(cells))
+        ratios = level_sums[:, 0] / (np.maximum(level_sums[:, 1] >> self._units.row_bits, 1) + self._l2)
+        order[self._level_cells] = self._level_cells[np.lexsort((ratios, self._level_columns))]
         return order

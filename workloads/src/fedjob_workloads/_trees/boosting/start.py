@@ -1,4 +1,11 @@
-"""What trees start from: the state's forest, and before the first tree its base margin, units and bins."""
+"""Check the state from which boosted trees continue, and prepare an empty *forest*, their model, for its first tree.
+
+Aggregator and sites read each state with `preparation_of` and `forest_of`. In round 1, the aggregator runs `started`,
+which yields queries and receives the sites' totals. It finds the *edges* that divide numbers into bins, and:
+
+- the *base margin*, every row's score before any tree. It is the mean label, or for 25 % events, log(1/3) = -1.1;
+- the *magnitude*, a power of two above every gradient, which sets the unit of the integer sums.
+"""
 
 import math
 from collections.abc import Generator
@@ -22,7 +29,8 @@ def preparation_of(state: State) -> Preparation:
     preparation = state.preparation
     if preparation is None or not preparation.inputs:
         raise AlgorithmError("trees need a table with a label and another column; set spec.data.name to table")
-    classes, weights = len(preparation.classes), preparation.class_weights
+    classes = len(preparation.classes)
+    weights = preparation.class_weights
     if classes == 1:
         raise AlgorithmError("the label has only one class, so trees have nothing to learn; choose another label")
     if weights and (len(weights) != classes or not all(1e-30 <= weight <= 1e30 for weight in weights)):
@@ -43,19 +51,24 @@ def forest_of(state: State) -> Forest:
 
 
 def row_bits_for(rows: int) -> int:
-    """Return the bits that a number of rows needs in a cell."""
-    if not 0 < rows < 1 << MAX_ROW_BITS:
-        found = (
-            f"the sites have {rows:,} training rows, and the exact sums of trees hold 1 to {(1 << MAX_ROW_BITS) - 1:,}"
-        )
-        raise AlgorithmError(f"{found}; use {'a sample of the' if rows > 0 else 'more'} rows")
+    """Return the bits that a number of rows needs in the sums; raise `AlgorithmError` if these cannot hold it."""
+    _check_rows(rows)
     return rows.bit_length()
+
+
+def _check_rows(rows: int) -> None:
+    most = (1 << MAX_ROW_BITS) - 1
+    if not 0 < rows <= most:
+        problem = f"the sites have {rows:,} training rows, and the exact sums of trees hold 1 to {most:,}"
+        remedy = "use a sample of the rows" if rows > 0 else "use more rows"
+        raise AlgorithmError(f"{problem}; {remedy}")
 
 
 def find_magnitude(base_margin: Array) -> Generator[Query, Array, tuple[int, int]]:
     """Return a power of two that is above every error of a regression, and the number of rows."""
     counts = yield Magnitudes(base_margin).query()
-    row_bits_for(rows := int(counts.sum()))
+    rows = int(counts.sum())
+    _check_rows(rows)
     return MAGNITUDES[np.flatnonzero(counts)[-1]], rows
 
 
@@ -65,20 +78,32 @@ def started(
     """Return an empty forest with its base margin, magnitude and edges, and the number of rows."""
     if preparation.classes:
         counts = yield Classes(len(preparation.classes)).query()
-        row_bits_for(rows := int(counts.sum()))
-        base_margin, magnitude = _log_shares(counts, preparation), weights_magnitude(preparation)
+        rows = int(counts.sum())
+        _check_rows(rows)
+        base_margin = _log_shares(counts, preparation)
+        magnitude = weights_magnitude(preparation)
     else:
-        magnitude, rows = yield from find_magnitude(np.zeros(1))
-        base_margin = np.array([mean_label((yield Labels(magnitude).query()), magnitude, rows)])
+        label_magnitude, rows = yield from find_magnitude(np.zeros(1))
+        label_sum = yield Labels(label_magnitude).query()
+        base_margin = np.array([mean_label(label_sum, label_magnitude, rows)])
         magnitude, _ = yield from find_magnitude(base_margin)
-    edges = yield from find_edges(forest.levels, parameters)
-    found = {"edges": np.concatenate(edges), "edge_counts": np.array([len(own) for own in edges])}
-    return replace(forest, base_margin=base_margin, magnitude=np.array([magnitude]), **found), rows
+    edges_by_input = yield from find_edges(forest.levels, parameters)
+    forest = replace(
+        forest,
+        base_margin=base_margin,
+        magnitude=np.array([magnitude]),
+        edges=np.concatenate(edges_by_input),
+        edge_counts=np.array([len(edges) for edges in edges_by_input]),
+    )
+    return forest, rows
 
 
 def _log_shares(counts: Array, preparation: Preparation) -> Array:
     """Return the best constant margins. A class without training rows counts as half a row."""
-    weighted = (np.maximum(counts, 0.5) * (preparation.class_weights or 1.0)).tolist()
-    logs = [math.log(each / math.fsum(weighted)) for each in weighted]
+    weights = (np.maximum(counts, 0.5) * (preparation.class_weights or 1.0)).tolist()
+    total = math.fsum(weights)
+    margins = [math.log(weight / total) for weight in weights]
+    if len(margins) == 2:
+        margins = [margins[1] - margins[0]]
     # In float32, as XGBoost has them; that also drops the last bits, in which libraries differ.
-    return np.array(logs if len(logs) > 2 else [logs[1] - logs[0]], np.float32).astype(np.float64)
+    return np.array(margins, np.float32).astype(np.float64)

@@ -1,6 +1,11 @@
-"""The units in which gradients and losses become integers, chosen so that no total can overflow.
+"""The units in which the gradients and losses of boosted trees become integers, chosen so that no total overflows.
 
-A cell of a histogram has two int64: the sum of the gradients, and the sum of the curvatures above the number of rows.
+Sums of integers are the same in any order. The aggregator chooses the units of a round, and the sites round to them. A
+*cell* of a histogram has two int64. One is the sum of the gradients. The other is *packed*: it has the sum of the
+curvatures (the second derivatives of the loss) in its high bits, and the number of rows in its low ones.
+
+Take a million rows, which need 20 bits, and two classes. A gradient is at most 1, so with the unit 2⁻⁴² the total stays
+below 2⁶². A curvature is at most 1/4. It has 63 - 2 · 20 = 23 bits, and so the unit 2⁻²⁵.
 """
 
 import math
@@ -11,13 +16,13 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._trees.boosting.arrays import Array
 
 MAX_ROW_BITS: Final = 26
-"""This leaves a row's curvature 11 bits. With a million rows it has 23."""
+"""The most bits for the number of rows, which leave a row's curvature 11."""
 MAGNITUDES: Final = range(-900, 200, 4)
 """The powers of two by which errors are counted. The last is far above all labels, which are within float32."""
 _LIMB: Final = 2.0**25
-"""As in the kernels. Sums of limbs are exact in float64."""
+"""The base of the two *limbs*, high and low, in which the kernels sum a loss. Their sums are exact in float64."""
 _MOST_BITS: Final = 50
-"""Of a row's number, which kernels round within a float64."""
+"""The most bits of one row's integer, since the kernels round it within a float64."""
 _LOSS_BITS: Final = 11
 """A row's loss of a classification counts up to two to this power, times its weight."""
 
@@ -27,6 +32,7 @@ class Units:
     """The powers of two of one round."""
 
     classes: int
+    """The number of classes, or 0 if the trees predict a number."""
     row_bits: int
     """All sites have fewer rows than two to this power."""
     magnitude: int
@@ -56,11 +62,12 @@ def weights_magnitude(preparation: Preparation) -> int:
 
 
 def loss_factor(classes: int, magnitude: int) -> float:
-    """Return what brings a row's loss, or the error of a number, below 1."""
+    """Return the factor that brings a row's loss, or the error of a number, below 1."""
     return math.ldexp(1.0, -magnitude - (_LOSS_BITS if classes else 0))
 
 
 def total_loss(classes: int, magnitude: int, limbs: Array) -> float:
     """Return the log loss or the squared error, from the sums of the two limbs of the rows' shares."""
-    share, factor = float(limbs[0] + limbs[1] / _LIMB) / _LIMB, loss_factor(classes, magnitude)
+    share = float(limbs[0] + limbs[1] / _LIMB) / _LIMB
+    factor = loss_factor(classes, magnitude)
     return share / factor if classes else share / factor / factor

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from fedjob_workloads._trees.boosting.arrays import WORD, Array
-from fedjob_workloads._trees.boosting.running import compiled, each, shares, worthwhile
+from fedjob_workloads._trees.boosting.running import compiled, even_slices, map_in_threads, useful_threads
 
 MANY_ROWS: Final = 2000
 MANY_LEAVES: Final = 300_000
@@ -45,12 +45,12 @@ def add_leaves(trees: LinkedTrees, x: Array, out: Array, threads: int) -> None:
             out[:, tree % outputs] += values
         return
     kernels = compiled()
-    threads = worthwhile(threads, leaves)
+    threads = useful_threads(threads, leaves)
 
     def walk(rows: slice) -> None:
         kernels.walk(x[rows], *trees, out[rows], np.empty(kernels.BLOCK, np.uint32))
 
-    each(walk, shares(len(x), threads), threads)
+    map_in_threads(walk, even_slices(len(x), threads), threads)
 
 
 def _leaves(trees: LinkedTrees, x: Array) -> Array:
