@@ -591,7 +591,12 @@ MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
     "softmax": ModelTraits(title="Multinomial logistic regression", has_example_gradients=True),
     "text-classifier": ModelTraits(title="Fine-tuned text classifier", data_set="texts"),
     "trees": ModelTraits(
-        title="Gradient-boosted trees", algorithm="Boosting", takes_raw_inputs=True, has_open_label=True, is_forest=True
+        title="Gradient-boosted trees",
+        algorithm="Boosting",
+        takes_raw_inputs=True,
+        has_open_label=True,
+        uses_all_cores=True,
+        is_forest=True,
     ),
 }
 WORKLOAD_OF_ALGORITHM: Final[Mapping[str, str]] = {"Study": "studies", "Boosting": "trees"}

@@ -13,6 +13,11 @@ class Trees:
     """The model ``trees``."""
 
     traits = ModelTraits(
-        title="Gradient-boosted trees", algorithm=BOOSTING, is_forest=True, takes_raw_inputs=True, has_open_label=True
+        title="Gradient-boosted trees",
+        algorithm=BOOSTING,
+        is_forest=True,
+        takes_raw_inputs=True,
+        has_open_label=True,
+        uses_all_cores=True,
     )
     takes_images = False
