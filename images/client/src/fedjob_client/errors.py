@@ -1,14 +1,17 @@
 """Exceptions of the client, and how they are described in a job's status."""
 
+import os
 import sysconfig
 import traceback
+from functools import cache
+from importlib.util import find_spec
 from pathlib import Path
 from typing import ClassVar, Final
 
 from typing_extensions import override
 
-import fedjob_protocol
 from fedjob_protocol._codes.errors import FedJobError
+from fedjob_protocol._codes.packages import OUR_PACKAGES
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.aggregator_api import MAX_TRACEBACK
 
@@ -117,13 +120,8 @@ class Cancelled(FedJobError):  # noqa: N818 - not an error: trainers let it pass
 
 MESSAGE_END: Final = 450
 """Characters that are kept at both ends of a long message."""
-_OURS: Final = (str(Path(__file__).parent), *fedjob_protocol.__path__)
-_LIBRARIES: Final = (
-    *(sysconfig.get_paths()[name] for name in ("stdlib", "purelib", "platlib")),
-    *_OURS,
-    "<",
-)
-"""Prefixes of file names that are not user code."""
+_LIBRARIES: Final = (*(sysconfig.get_paths()[name] for name in ("stdlib", "purelib", "platlib")), "<")
+"""Prefixes of the file names of installed and of generated code."""
 
 
 def public_message(error: BaseException) -> str | None:
@@ -157,14 +155,25 @@ def explained(error: BaseException) -> str:
     text = str(error) if isinstance(error, ClientError) else one_line(error)
     raised = raised_by_user(error)
     frames = traceback.extract_tb(raised.__traceback__) if raised else []
-    own = [frame for frame in frames if _is_users(frame)]
-    return f"{text} ({Path(own[-1].filename).name}, line {own[-1].lineno})" if own else text
+    for frame in reversed(frames):
+        if _is_users(frame):
+            return f"{text} ({Path(frame.filename).name}, line {frame.lineno})"
+    return text
 
 
 def _is_users(frame: traceback.FrameSummary) -> bool:
-    """Also count the methods of an algorithm that is installed as a package."""
+    """Return whether a frame is in the user's code. The methods of an algorithm count also if it is installed."""
+    if frame.filename.startswith(_our_folders()):
+        return False
     is_algorithm = frame.name in {"check_disclosure", "contribute"}
-    return not frame.filename.startswith(_OURS if is_algorithm else _LIBRARIES)
+    return is_algorithm or not frame.filename.startswith(_LIBRARIES)
+
+
+@cache
+def _our_folders() -> tuple[str, ...]:
+    """Return the folders of those of our packages that are installed, without importing them."""
+    specs = [find_spec(package) for package in OUR_PACKAGES]
+    return tuple(f"{Path(spec.origin).parent}{os.sep}" for spec in specs if spec and spec.origin)
 
 
 def end_of_traceback(error: BaseException) -> str:

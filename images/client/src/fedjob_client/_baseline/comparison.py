@@ -1,4 +1,8 @@
-"""Evaluate both models on a client's held-out examples, and tell as much as its site allows."""
+"""Compare the federated model with the one that a client has trained alone, on the client's held-out examples.
+
+With ``training.localBaseline``, each evaluation goes through `with_baseline`. The resulting `Baseline` has as many
+figures as the site's policy allows, or a *problem*: the reason why no fair comparison is possible.
+"""
 
 import logging
 from collections.abc import Callable
@@ -9,14 +13,13 @@ import numpy as np
 
 from fedjob_client._baseline.figures import Evaluated, compared_metrics, confusions, rocs
 from fedjob_client._baseline.keeping import keep
-from fedjob_client._baseline.outcomes import Outcomes, inner_trainer, with_outcomes
+from fedjob_client._baseline.outcomes import Outcomes, with_outcomes
 from fedjob_client._baseline.own_fit import own_fit
 from fedjob_client._baseline.training import lone_models
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tables.example_table import ExampleRows
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.baseline_files import LoneModel
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import evaluate
@@ -39,16 +42,16 @@ def with_baseline(
 
     With secure sums the comparison is stored instead, and the result is that of a job without one.
     """
-    stays = job.config.keeps_comparison
+    stays_at_site = job.config.keeps_comparison
     view, outcomes = with_outcomes(job.trainer, model.params, evaluation)
     try:
         baseline = _compared(job, site, model, task, Evaluated(view.metrics, outcomes), view.examples)
     except (Exception, SystemExit) as error:  # a trainer may raise anything
-        if isinstance(error, GpuFailedError | SystemExit) and not stays:
+        if isinstance(error, GpuFailedError | SystemExit) and not stays_at_site:
             raise
         _log.warning("failed to evaluate the model trained alone: %s", one_line(error), exc_info=error)
         baseline = Baseline(problem="its own model could not be evaluated; its log has the cause")
-    if not stays:
+    if not stays_at_site:
         return view.model_copy(update={"baseline": baseline})
     try:
         keep(job, model, task.base.round, baseline)
@@ -60,21 +63,23 @@ def with_baseline(
 def _compared(
     job: Loaded, site: SitePolicy, model: LoadedModel, task: EvaluateTask, federated: Evaluated, examples: int | None
 ) -> Baseline:
-    lone, least = _lone_model(job, model, task.base.round), (job.context.disclosure or Disclosure()).min_cell
-    if lone is None or lone.problem:
-        return Baseline(problem=lone.problem if lone else "it has not trained yet, or has lost its state")
-    if isinstance(job.trainer, TableTrainer) and not job.trainer.site.holds_out:
+    lone, min_cell = _lone_model(job, model, task.base.round), (job.context.disclosure or Disclosure()).min_cell
+    if lone is None:
+        return Baseline(problem="it has not trained yet, or has lost its state")
+    if lone.problem:
+        return Baseline(problem=lone.problem)
+    if job.table is not None and not job.table.site.holds_out:
         return Baseline(problem="it holds nothing out, and its training data would favour its own model")
-    if examples is not None and examples < least:
-        return Baseline(problem=f"it has fewer than {least} held-out examples")
+    if examples is not None and examples < min_cell:
+        return Baseline(problem=f"it has fewer than {min_cell} held-out examples")
     test = _held_out(job.trainer)
-    if test is not None and test.patients is not None and patient_total(len(test), test.patients) < least:
-        return Baseline(problem=f"it has fewer than {least} held-out patients")
+    if test is not None and test.patients is not None and patient_total(len(test), test.patients) < min_cell:
+        return Baseline(problem=f"it has fewer than {min_cell} held-out patients")
     evaluate_alone = partial(_evaluated, replace(model, params=lone.params), task)
     step = (task.base.round, 1)
     alone = job.call_alone(evaluate_alone, step=step, columns=task.columns, preparation=model.preparation)
-    patients = _patients(job.trainer, federated.outcomes)
-    metrics = compared_metrics(federated, alone, least, patients)
+    patients = _patients(job, federated.outcomes)
+    metrics = compared_metrics(federated, alone, min_cell, patients)
     if not metrics:
         return Baseline(problem="the two models have no finite metric in common that the site tells")
     is_detailed = job.context.disclosure is not None and (
@@ -84,8 +89,8 @@ def _compared(
     return Baseline(
         rounds=lone.rounds,
         metrics=metrics,
-        confusion=confusions(federated, alone, least, patients) if CONFUSION in allowed else None,
-        roc=rocs(federated, alone, least, patients) if ROC in allowed else None,
+        confusion=confusions(federated, alone, min_cell, patients) if CONFUSION in allowed else None,
+        roc=rocs(federated, alone, min_cell, patients) if ROC in allowed else None,
     )
 
 
@@ -94,9 +99,10 @@ def _lone_model(job: Loaded, model: LoadedModel, number: int) -> LoneModel | Non
     if job.config.traits.trains:
         return models.latest(before=number + 1)
     if (fit := models.latest()) is None:
-        assert isinstance(job.trainer, TableTrainer)
+        assert job.table is not None
         assert job.config.baseline is not None
-        models.store(0, fit := own_fit(job.trainer, model.params, job.config.baseline.ridge))
+        fit = own_fit(job.table, model.params, job.config.baseline.ridge)
+        models.store(0, fit)
     return fit
 
 
@@ -111,16 +117,16 @@ def _held_out(trainer: Trainer) -> Split | None:
     return dataset.loaded_test if isinstance(dataset, Dataset) else None
 
 
-def _patients(trainer: Trainer, outcomes: Outcomes) -> Array | None:
+def _patients(job: Loaded, outcomes: Outcomes) -> Array | None:
     """Return the patient of each outcome; an empty array if there are patients, but they cannot be assigned."""
-    rows = trainer.site.test if isinstance(trainer, TableTrainer) else None
-    test = _held_out(trainer)
+    rows = None if job.table is None else job.table.site.test
+    test = _held_out(job.trainer)
     patients = None if test is None else test.patients
     if isinstance(rows, ExampleRows) and rows.listing.has_patients:
         patients = rows.groups[rows.numbers]
     if test is None or patients is None:
         return None
-    if outcomes.weights is not None:  # a language model leaves out texts without a token to learn
-        return np.asarray(patients[list(inner_trainer(trainer)._rows("test"))])  # noqa: SLF001 - our own
+    if outcomes.weights is not None:  # a trainer that weights its examples leaves out those without weight
+        return np.asarray(patients[list(job.inner._fedjob_evaluated_rows())])  # noqa: SLF001 - our own
     is_in_order = outcomes.y is not None and np.array_equal(outcomes.y, test.y)
     return patients if is_in_order else patients[:0]

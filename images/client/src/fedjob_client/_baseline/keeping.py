@@ -1,8 +1,11 @@
-"""Store a client's comparison at its site, in a job that must not learn of it."""
+"""Store a client's comparison of the federated model with the one that it has trained alone.
+
+Under secure aggregation, the job must not see figures of a single site. So each evaluation writes them to the site's
+state directory instead, where ``fedjob-client compare`` reads them.
+"""
 
 from fedjob_client._baseline.kept import KeptRound, rounds_of
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_protocol._records.local_baseline import Baseline
 from fedjob_protocol._registry.model_traits import model_traits
@@ -15,8 +18,6 @@ def keep(job: Loaded, model: LoadedModel, number: int, baseline: Baseline) -> No
     if folder is None:
         raise OSError("start the client with --state-dir")
     assert config.baseline is not None
-    listed = config.data.parameters.get("classes") if model.preparation else None
-    spelt = {value_key(name): str(name) for name in listed} if isinstance(listed, list | tuple) else {}
     kept = KeptRound(
         job=config.job_name,
         job_uid=config.job_uid,
@@ -26,9 +27,20 @@ def keep(job: Loaded, model: LoadedModel, number: int, baseline: Baseline) -> No
         baseline=baseline,
         since=job.keeper.since,
         goal=config.baseline.goal,
-        classes=tuple(spelt.get(key, key) for key in (model.preparation.classes if model.preparation else ())),
+        classes=_class_names(job, model),
         trains=config.traits.trains,
-        has_examples=isinstance(job.trainer, ExampleTrainer),
+        has_examples=job.examples is not None,
         generates_text=model_traits(None if config.trainer else config.model.name).generates_text,
     )
     rounds_of(folder.parents[1], config.job_uid, config.index, job.keeper.settings.job_digest).store(kept)
+
+
+def _class_names(job: Loaded, model: LoadedModel) -> tuple[str, ...]:
+    """Return the classes of a model, spelt as in the manifest if that lists them."""
+    if model.preparation is None:
+        return ()
+    listed = job.config.data.parameters.get("classes")
+    spellings = {}
+    if isinstance(listed, list | tuple):
+        spellings = {value_key(name): str(name) for name in listed}
+    return tuple(spellings.get(key, key) for key in model.preparation.classes)

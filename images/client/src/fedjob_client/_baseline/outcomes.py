@@ -1,23 +1,32 @@
-"""Find out how a model has done on each held-out example, without changing its trainer's state."""
+"""Find out how a model has done on each held-out example, without changing its trainer's state.
+
+A trainer's ``evaluate`` returns only means, but the intervals and curves of ``training.localBaseline`` need the
+*outcome* of each example. A trainer may declare them as ``example_metrics``. Otherwise they are read from the calls of
+a `TorchTrainer`'s ``forward``, or computed with ``predict`` for built-in models and scikit-learn.
+
+A workload's `TorchTrainer` can help with three methods:
+
+- ``_fedjob_example_outcomes(batch, outputs, targets)`` returns the loss, accuracy and weight of each example;
+- ``_fedjob_evaluated_rows()`` goes with it, and returns the positions of the examples that an evaluation uses;
+- ``_fedjob_held_out_labels()`` returns the labels, if ``forward`` does not.
+"""
 
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
 import numpy as np
 
-from fedjob_client._lifecycle.attributes import unwrapped
-from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.torch_lookup import is_torch_trainer
+from fedjob_client._training.wrappers import current_preparation, inner_trainer
 from fedjob_client.builtin import EVALUATION_ROWS, BuiltinTrainer
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import TrainerError
 from fedjob_client.trainer import Array, Params, Trainer
 
 Result = TypeVar("Result")
-_IGNORED: Final = -100
-"""The label of a token that is not learned."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,27 +34,23 @@ class Outcomes:
     """Arrays with an entry for each example. They are used only if their means are the trainer's metrics."""
 
     values: Mapping[str, Array] = field(default_factory=dict)
-    """By metric."""
+    """The value of each example, by metric."""
     weights: Array | None = None
-    """The tokens of each text."""
+    """The weight of each example in the means, such as the tokens of a text."""
     y: Array | None = None
     predicted: Array | None = None
-    """Of a classifier: the most probable class."""
+    """The class that a classifier finds most probable."""
     classes: int = 0
     scores: Array | None = None
     """With two classes: the probability of the second."""
 
 
-def inner_trainer(trainer: Trainer) -> Any:
-    """Return the trainer that the job names, without the wrappers for tables and personal layers."""
-    return unwrapped(trainer.prepared if isinstance(trainer, TableTrainer) else trainer)
-
-
 def with_outcomes(trainer: Trainer, params: Params, evaluate: Callable[[], Result]) -> tuple[Result, Outcomes]:
     """Run an evaluation of ``params``, and return its result with the outcomes, as far as they can be seen."""
     inner = inner_trainer(trainer)
-    if isinstance(inner, _loaded("fedjob_client.torch._trainer", "TorchTrainer")) and "forward" not in vars(inner):
-        watcher = vars(inner)["forward"] = _ForwardWatcher(inner)
+    if is_torch_trainer(inner) and "forward" not in vars(inner):
+        watcher = _ForwardWatcher(inner)
+        vars(inner)["forward"] = watcher
         try:
             result = evaluate()
         finally:
@@ -55,17 +60,12 @@ def with_outcomes(trainer: Trainer, params: Params, evaluate: Callable[[], Resul
     return result, _declared(inner) or _predicted(trainer, params)
 
 
-def _loaded(module: str, name: str) -> Any:
-    """Return a class for `isinstance`, without importing its library."""
-    return getattr(sys.modules.get(module), name, ())
-
-
 def _declared(trainer: Any) -> Outcomes | None:
-    given = getattr(trainer, "example_metrics", None)
-    if not isinstance(given, Mapping):
+    declared = getattr(trainer, "example_metrics", None)
+    if not isinstance(declared, Mapping):
         return None
     values = {}
-    for name, value in given.items():
+    for name, value in declared.items():
         with suppress(TypeError, ValueError, RuntimeError):  # that metric gets no interval
             values[name] = np.array(value, dtype=np.float64).reshape(len(value))
     return Outcomes(values=values)
@@ -73,9 +73,10 @@ def _declared(trainer: Any) -> Outcomes | None:
 
 def _predicted(trainer: Trainer, params: Params) -> Outcomes:
     """Return the outcomes of our trainers whose ``predict`` keeps nothing."""
-    inner, sklearn = inner_trainer(trainer), _loaded("fedjob_client.sklearn", "SklearnTrainer")
+    inner = inner_trainer(trainer)
+    sklearn: Any = getattr(sys.modules.get("fedjob_client.sklearn"), "SklearnTrainer", ())  # without importing it
     if isinstance(inner, BuiltinTrainer):
-        preparation = trainer.preparation if isinstance(trainer, TableTrainer) else None
+        preparation = current_preparation(trainer)
         data, scale = inner.dataset, preparation.scale if preparation else 1.0
     elif isinstance(inner, sklearn) and type(inner).predict is sklearn.predict:
         data, scale = inner.data, 1.0
@@ -105,21 +106,24 @@ class _ForwardWatcher:
     """Stands in for ``forward`` of a `TorchTrainer`, and keeps what each batch says about its examples."""
 
     def __init__(self, trainer: Any) -> None:
-        self._trainer, self._forward = trainer, trainer.forward
-        self._has_tokens = isinstance(
-            trainer, _loaded("fedjob_workloads._finetuning.trainers.language_model", "LanguageModelTrainer")
-        )
+        self._trainer = trainer
+        self._forward = trainer.forward
+        self._is_weighted = hasattr(type(trainer), "_fedjob_example_outcomes")
         self._parts: list[tuple[Array, ...] | None] = []
 
     def __call__(self, batch: Any) -> Any:
         result, part = self._forward(batch), None
         # A user's outputs may have any form.
         with suppress(AttributeError, IndexError, RuntimeError, TrainerError, TypeError, ValueError):
-            part = self._of_texts(batch, *result) if self._has_tokens else self._of_rows(batch, *result)
+            if self._is_weighted:
+                part = self._trainer._fedjob_example_outcomes(batch, *result)  # noqa: SLF001 - our own
+            else:
+                part = self._of_rows(batch, *result)
         self._parts.append(part)
         return result
 
     def _of_rows(self, batch: Any, outputs: Any, targets: Any) -> tuple[Array, ...] | None:
+        """Return a batch's squared errors, or its log-probabilities and labels; ``None`` for other outputs."""
         from fedjob_client.torch._counting import default_count  # noqa: PLC0415 - imports PyTorch
 
         if len(outputs) != default_count(batch):  # tokens or pixels, which are not independent
@@ -132,23 +136,17 @@ class _ForwardWatcher:
             return None
         return outputs.log_softmax(-1).numpy(), np.empty(0, int) if targets is None else targets.cpu().numpy()
 
-    def _of_texts(self, batch: Any, logits: Any, targets: Any) -> tuple[Array, ...]:
-        tokens = (batch["labels"][:, 1:] != _IGNORED).sum(1).cpu().numpy()
-        losses = logits.float().logsumexp(-1) - logits.gather(1, targets[:, None])[:, 0]
-        text = np.repeat(np.arange(len(tokens)), tokens)
-        sums = (np.bincount(text, each.cpu().numpy(), len(tokens)) for each in (losses, logits.argmax(-1) == targets))
-        return (*(each / np.maximum(tokens, 1) for each in sums), tokens)
-
     def outcomes(self) -> Outcomes:
         parts = [part for part in self._parts if part is not None]
         if not parts or len(parts) < len(self._parts) or len({part[0].shape[1:] for part in parts}) > 1:
             return Outcomes()
-        first, *others = map(np.concatenate, zip(*parts, strict=True))
-        if self._has_tokens:
-            return Outcomes(values={"loss": first, "accuracy": others[0]}, weights=others[1].astype(np.float64))
-        if not others:
-            return Outcomes(values={"loss": first})
-        is_pretrained = isinstance(
-            self._trainer, _loaded("fedjob_workloads._finetuning.trainers.classifier", "Classifier")
-        )
-        return _of_classes(first, self._trainer.data.test.y if is_pretrained and not len(others[0]) else others[0])
+        columns = [np.concatenate(column) for column in zip(*parts, strict=True)]
+        if self._is_weighted:
+            losses, accuracies, weights = columns
+            return Outcomes(values={"loss": losses, "accuracy": accuracies}, weights=weights.astype(np.float64))
+        if len(columns) == 1:
+            return Outcomes(values={"loss": columns[0]})
+        log_probabilities, labels = columns
+        if not len(labels) and hasattr(type(self._trainer), "_fedjob_held_out_labels"):
+            labels = self._trainer._fedjob_held_out_labels()  # noqa: SLF001 - our own
+        return _of_classes(log_probabilities, labels)

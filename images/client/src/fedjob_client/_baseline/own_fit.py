@@ -1,4 +1,8 @@
-"""Fit a regression to the rows of one site, as Newton does to those of all."""
+"""Fit a regression to the rows of one site, as the strategy Newton does to those of all.
+
+With ``training.localBaseline``, this fit is the model that the site would have had alone. It is computed once, at the
+first evaluation, and compared with the federated fit on the site's held-out rows.
+"""
 
 from typing import Final
 
@@ -10,8 +14,8 @@ from fedjob_client.trainer import Params
 from fedjob_protocol._tables.fit import FitState
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms import State, Totals
+from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_protocol.strategies._newton import Newton
-from fedjob_workloads._studies.regression.fit import SEPARATED
 
 MAX_STEPS: Final = 200
 NO_FIT: Final = "its own rows have no fit: "

@@ -1,4 +1,8 @@
-"""Train a client's own model for one round, with the settings and the seed of its federated training."""
+"""Train a client's own model for one round, with the settings and the seed of its federated training.
+
+With ``training.localBaseline``, `train_alone` follows each federated training. The *lone* model starts from the job's
+initial one and never sees another client's update, so it shows what the client would have achieved by itself.
+"""
 
 import logging
 import time
@@ -27,6 +31,7 @@ from fedjob_client.errors import (
 )
 from fedjob_client.trainer import Params, TrainConfig
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.packages import is_our_module
 from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._numerics.seeds import init_seed
 
@@ -139,7 +144,7 @@ def _trained(before: LoneModel, config: TrainConfig, alone: Loaded) -> LoneModel
 def _unchanged_globals(job: Loaded, *, is_watched: bool) -> Iterator[None]:
     """Refuse a training that changes its modules. The federated one has come first, and filled their caches."""
     modules = own_modules(job.config) if is_watched and job.config.trainer else []
-    modules = [module for module in modules if not module.__name__.startswith("fedjob_client")]
+    modules = [module for module in modules if not is_our_module(module.__name__)]
     before = digests_of(modules)
     yield
     if changed := [name for name, digest in digests_of(modules).items() if digest != before.get(name)]:

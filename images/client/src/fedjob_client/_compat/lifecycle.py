@@ -3,12 +3,14 @@
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from typing_extensions import override
 
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.trainer_cache import TrainerCache
+from fedjob_client._training.personal import Personal
 from fedjob_client.trainer import Trainer
 
 Observations = TrainerProfile
@@ -30,3 +32,8 @@ class Keeper(StateKeeper):
         super().store()
         if self.problem:
             raise self.problem
+
+
+def unwrapped(trainer: Trainer) -> Any:
+    """Return a trainer without the wrapper for personal layers, which stores them itself."""
+    return trainer.inner if isinstance(trainer, Personal) else trainer

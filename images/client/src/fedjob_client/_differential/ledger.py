@@ -1,4 +1,7 @@
-"""Files that list the trainings which were charged to a budget.
+"""Files that list the trainings which were charged to a budget of differential privacy.
+
+A client appends to the ledger of its job, and at a site also to that of the data set, before a training uses an
+example. A restart therefore never resets the budget.
 
 Each line is a checksum and JSON: first a `Heading`, then the `Charge` of each training. A checksum covers all earlier
 lines too. It shows damage, but not a return to an older copy of the file.
@@ -21,7 +24,7 @@ from pydantic import Field, ValidationError
 
 from fedjob_client._differential.errors import LedgerError
 from fedjob_protocol._privacy.accountant import ORDERS
-from fedjob_protocol._runtime.system import IS_UNIX
+from fedjob_protocol._storage.durable import DEFAULT_MODE, sync_folder, write_durably
 from fedjob_protocol.wire import Message
 
 FOLDER: Final = "_ledgers"
@@ -36,7 +39,7 @@ class Heading(Message):
     name: str
     """The job's id, or the name of the data set."""
     order: Annotated[int, Field(ge=ORDERS[0], le=ORDERS[-1])] | None = None
-    """Of a data set: the order of Rényi differential privacy at which all jobs are added up."""
+    """The order of Rényi differential privacy at which a data set's ledger adds up all jobs."""
 
 
 class Step(NamedTuple):
@@ -59,7 +62,7 @@ class Charge(Message):
 
     @property
     def counted(self) -> Counter[Step]:
-        """Its steps."""
+        """The number of its steps, by their sampling rate and noise."""
         return Counter({Step(self.sampling_rate, self.noise_multiplier): self.steps})
 
 
@@ -91,14 +94,9 @@ class Ledger:
             with self._lock():
                 if self.file.exists():
                     return False
-                new = self.file.with_suffix(".new")
-                with new.open("wb") as stream:
-                    stream.write(_line(b"", Heading(name=self.heading.name, order=order)))
-                    stream.flush()
-                    os.fsync(stream.fileno())
-                new.replace(self.file)
-                for folder in self.file.parents[:2] if IS_UNIX else ():  # Windows cannot open a folder
-                    _sync(folder)
+                heading = _line(b"", Heading(name=self.heading.name, order=order))
+                write_durably(self.file, [heading], temporary=self.file.with_suffix(".new"), mode=DEFAULT_MODE)
+                sync_folder(self.file.parent.parent)  # the folder of the ledgers may be new too
         return True
 
     @contextmanager
@@ -204,11 +202,3 @@ def _line(previous: bytes, entry: Message) -> bytes:
 
 def _checksum(previous: bytes, text: bytes) -> bytes:
     return hashlib.sha256(previous + text).hexdigest()[:CHECKSUM_LENGTH].encode()
-
-
-def _sync(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -1,6 +1,10 @@
-"""Decide whether the noise covers all that a job's settings and trainer reveal, and choose the loop that adds it."""
+"""Decide whether the noise covers all that a job's settings and trainer reveal, and choose the loop that adds it.
 
-import sys
+A client with differential privacy calls `check_settings` at its start and before each training. With the unit
+``Record``, each example's gradient has to be clipped, so fedjob runs the training loop itself: `loop_for` returns the
+one for built-in models or for a `TorchTrainer`. Other trainers are refused.
+"""
+
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -10,7 +14,8 @@ from weakref import finalize
 from fedjob_client._differential.dense import LAYERS, train_dense
 from fedjob_client._differential.errors import UnsupportedError
 from fedjob_client._differential.mechanism import Mechanism
-from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.torch_lookup import is_torch_subclass, torch_trainer_class
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.trainer import ClientContext, Params, TrainConfig, Trainer, Update, load_trainer, make_trainer
 from fedjob_protocol._privacy.settings import PrivacyUnit
@@ -42,14 +47,16 @@ def check_settings(config: ClientConfig, unit: PrivacyUnit) -> None:
             _check_built_in(config)
         else:
             has_classes = _torch_class(config.trainer, config.trainer_path).task == "classification"
-    given = config.data.parameters
-    if unit is PrivacyUnit.RECORD and config.data.name == "csv" and given.get("group") is not None:
+    parameters = config.data.parameters
+    if unit is PrivacyUnit.RECORD and config.data.name == "csv" and parameters.get("group") is not None:
         remedy = "keep one row of each patient and remove it, or use Client"
         raise UnsupportedError(f"{RECORDS} single rows are protected, so data.parameters.group is refused; {remedy}")
-    is_fixed = given.get("classes") not in (None, "Auto") or (config.data.name == TABLE and given.get("positive"))
+    is_fixed = parameters.get("classes") not in (None, "Auto") or (
+        config.data.name == TABLE and parameters.get("positive")
+    )
     if has_classes and config.data.name in OWN_FILES and not is_fixed:
         raise UnsupportedError("privacy.differential: the model would tell the labels; set data.parameters.classes")
-    if "Balanced" in (given.get("classWeights"), given.get("class_weights")):
+    if "Balanced" in (parameters.get("classWeights"), parameters.get("class_weights")):
         raise UnsupportedError(
             "privacy.differential: classWeights: Balanced needs exact counts; give the weights as numbers"
         )
@@ -66,17 +73,19 @@ def _check_built_in(config: ClientConfig) -> None:
 
 def _torch_class(reference: str, path: str | None) -> Any:
     kind: Any = load_trainer(reference, path)
-    module = sys.modules.get("fedjob_client.torch._trainer")
-    if module is None or not isinstance(kind, type) or not issubclass(kind, module.TorchTrainer):
+    if not (isinstance(kind, type) and is_torch_subclass(kind)):
         raise UnsupportedError(
             f"{RECORDS} {reference} is refused, because fedjob has to run the loop; use a built-in model, or a "
             "subclass of fedjob_client.torch.TorchTrainer"
         )
-    base, methods = module.TorchTrainer, ("fit", "train", "train_with", "init")
-    own = [name for name in methods if getattr(kind, name) is not getattr(base, name)]
-    if own := own + ["adds_proximal_term"] * bool(getattr(kind, "adds_proximal_term", False)):
+    base, methods = torch_trainer_class(), ("fit", "train", "train_with", "init")
+    overridden = [name for name in methods if getattr(kind, name) is not getattr(base, name)]
+    if getattr(kind, "adds_proximal_term", False):
+        overridden.append("adds_proximal_term")
+    if overridden:
+        names = " and ".join(overridden)
         raise UnsupportedError(
-            f"{RECORDS} {reference} is refused, because fedjob has to run the loop; remove its {' and '.join(own)}"
+            f"{RECORDS} {reference} is refused, because fedjob has to run the loop; remove its {names}"
         )
     return kind
 
@@ -87,9 +96,10 @@ def loop_for(config: ClientConfig, context: ClientContext, trainer: Trainer) -> 
     Raises:
         UnsupportedError: The trainer's module or loader cannot be protected.
     """
-    if isinstance(trainer, TableTrainer):
-        context = replace(context, dataset=trainer.dataset, preparation=trainer.preparation)
-        trainer = trainer.prepared
+    table = table_of(trainer)
+    if table is not None:
+        context = replace(context, dataset=table.dataset, preparation=table.preparation)
+        trainer = table.prepared
     if isinstance(trainer, BuiltinTrainer):
         trainer.stay_on_cpu("differential privacy for records works on the CPU only")
         return partial(train_dense, config.model.name, trainer)

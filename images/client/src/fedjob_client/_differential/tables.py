@@ -5,7 +5,7 @@ tell it which of them occur in the rows.
 """
 
 from fedjob_client._policy.records import record_demand
-from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import RefusedError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._tables.preparation import Preparation
@@ -16,11 +16,12 @@ from fedjob_protocol.config import ClientConfig
 def check_preparation(config: ClientConfig, trainer: Trainer, preparation: Preparation | None) -> None:
     """Raise `RefusedError` if a site with ``require.recordPrivacy`` has not listed a column or a class."""
     demand = record_demand(config)
-    if demand is None or preparation is None or not isinstance(trainer, TableTrainer):
+    table = table_of(trainer)
+    if demand is None or preparation is None or table is None:
         return
     for feature in preparation.features:
         demand.check_column(feature.key, is_category=feature.levels is not None)
-    design = trainer.site.design
+    design = table.site.design
     classes = design.classes if design.positive is None else (NO, YES)
     if set(preparation.classes) != set(classes or ()):
         raise RefusedError(f"require.recordPrivacy: the model has other classes than the site lists for {demand.data}")

@@ -1,17 +1,25 @@
-"""The attributes in which a trainer may keep something."""
+"""List the attributes in which a trainer may keep something between rounds, and set them on a new trainer.
+
+For a trainer that does not declare its state, the client compares these attributes before and after each call, and
+stores those that differ. Of a `TorchTrainer`, the plain attributes of all layers count too, under names such as
+``model.encoder.temperature``. Its parameters and buffers do not: they come with the round's model.
+"""
 
 import copyreg
 import sys
 from dataclasses import dataclass
+from types import ModuleType
 from typing import Any, Final
 
-from fedjob_client._training.personal import Personal
+from fedjob_client._training.torch_lookup import (
+    is_torch_trainer,
+    torch_trainer_class,
+    torch_trainer_module,
+)
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.trainer import Trainer
-from fedjob_workloads._trees.trainer import ForestTrainer
 
 FROZEN: Final = "requires_grad of model"
-"""Stands for the flags of a module's parameters, as if they were one attribute."""
+"""The name under which the ``requires_grad`` flags of all parameters count as one attribute."""
 HOOKS: Final = ("_forward_hooks", "_forward_pre_hooks", "_backward_hooks", "_backward_pre_hooks")
 TENSOR_HOOKS: Final = ("_backward_hooks", "_post_accumulate_grad_hooks")
 LIGHTNING_PACKAGES: Final = ("lightning.pytorch", "pytorch_lightning")
@@ -29,36 +37,37 @@ class Attributes:
     """A trainer's attributes at one moment."""
 
     values: dict[str, Any]
+    """The attributes that may be state, by name."""
     named: dict[str, Any]
     """Objects that every new trainer has too, and whose content needs no storing."""
     structure: object = None
-    """Properties of a module that cannot be stored."""
-
-
-def unwrapped(trainer: Trainer) -> Any:
-    """Return a trainer without the wrapper for personal layers, which stores them itself."""
-    return trainer.inner if isinstance(trainer, Personal) else trainer
+    """The layers, parameter types and hook counts of a module. A change of these cannot be stored."""
 
 
 def keeps_nothing(trainer: Any) -> bool:
-    """Return whether a trainer is one of ours that has no state, or stores it itself."""
-    flower = sys.modules.get("fedjob_client.flower._client_app")
-    pretrained = sys.modules.get("fedjob_workloads._finetuning.trainers.pretrained")
-    is_built_in = type(trainer) in (BuiltinTrainer, ForestTrainer)
-    is_built_in |= isinstance(trainer, getattr(pretrained, "PretrainedTrainer", ()))
-    return is_built_in or (flower is not None and type(trainer) is flower.App)
+    """Return whether a trainer is one of ours that has no state, or stores it itself.
+
+    The trainer of a workload declares this with ``_fedjob_keeps_nothing``. The public classes are compared exactly,
+    because a user's subclass may add state.
+    """
+    kind = type(trainer)
+    if kind is BuiltinTrainer or getattr(kind, "_fedjob_keeps_nothing", False):
+        return True
+    flower = _flower_adapter()
+    return flower is not None and kind is flower.App
 
 
 def stores_itself(trainer: Any) -> bool | None:
     """Return whether a Flower app has stored a ``context.state``; ``None`` for other trainers."""
-    flower = sys.modules.get("fedjob_client.flower._client_app")
-    return bool(trainer._fedjob_states) if flower and isinstance(trainer, flower.App) else None  # noqa: SLF001 - our own
+    flower = _flower_adapter()
+    if flower is None or not isinstance(trainer, flower.App):
+        return None
+    return bool(trainer._fedjob_states)  # noqa: SLF001 - our own
 
 
 def seeds_each_training(trainer: Any) -> bool:
     """Return whether a training does not depend on the earlier states of the global generators."""
-    base = _torch_base(trainer)
-    return base is not None and type(trainer).train is base.train
+    return is_torch_trainer(trainer) and type(trainer).train is torch_trainer_class().train
 
 
 def attributes_of(trainer: Any) -> Attributes:
@@ -66,61 +75,88 @@ def attributes_of(trainer: Any) -> Attributes:
     values = dict(getattr(trainer, "__dict__", {}))
     if slots := _slots(trainer):
         values |= {name: getattr(trainer, name) for name in slots if hasattr(trainer, name)}
-    if (base := _torch_base(trainer)) is None:
-        return Attributes(values=values, named={"self": trainer})
-    return _with_layers(trainer, base, values)
+    if is_torch_trainer(trainer):
+        return _with_layers(trainer, values)
+    return Attributes(values=values, named={"self": trainer})
 
 
-def _with_layers(trainer: Any, base: Any, values: dict[str, Any]) -> Attributes:
-    """Add those of the layers, in plain loops: a host does this twice for each training."""
-    named = {"self": trainer}
-    values = {name: value for name, value in values.items() if name not in base.BOOKKEEPING}
-    own = sys.modules["fedjob_client.torch._trainer"].MODULE_BOOKKEEPING
-    flags, structure = [], []
+def _with_layers(trainer: Any, values: dict[str, Any]) -> Attributes:
+    """Add the attributes of a `TorchTrainer`'s layers. The loops are inline: a host runs them twice per training."""
+    adapter = torch_trainer_module()
     lightning = tuple(sys.modules[name].LightningModule for name in LIGHTNING_PACKAGES if name in sys.modules)
     keras_layer = getattr(sys.modules.get("keras"), "Layer", ())
+
+    values = {name: value for name, value in values.items() if name not in adapter.TorchTrainer.BOOKKEEPING}
+    named = {"self": trainer}
+    requires_grad = []
+    structure = []
     for path, layer in trainer.model.named_modules(prefix="model"):
-        found, skipped = vars(layer), own | KERAS_BOOKKEEPING if isinstance(layer, keras_layer) else own
         named[path] = layer
-        if not skipped.issuperset(found):
-            values |= {f"{path}.{name}": value for name, value in found.items() if name not in skipped}
+        namespace = vars(layer)
+        bookkeeping = adapter.MODULE_BOOKKEEPING
+        if isinstance(layer, keras_layer):
+            bookkeeping = bookkeeping | KERAS_BOOKKEEPING
+        if not bookkeeping.issuperset(namespace):
+            values |= {f"{path}.{name}": value for name, value in namespace.items() if name not in bookkeeping}
         if lightning and isinstance(layer, lightning):  # each fit attaches its own, which Lightning does not pickle
             values.pop(f"{path}._trainer", None)
-        types = []
-        for name, item in found["_buffers"].items():
-            if item is not None:
-                named[f"{path}.{name}"] = item
-        for name, item in found["_parameters"].items():
-            if item is not None:
-                named[f"{path}.{name}"] = item
-                flags.append(item.requires_grad)
-                types.append(item.dtype)
-        structure.append((path, types, [len(found.get(name, ())) for name in HOOKS]))
-    return Attributes(values=values | {FROZEN: tuple(flags)}, named=named, structure=structure)
+
+        for name, buffer in namespace["_buffers"].items():
+            if buffer is not None:
+                named[f"{path}.{name}"] = buffer
+        dtypes = []
+        for name, parameter in namespace["_parameters"].items():
+            if parameter is not None:
+                named[f"{path}.{name}"] = parameter
+                requires_grad.append(parameter.requires_grad)
+                dtypes.append(parameter.dtype)
+        hook_counts = [len(namespace.get(name, ())) for name in HOOKS]
+        structure.append((path, dtypes, hook_counts))
+    values[FROZEN] = tuple(requires_grad)
+    return Attributes(values=values, named=named, structure=structure)
 
 
 def put_back(trainer: Any, fresh: Attributes, values: dict[str, Any], removed: list[str]) -> None:
-    """Set and delete attributes of a new trainer, without running its own code."""
+    """Set and delete attributes of a new trainer, whose current ones are ``fresh``, without running its code."""
     for name in (*values, *removed):
-        path, _, attribute = name.rpartition(".")
-        owner, key = (fresh.named[path], attribute) if path in fresh.named else (trainer, name)
         if name == FROZEN:
-            layers = trainer.model.modules()
-            parameters = [item for layer in layers for item in vars(layer)["_parameters"].values() if item is not None]
-            for item, flag in zip(parameters, values[name], strict=True):
-                item.requires_grad_(flag)
-        elif name not in values:
-            object.__delattr__(owner, key)
-        elif key in _slots(owner):
-            object.__setattr__(owner, key, values[name])
+            for parameter, flag in zip(layer_parameters(trainer.model), values[name], strict=True):
+                parameter.requires_grad_(flag)
+            continue
+        owner, attribute = _owner_of(name, trainer, fresh)
+        if name not in values:
+            object.__delattr__(owner, attribute)
+        elif attribute in _slots(owner):
+            object.__setattr__(owner, attribute, values[name])
         else:
-            vars(owner)[key] = values[name]
+            vars(owner)[attribute] = values[name]
+
+
+def layer_parameters(model: Any) -> list[Any]:
+    """Return the parameters of a PyTorch module, layer by layer. A tied one appears once for each of its layers."""
+    parameters = []
+    for layer in model.modules():
+        parameters += vars(layer)["_parameters"].values()
+    return [parameter for parameter in parameters if parameter is not None]
+
+
+def has_tensor_hooks(tensor: Any) -> bool:
+    """Return whether a hook is registered on a tensor's gradient."""
+    return any(getattr(tensor, name, None) for name in TENSOR_HOOKS)
+
+
+def _owner_of(name: str, trainer: Any, fresh: Attributes) -> tuple[Any, str]:
+    """Return the layer or trainer that has an attribute, and the attribute's name there."""
+    path, _, attribute = name.rpartition(".")
+    if path in fresh.named:
+        return fresh.named[path], attribute
+    return trainer, name
 
 
 def _slots(owner: Any) -> list[str]:
     return copyreg._slotnames(type(owner))  # type: ignore[attr-defined,no-any-return]  # noqa: SLF001 - as pickle does
 
 
-def _torch_base(trainer: Any) -> Any:
-    module = sys.modules.get("fedjob_client.torch._trainer")
-    return module.TorchTrainer if module and isinstance(trainer, module.TorchTrainer) else None
+def _flower_adapter() -> ModuleType | None:
+    """Return the module of the trainer for Flower apps, if it is imported. Flower is optional."""
+    return sys.modules.get("fedjob_client.flower._client_app")

@@ -1,32 +1,43 @@
-"""Load a frozen base once for each client of a host, and not for each call.
+"""Let a host load pretrained weights once, although it creates a new trainer for each call.
 
-With ``shared = "trainable"``, a later trainer gets a copy of the result of ``make_model``, in which the frozen
-parameters share their memory. The rest of its constructor runs as usual. A client's first module is always its own,
-and it gets copies only of a module that had the same fingerprint.
+A *host* is a process that trains many clients in turn. The *base* is the frozen part of a `TorchTrainer`'s module. The
+host's loader passes the trainer's factory through `BaseCache.wrap`. The constructor then runs as usual, but its
+``make_model`` returns a copy of an earlier result, in which the frozen parameters share their memory.
 
-The module of a built-in pretrained model is the same for all clients, so only the first trainer loads it.
+- A user's class with ``shared = "trainable"`` may build another module for each client. So a client's first module is
+  always its own, and it gets copies only of a *template* that had the same fingerprint.
+- A workload's class may declare ``_fedjob_has_common_model``: its module depends only on the number of classes. Then
+  only the first trainer loads it.
+
+If a copy could behave differently from the original, the cache switches itself off and logs why.
 """
 
 import copy
 import logging
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial, wraps
 from types import FunctionType
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import xxhash
 
-from fedjob_client._lifecycle.attributes import TENSOR_HOOKS, Attributes
+from fedjob_client._lifecycle.attributes import Attributes, has_tensor_hooks
 from fedjob_client._lifecycle.fingerprints import Snapshot, array_digest, is_array
 from fedjob_client._lifecycle.generators import States, current_states, set_states
 from fedjob_client._lifecycle.profile import TrainerProfile
+from fedjob_client._training.torch_lookup import (
+    is_torch_subclass,
+    torch_trainer_class,
+)
 from fedjob_client.errors import one_line
 from fedjob_client.trainer import ClientContext, TrainerFactory
 
 SAMPLES: Final = 61
-"""Values of each frozen tensor that are compared before a copy. Trainings compare all of them."""
+"""The number of values of each frozen tensor that are compared before a copy. A training compares all of them."""
+
+Owners: TypeAlias = tuple[object, object]
+"""A trainer and its context. A module may refer to them, and its copy must refer to those of the new trainer."""
 
 _log = logging.getLogger(__name__)
 
@@ -37,10 +48,12 @@ class _Template:
 
     values: dict[str, Any]
     """The module as ``model``, and further attributes that it has set, such as a tokenizer."""
-    placeholders: tuple[object, object]
-    """Stand in `values` for the trainer and its context."""
+    placeholders: Owners
+    """The objects that replace the trainer and its context within `values`."""
     shared: list[Any]
+    """The objects that belong to the process, and are not copied."""
     generators: States
+    """The global random generators as the call has left them."""
     digest: bytes
     frozen_digests: list[object]
     samples: list[object]
@@ -52,73 +65,86 @@ class BaseCache:
     def __init__(self, profile: TrainerProfile) -> None:
         self._profile = profile
         self._digests: dict[int, bytes] = {}
-        """By client."""
+        """The digest of the template that each client's own ``make_model`` has given."""
         self._template: _Template | None = None
-        self._is_possible = True
-        self._built_in: tuple[object, Any] | None = None
-        """The classes for which a built-in trainer has loaded its module, and that module."""
+        self._is_enabled = True
+        self._common_models: dict[int | None, Any] = {}
+        """At most one module that serves all clients, by its number of classes."""
 
     def clear(self) -> None:
         """Drop the base, which a failed call may have changed."""
-        self._template = self._built_in = None
+        self._template = None
+        self._common_models.clear()
 
-    def wrap(self, kind: Any) -> TrainerFactory:
+    def wrap(self, factory: TrainerFactory) -> TrainerFactory:
         """Return a factory that uses the cache, if the class is one whose trainings leave the base unchanged."""
-        pretrained = getattr(
-            sys.modules.get("fedjob_workloads._finetuning.trainers.pretrained"), "PretrainedTrainer", None
-        )
-        if isinstance(kind, partial) and pretrained in getattr(kind.func, "__mro__", ()):
-            return partial(self._construct_built_in, kind)
-        base = getattr(sys.modules.get("fedjob_client.torch._trainer"), "TorchTrainer", None)
-        factory: TrainerFactory = kind
-        is_plain = base in getattr(kind, "__mro__", ()) and kind.__new__ is object.__new__
-        if base is None or not is_plain or kind.shared != "trainable" or kind.train is not base.train:
+        if isinstance(factory, partial) and getattr(factory.func, "_fedjob_has_common_model", False):
+            return partial(self._construct_with_common_model, factory)
+        if not _keeps_base_frozen(factory):
             return factory
 
-        @wraps(kind, updated=())
+        @wraps(factory, updated=())
         def construct(context: ClientContext) -> Any:
-            if not self._is_possible:
-                return kind(context)
-            template = self._template
-            if template and (template.digest != self._digests.get(context.index) or not _is_intact(template)):
-                template = self._template = None
-            trainer = object.__new__(kind)
-            vars(trainer)["make_model"] = partial(self._make_model, trainer)
-            trainer.__init__(context)
-            vars(trainer).pop("make_model", None)
-            if template is None and self._template is not None:
-                self._admit(trainer, self._template)
-            return trainer
+            return self._construct_from_template(factory, context)
 
         return construct
 
-    def _construct_built_in(self, factory: Any, context: ClientContext) -> Any:
-        if not self._is_possible:
+    def _construct_with_common_model(self, factory: Any, context: ClientContext) -> Any:
+        if not self._is_enabled:
             return factory(context)
         trainer = object.__new__(factory.func)
-        vars(trainer)["make_model"] = partial(self._built_in_model, trainer)
+        vars(trainer)["make_model"] = partial(self._common_model, trainer)
         trainer.__init__(context, **factory.keywords)
         return trainer
 
-    def _built_in_model(self, trainer: Any) -> Any:
+    def _common_model(self, trainer: Any) -> Any:
+        """Replace ``make_model`` for a class whose module is the same at all clients."""
         del vars(trainer)["make_model"]  # `init` draws from another seed
-        classes, owners = trainer.data.num_classes, (trainer, trainer.context)
+        num_classes = trainer.data.num_classes
+        owners = (trainer, trainer.context)
         # Without adapters, each call begins by overwriting all parameters. Clones would only double the memory.
-        copied = partial(_copied, shared=[], owners=owners, new_owners=owners, clones=trainer.shared != "all")
-        if self._built_in is not None and self._built_in[0] == classes:
-            return copied({"model": self._built_in[1]})["model"]
-        self._built_in = None  # first, to make room
-        values = {"model": trainer.make_model().to(trainer.device)}
+        clones = trainer.shared != "all"
+
+        def copy_of(model: Any) -> Any:
+            return _copied({"model": model}, [], owners, owners, clones=clones)["model"]
+
+        if num_classes in self._common_models:
+            return copy_of(self._common_models[num_classes])
+        self._common_models.clear()  # first, to make room
+        model = trainer.make_model().to(trainer.device)
         try:
-            _check_copyable(self._snapshot(values, owners), values["model"])
-            self._built_in = classes, copied(values)["model"]
+            _check_copyable(self._snapshot({"model": model}, owners), model)
+            self._common_models[num_classes] = copy_of(model)
         except Exception as error:  # noqa: BLE001 - objects refuse copying with errors of many types
-            self._refuse(one_line(error))
-        return values["model"]
+            self._disable(one_line(error))
+        return model
+
+    def _construct_from_template(self, kind: Any, context: ClientContext) -> Any:
+        if not self._is_enabled:
+            return kind(context)
+        has_template = self._has_template_for(context.index)
+        if not has_template:
+            self._template = None
+        trainer = object.__new__(kind)
+        vars(trainer)["make_model"] = partial(self._make_model, trainer)
+        trainer.__init__(context)
+        vars(trainer).pop("make_model", None)
+        if not has_template and self._template is not None:  # the constructor has recorded one
+            self._admit(trainer, self._template)
+        return trainer
+
+    def _has_template_for(self, client: int) -> bool:
+        template = self._template
+        if template is None or template.digest != self._digests.get(client):
+            return False
+        # An evaluation may have merged the adapters into the base.
+        return _samples(template.values["model"]) == template.samples
 
     def _make_model(self, trainer: Any) -> Any:
+        """Replace ``make_model`` for a user's class: copy the template, or call the real method and record one."""
         del vars(trainer)["make_model"]  # a second call, such as for a teacher, is the user's own
-        if (template := self._template) is not None:
+        template = self._template
+        if template is not None:
             values = _copied(template.values, template.shared, template.placeholders, (trainer, trainer.context))
             vars(trainer).update(values)
             set_states(template.generators)
@@ -129,11 +155,14 @@ class BaseCache:
         try:
             self._template = self._record(trainer, model, before)
         except Exception as error:  # noqa: BLE001 - objects refuse copying with errors of many types
-            self._refuse(one_line(error))
+            self._disable(one_line(error))
         return model
 
     def _record(self, trainer: Any, model: Any, before: Snapshot) -> _Template:
-        owners, placeholders, generators = (trainer, trainer.context), (object(), object()), current_states()
+        """Return the template of a call of ``make_model``; raise an exception if a copy could not repeat the call."""
+        owners = (trainer, trainer.context)
+        placeholders = (object(), object())
+        generators = current_states()
         values = {**vars(trainer), "model": model}
         earlier = {name: values.pop(name) for name in before.attributes.values}
         if changed := self._snapshot(earlier, owners).differences(before):
@@ -144,12 +173,13 @@ class BaseCache:
             self._profile.find_globals(trainer)
         snapshot = self._snapshot(values, owners)
         _check_copyable(snapshot, model)
-        shared = [each.objects[position] for each in snapshot.prints.values() for position in each.shared]
+        shared = snapshot.shared_objects()
         if any(map(self._profile.is_shared, model.parameters())):
             raise ValueError("its parameters belong to a global or a cache")
         copies = _copied(values, shared, owners, placeholders)
         frozen: list[object] = [array_digest(item) for item in _frozen(model)]
-        digest = xxhash.xxh3_128_digest(repr(([*map(snapshot.digest, values)], frozen, generators)).encode())
+        content = (list(snapshot.digests().values()), frozen, generators)
+        digest = xxhash.xxh3_128_digest(repr(content).encode())
         return _Template(
             values=copies,
             placeholders=placeholders,
@@ -163,24 +193,34 @@ class BaseCache:
     def _admit(self, trainer: Any, template: _Template) -> None:
         """Keep a template, unless the rest of the constructor has changed the base, or a training would."""
         frozen = list(_frozen(template.values["model"]))
-        vars(trainer).pop("_fedjob_fates", None)
+        vars(trainer).pop("_fedjob_fates", None)  # the cached roles of its tensors may be outdated
         trained = {item.data_ptr() for item in trainer._fedjob_tensors().values()}  # noqa: SLF001 - not for subclasses
-        if (
-            any(item.data_ptr() in trained for item in frozen)
-            or [*map(array_digest, frozen)] != template.frozen_digests
-        ):
-            self._refuse("the constructor or the job changes tensors that make_model has frozen")
+        trains_base = any(parameter.data_ptr() in trained for parameter in frozen)
+        if trains_base or [array_digest(parameter) for parameter in frozen] != template.frozen_digests:
+            self._disable("the constructor or the job changes tensors that make_model has frozen")
         else:
             self._digests[trainer.context.index] = template.digest
 
-    def _snapshot(self, values: dict[str, Any], owners: tuple[object, object]) -> Snapshot:
-        unread = (*owners, *(_frozen(values["model"]) if "model" in values else ()))
-        attributes = Attributes(values=values, named={str(at): item for at, item in enumerate(unread)})
+    def _snapshot(self, values: dict[str, Any], owners: Owners) -> Snapshot:
+        """Take the fingerprints of some attributes, without reading the base, the trainer or its context."""
+        skipped = list(owners)
+        if "model" in values:
+            skipped += _frozen(values["model"])
+        named = {str(position): item for position, item in enumerate(skipped)}
+        attributes = Attributes(values=values, named=named)
         return Snapshot(attributes, lambda _name, _position, item: self._profile.is_shared(item))
 
-    def _refuse(self, reason: str) -> None:
-        self._template, self._is_possible = None, False
+    def _disable(self, reason: str) -> None:
+        self._template = None
+        self._is_enabled = False
         _log.info("make_model runs for each call, since its module cannot be copied: %s", reason)
+
+
+def _keeps_base_frozen(kind: Any) -> bool:
+    """Return whether a factory is a plain `TorchTrainer` that shares and trains only a part of its module."""
+    if not is_torch_subclass(kind) or kind.__new__ is not object.__new__:
+        return False
+    return bool(kind.shared == "trainable" and kind.train is torch_trainer_class().train)
 
 
 def _frozen(model: Any) -> Iterator[Any]:
@@ -188,49 +228,69 @@ def _frozen(model: Any) -> Iterator[Any]:
 
 
 def _samples(model: Any) -> list[object]:
-    return [array_digest(item.detach().reshape(-1)[:: item.numel() // SAMPLES + 1]) for item in _frozen(model)]
-
-
-def _is_intact(template: _Template) -> bool:
-    """Notice an evaluation that has merged the adapters into the base."""
-    return _samples(template.values["model"]) == template.samples
+    """Hash a few evenly spaced values of each frozen parameter."""
+    digests: list[object] = []
+    for parameter in _frozen(model):
+        stride = parameter.numel() // SAMPLES + 1
+        digests.append(array_digest(parameter.detach().reshape(-1)[::stride]))
+    return digests
 
 
 def _is_unchanged(data: Any, trainer: Any) -> bool:
     """Return whether the examples that ``make_model`` has read are still those of the client."""
-    again = type(trainer).data.func(trainer)
-    pairs = [(vars(data)[name], getattr(again, name)) for name in ("train", "test") if name in vars(data)]
-    return all(array_digest(a.x) == array_digest(b.x) and array_digest(a.y) == array_digest(b.y) for a, b in pairs)
+    reread = type(trainer).data.func(trainer)
+    for name in ("train", "test"):
+        if name not in vars(data):  # it was never read
+            continue
+        used = vars(data)[name]
+        fresh = getattr(reread, name)
+        if array_digest(used.x) != array_digest(fresh.x) or array_digest(used.y) != array_digest(fresh.y):
+            return False
+    return True
 
 
 def _check_copyable(snapshot: Snapshot, model: Any) -> None:
     """Raise `ValueError` if a copy would lose something, or still refer to the original."""
-    if not all(
-        is_array(item) and not any(getattr(item, name, None) for name in TENSOR_HOOKS) for item in model.parameters()
-    ):
-        raise ValueError("it has quantised parameters, or hooks on parameters")
-    own = {id(item) for each in snapshot.prints.values() for item in each.objects}
-    own |= set(map(id, snapshot.attributes.named.values()))
-    for name, each in snapshot.prints.items():
-        functions = [item for item in each.objects if isinstance(item, FunctionType)]
-        captured = [cell.cell_contents for item in functions for cell in item.__closure__ or ()]
-        captured += [value for item in functions for value in item.__defaults__ or ()]
-        if each.unreadable or any(id(item) in own or type(item) is tuple for item in captured):
-            raise ValueError(f"{name} holds {each.unreadable or 'a function that has captured an object'}")
+    for parameter in model.parameters():
+        if not is_array(parameter) or has_tensor_hooks(parameter):
+            raise ValueError("it has quantised parameters, or hooks on parameters")
+    originals = {id(item) for item in snapshot.objects()}
+    originals |= {id(item) for item in snapshot.attributes.named.values()}
+    for name, fingerprint in snapshot.prints.items():
+        captured = _captured_by_functions(fingerprint.objects)
+        if fingerprint.unreadable:
+            raise ValueError(f"{name} holds {fingerprint.unreadable}")
+        if any(id(item) in originals or type(item) is tuple for item in captured):
+            raise ValueError(f"{name} holds a function that has captured an object")
+
+
+def _captured_by_functions(objects: list[Any]) -> list[Any]:
+    """Return the closures and defaults of the functions among some objects. ``deepcopy`` does not copy these."""
+    captured = []
+    for item in objects:
+        if isinstance(item, FunctionType):
+            captured += [cell.cell_contents for cell in item.__closure__ or ()]
+            captured += item.__defaults__ or ()
+    return captured
 
 
 def _copied(
     values: dict[str, Any],
     shared: list[Any],
-    owners: tuple[object, object],
-    new_owners: tuple[object, object],
+    owners: Owners,
+    new_owners: Owners,
     *,
     clones: bool = True,
 ) -> dict[str, Any]:
     """Return a deep copy whose parameters share their memory; with ``clones``, only the frozen ones."""
-    memo = {id(item): item for item in shared} | dict(zip(map(id, owners), new_owners, strict=True))
-    for item in values["model"].parameters():
-        data = item.data.clone() if clones and item.requires_grad else item.data
-        memo[id(item)] = twin = type(item)(data, item.requires_grad)
-        vars(twin).update(vars(item))
-    return copy.deepcopy(values, memo)
+    replacements = {id(item): item for item in shared}
+    for owner, new_owner in zip(owners, new_owners, strict=True):
+        replacements[id(owner)] = new_owner
+    for parameter in values["model"].parameters():
+        data = parameter.data
+        if clones and parameter.requires_grad:
+            data = data.clone()
+        replacement = type(parameter)(data, parameter.requires_grad)
+        vars(replacement).update(vars(parameter))
+        replacements[id(parameter)] = replacement
+    return copy.deepcopy(values, memo=replacements)

@@ -1,7 +1,11 @@
-"""Count the examples of a host's clients with one `TorchTrainer`, if its constructor cannot tell them apart."""
+"""Count the examples of a host's clients without constructing a `TorchTrainer` for each of them.
+
+A *host* is a process with many clients, and reports their numbers of examples before round 1. If the constructor cannot
+tell the clients apart, one unused (*blank*) trainer can count for all: it is given each client's context in turn.
+Whenever that is not certain, there is no answer here, and the host constructs the client's own trainer.
+"""
 
 import os
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, fields
@@ -9,11 +13,15 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_client._lifecycle.attributes import TENSOR_HOOKS, attributes_of
-from fedjob_client._lifecycle.fingerprints import Snapshot, is_array
+from fedjob_client._lifecycle.attributes import TENSOR_HOOKS
+from fedjob_client._lifecycle.fingerprints import is_array
 from fedjob_client._lifecycle.generators import States, current_states, set_states
-from fedjob_client._lifecycle.identity import VARIABLES, identity_reads
+from fedjob_client._lifecycle.identity import PER_CLIENT_VARIABLES, identity_reads
 from fedjob_client._lifecycle.trainer_cache import TrainerCache, give_context, has_own_code
+from fedjob_client._training.torch_lookup import (
+    is_torch_subclass,
+    torch_trainer_class,
+)
 from fedjob_client._training.training import announced_examples
 from fedjob_client.settings import set_identity
 from fedjob_client.trainer import ClientContext
@@ -22,18 +30,20 @@ from fedjob_protocol.config import ClientConfig
 COMMON_FIELDS: Final = frozenset(
     {"group", "seed", "model", "device", "threads", "role", "is_member", "shared_data", "process_checks"}
 )
-OWN_FIELDS: Final = frozenset(item.name for item in fields(ClientContext)) - COMMON_FIELDS
-"""Those of a context that may differ among the clients of a host."""
+PER_CLIENT_FIELDS: Final = frozenset(item.name for item in fields(ClientContext)) - COMMON_FIELDS
+"""The fields of a context that may differ among the clients of a host."""
 MAX_BYTES: Final = 16 << 20
 """A larger module is not worth keeping."""
 MAX_TRIES: Final = 3
-"""A client that fails, or that changes the trainer, costs one."""
+"""The most blank trainers that are constructed. Each is dropped when a client fails with it, or changes it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Blank:
+    """A blank trainer, with the state in which its constructor has left it and the global generators."""
+
     trainer: Any
-    likeness: bytes
+    fingerprint: bytes
     generators: States
     content: object
 
@@ -51,27 +61,27 @@ class BlankTrainer:
     """
 
     def __init__(self, kind: type | None, construct: Callable[[int, ClientContext], Any], cache: TrainerCache) -> None:
-        base = getattr(sys.modules.get("fedjob_client.torch._trainer"), "TorchTrainer", None)
-        is_plain = base in getattr(kind, "__mro__", ()) and all(
-            getattr(kind, name) is getattr(base, name) for name in ("__new__", "__init__")
-        )
-        self._construct, self._cache, self._tries = construct, cache, MAX_TRIES if is_plain else 0
+        self._construct = construct
+        self._cache = cache
+        self._tries_left = MAX_TRIES if _inherits_constructor(kind) else 0
         self._blank: _Blank | None = None
 
     def examples(self, config: ClientConfig, context: Callable[[], ClientContext], *, follows: bool) -> int | None:
-        """Return the number that the client's own trainer would announce; ``None`` if it takes that one to tell.
+        """Return the number that the client's own trainer would announce; ``None`` if only that trainer can tell.
 
         With ``follows``, the generators are still as the last successful call has found them.
         """
-        blank, self._blank = self._blank, None
-        if blank is None and not (self._tries and self._cache.of_another(config.index)):
+        blank = self._blank
+        self._blank = None  # it is put back only after a count that has left it unchanged
+        if blank is None and not (self._tries_left and self._cache.fingerprint_of_another(config.index)):
             return None
         set_identity(os.environ, config)
         try:
             if blank is None:
-                self._tries -= 1
-                if (blank := self._new(context())) is None:
-                    self._tries = 0
+                self._tries_left -= 1
+                blank = self._new(context())
+                if blank is None:
+                    self._tries_left = 0
                     return None
             trainer = blank.trainer
             give_context(trainer, context())
@@ -80,44 +90,61 @@ class BlankTrainer:
             count = announced_examples(trainer)
         except (Exception, SystemExit):  # noqa: BLE001 - the client's own trainer will report it
             return None
-        if has_own_code(trainer) or (self._content(trainer), current_states()) != (blank.content, blank.generators):
+        if has_own_code(trainer):
+            return None
+        if self._content(trainer) != blank.content or current_states() != blank.generators:
             return None
         vars(trainer).pop("data", None)
-        self._cache.note(config.index, blank.likeness)
-        self._blank = blank if count is not None else None
+        self._cache.note(config.index, blank.fingerprint)
+        if count is not None:
+            self._blank = blank
         return count
 
     def _new(self, context: ClientContext) -> _Blank | None:
+        """Construct a trainer; return ``None`` if it may depend on its client, or is too large to keep."""
         index = context.index
-        with identity_reads(with_copies=True) as variables, _reads_of(context) as names:
+        with identity_reads(with_copies=True) as read_variables, _reads_of(context) as read_fields:
             trainer = self._construct(index, context)
-        generators, likeness = current_states(), self._cache.likeness_of(trainer)
-        if likeness is None or names & OWN_FIELDS or variables.keys() & VARIABLES[:2]:
+        generators = current_states()
+        fingerprint = self._cache.fingerprint_of(trainer)
+        knows_client = read_fields & PER_CLIENT_FIELDS or read_variables.keys() & PER_CLIENT_VARIABLES
+        if fingerprint is None or knows_client:
             return None
-        is_small = sum(item.nbytes for item in trainer.model.parameters()) <= MAX_BYTES
-        if not (is_small and likeness == self._cache.of_another(index)):
+        model_bytes = sum(parameter.nbytes for parameter in trainer.model.parameters())
+        if model_bytes > MAX_BYTES or fingerprint != self._cache.fingerprint_of_another(index):
             return None
-        return _Blank(trainer=trainer, likeness=likeness, generators=generators, content=self._content(trainer))
+        return _Blank(trainer=trainer, fingerprint=fingerprint, generators=generators, content=self._content(trainer))
 
     def _content(self, trainer: Any) -> object:
         """Return a value that is equal as long as nothing in this very trainer changes."""
-        attributes = attributes_of(trainer)
-        attributes.values.pop("data", None)
-        snapshot = Snapshot(attributes, lambda _name, _position, item: self._cache.is_shared(item))
-        parts = [
-            (name, id(item), item._version, [bool(getattr(item, hook, None)) for hook in TENSOR_HOOKS])  # noqa: SLF001 - has no public name
-            if is_array(item)
-            else (name, id(item))
-            for name, item in attributes.named.items()
-        ]
-        return attributes.structure, parts, {name: snapshot.digest(name) for name in attributes.values}
+        snapshot = self._cache.snapshot_without_data(trainer)
+        attributes = snapshot.attributes
+        versions = [(name, _version_of(item)) for name, item in attributes.named.items()]
+        return attributes.structure, versions, snapshot.digests()
+
+
+def _inherits_constructor(kind: type | None) -> bool:
+    """Return whether a class is a `TorchTrainer` without a constructor of its own."""
+    if not is_torch_subclass(kind):
+        return False
+    base = torch_trainer_class()
+    return all(getattr(kind, name) is getattr(base, name) for name in ("__new__", "__init__"))
+
+
+def _version_of(item: Any) -> object:
+    """Return a value that changes when a layer is replaced, or a tensor is replaced, written to or given a hook."""
+    if not is_array(item):
+        return id(item)
+    hooks = [bool(getattr(item, hook, None)) for hook in TENSOR_HOOKS]
+    return id(item), item._version, hooks  # noqa: SLF001 - has no public name
 
 
 @contextmanager
 def _reads_of(context: ClientContext) -> Iterator[set[str]]:
+    """Collect the names of the context's attributes that the block reads."""
     names: set[str] = set()
 
-    class Watched(ClientContext):
+    class WatchedContext(ClientContext):
         __slots__ = ()
 
         @override
@@ -125,7 +152,7 @@ def _reads_of(context: ClientContext) -> Iterator[set[str]]:
             names.add(name)
             return super().__getattribute__(name)
 
-    object.__setattr__(context, "__class__", Watched)  # the object stays, since the trainer keeps it
+    object.__setattr__(context, "__class__", WatchedContext)  # the object stays, since the trainer keeps it
     try:
         yield names
     finally:

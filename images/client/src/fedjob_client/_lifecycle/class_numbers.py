@@ -1,4 +1,10 @@
-"""Find the numbers of the classes in the data sets that a trainer gives to PyTorch's ``DataLoader``."""
+"""Find the numbers of the classes in the data sets that a trainer gives to PyTorch's ``DataLoader``.
+
+torchvision's ``ImageFolder`` numbers the folders that it finds. A site with ``cat`` and ``dog`` calls a dog 1, and a
+site with ``dog`` and ``fox`` calls it 0, so their average would be wrong without any error. The client therefore
+watches the loaders of each step, and reads the *numbering* of their data sets: the attribute ``class_to_idx``, also
+below wrappers such as ``Subset``. The job compares the numberings of its clients.
+"""
 
 import copy
 import operator
@@ -7,7 +13,6 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import cache, wraps
-from itertools import islice
 from typing import Any, Final, Literal, TypeAlias
 
 from fedjob_client._lifecycle.generators import current_states, set_states
@@ -17,7 +22,7 @@ Classes: TypeAlias = dict[str, int]
 Moment: TypeAlias = Literal["__init__", "__iter__"]
 MAX_DEPTH: Final = 10
 MAX_DATASETS: Final = 16
-"""Data sets that one call keeps in memory: a loop may create a new one for each epoch."""
+"""The most data sets that one call keeps in memory: a loop may create a new one for each epoch."""
 
 _WATCHER: Final = ContextVar[tuple[Moment, Callable[[Any], None]] | None]("watcher of loaders", default=None)
 
@@ -45,7 +50,8 @@ def watching_loaders(moment: Moment) -> Iterator[list[Any]]:
 
     def note(loader: Any) -> None:
         nonlocal last
-        if (dataset := getattr(loader, "dataset", None)) is last:  # a loop may begin its loader anew for each batch
+        dataset = getattr(loader, "dataset", None)
+        if dataset is last:  # a loop may begin its loader anew for each batch
             return
         last = dataset
         if len(datasets) < MAX_DATASETS and id(dataset) not in noted and _numbered(dataset):
@@ -73,18 +79,22 @@ def as_classes(value: Any) -> Classes | None:
 
 def classes_in(dataset: Any) -> list[tuple[Any, Classes]]:
     """Return the ``class_to_idx`` of each part of a data set, and the numbers that its labels really have."""
-    found = ((part.class_to_idx, _transformed(part)) for part in _numbered(dataset))
-    return [(declared, classes) for declared, classes in found if classes]
+    numberings = []
+    for part in _numbered(dataset):
+        declared = part.class_to_idx
+        actual = _transformed(part)
+        if actual:
+            numberings.append((declared, actual))
+    return numberings
 
 
 def keeps_labels(dataset: Any) -> bool:
     """Return whether only PyTorch's own wrappers lie above the numbered parts of a data set."""
     if type(dataset).__module__ == "torch.utils.data.dataset":
         return all(keeps_labels(part) for part in _wrapped(dataset) if _numbered(part))
-    reader = getattr(type(dataset), "__getitem__", None)
-    is_torchvision = [kind.__module__.startswith("torchvision.") for kind in type(dataset).__mro__]
-    is_overridden = any(is_torchvision) and not getattr(reader, "__module__", "").startswith("torchvision.")
-    return _has_numbering(dataset) and not is_overridden and not any(map(_numbered, _wrapped(dataset)))
+    if not _has_numbering(dataset) or _overrides_torchvision(type(dataset)):
+        return False
+    return not any(_numbered(part) for part in _wrapped(dataset))
 
 
 def is_of_a_dataset(declared: Any, trainer: Any) -> bool:
@@ -92,36 +102,52 @@ def is_of_a_dataset(declared: Any, trainer: Any) -> bool:
     return any(part.class_to_idx is declared for dataset in _wrapped(trainer) for part in _numbered(dataset))
 
 
+def _overrides_torchvision(kind: type) -> bool:
+    """Return whether a subclass of a torchvision data set has its own ``__getitem__``, which may change labels."""
+    if not any(base.__module__.startswith("torchvision.") for base in kind.__mro__):
+        return False
+    reader = getattr(kind, "__getitem__", None)
+    return not getattr(reader, "__module__", "").startswith("torchvision.")
+
+
 @cache
 def _observe(loader_class: Any) -> None:
+    """Patch ``DataLoader`` once, so that it reports to the watcher of the current thread."""
+
     def observed(moment: Moment) -> Callable[..., Any]:
         method = getattr(loader_class, moment)
 
         @wraps(method)
         def call(loader: Any, *arguments: Any, **named: Any) -> Any:
             result = method(loader, *arguments, **named)
-            if (watcher := _WATCHER.get()) and watcher[0] == moment:
-                watcher[1](loader)
+            watcher = _WATCHER.get()
+            if watcher is not None:
+                watched_moment, note = watcher
+                if watched_moment == moment:
+                    note(loader)
             return result
 
         return call
 
-    loader_class.__init__, loader_class.__iter__ = observed("__init__"), observed("__iter__")
+    loader_class.__init__ = observed("__init__")
+    loader_class.__iter__ = observed("__iter__")
 
 
 def _numbered(dataset: Any) -> list[Any]:
     """Return the outermost data sets with a numbering, below wrappers such as ``Subset`` and ``ConcatDataset``."""
-    found, seen, level = [], set[int](), [dataset]
+    numbered = []
+    seen = set[int]()
+    level = [dataset]
     for _ in range(MAX_DEPTH):
-        fresh = {id(item): item for item in level if id(item) not in seen}
-        seen.update(fresh)
+        unseen = {id(item): item for item in level if id(item) not in seen}
+        seen.update(unseen)
         level = []
-        for item in fresh.values():
+        for item in unseen.values():
             if _has_numbering(item):
-                found.append(item)
+                numbered.append(item)
             else:
                 level += _wrapped(item)
-    return found
+    return numbered
 
 
 def _has_numbering(item: Any) -> bool:
@@ -132,11 +158,15 @@ def _has_numbering(item: Any) -> bool:
 
 
 def _wrapped(item: Any) -> Iterator[Any]:
+    """Yield the data sets among an object's attributes, also those in a list, tuple or dict."""
     for value in getattr(item, "__dict__", {}).values():
-        if not isinstance(value, list | tuple | dict):
-            yield from filter(_is_dataset, [value])
-        elif any(map(_is_dataset, islice(members := value.values() if isinstance(value, dict) else value, 1))):
-            yield from filter(_is_dataset, members)
+        if isinstance(value, list | tuple | dict):
+            members = value.values() if isinstance(value, dict) else value
+            first = next(iter(members), None)
+            if _is_dataset(first):  # a long list of file names is not searched
+                yield from filter(_is_dataset, members)
+        elif _is_dataset(value):
+            yield value
 
 
 def _is_dataset(value: Any) -> bool:
@@ -147,13 +177,15 @@ def _is_dataset(value: Any) -> bool:
 
 def _transformed(dataset: Any) -> Classes | None:
     """Apply torchvision's ``target_transform``, the usual way to give a folder's classes common numbers."""
-    classes, transform = as_classes(dataset.class_to_idx), getattr(dataset, "target_transform", None)
+    classes = as_classes(dataset.class_to_idx)
+    transform = getattr(dataset, "target_transform", None)
     if not classes or not callable(transform):
         return classes
     states = current_states()
     try:
         transform = copy.deepcopy(transform)
-        return as_classes({name: _label(transform(number)) for name, number in classes.items()}) or classes
+        labels = {name: _label(transform(number)) for name, number in classes.items()}
+        return as_classes(labels) or classes
     except Exception:  # noqa: BLE001 - it may expect another kind of target
         return classes
     finally:
@@ -164,4 +196,6 @@ def _label(target: Any) -> Any:
     """Return the number of a target, which may be a tensor, a float or one-hot."""
     values = target.reshape(-1).tolist() if hasattr(target, "reshape") else [target]
     value = values[0] if len(values) == 1 else values.index(max(values))
-    return int(value) if isinstance(value, float) and value.is_integer() else value
+    if isinstance(value, float) and value.is_integer():
+        return int(value)
+    return value

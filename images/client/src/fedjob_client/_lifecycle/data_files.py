@@ -1,5 +1,11 @@
-"""Hash a client's data files at a bounded cost, and notice when they change."""
+"""Hash a client's data files at a bounded cost, and notice when they change.
 
+A client hashes its files when it loads a job, and looks at them again in each round. The job can then warn that its
+results mix two versions of the data. Small data are read whole. Of *large* data, all names and sizes count, but only a
+sample of the content.
+"""
+
+import math
 import os
 import stat
 import time
@@ -17,7 +23,7 @@ MAX_LISTED_FILES: Final = 100_000
 MAX_READ_FILES: Final = 2000
 MAX_READ_BYTES: Final = 1 << 30
 SAMPLE_BYTES: Final = 64 << 20
-"""Read of data beyond these limits."""
+"""The bytes that are read of large data, which exceed one of the two limits above."""
 BLOCK_BYTES: Final = 32 << 10
 FREE_SECONDS: Final = 0.25
 PAUSE_FACTOR: Final = 50
@@ -26,7 +32,7 @@ PAUSE_FACTOR: Final = 50
 
 class _File(NamedTuple):
     name: str
-    """The same wherever the data are copied to."""
+    """A relative name, which is the same wherever the data are copied to."""
     path: str
     size: int
     modified_ns: int
@@ -38,28 +44,46 @@ class DataFiles:
 
     def __init__(self, roots: Sequence[Path], state_dir: Path | None = None) -> None:
         self._roots = [root.absolute() for root in roots]
-        self._roots += [Path(path) for root in self._roots for path in catalog_locations(str(root))]
-        self._skipped = {*map(str, (state_dir.resolve(), *state_dir.resolve().parents))} if state_dir else set()
+        catalogs = [Path(path) for root in self._roots for path in catalog_locations(str(root))]
+        self._roots += catalogs
+        self._skipped: set[str] = set()
+        if state_dir:
+            resolved = state_dir.resolve()
+            self._skipped = {str(folder) for folder in (resolved, *resolved.parents)}
         self._files = self._list()
         self.digest = _digest(self._files) if self._files else None
-        """``None`` if there is no file. It must not leave the site: guesses can be tested with it."""
-        self._has_changed, self._next_look = False, 0.0
+        """The hash, or ``None`` without files. It must not leave the site: guesses can be tested with it."""
+        self._has_changed = False
+        self._next_look = 0.0
 
     def has_changed(self) -> bool:
         """Return whether the content has been seen to differ. It is read again only if a file's times are new."""
-        if self.digest is None or self._has_changed or (began := time.monotonic()) < self._next_look:
+        if self.digest is None or self._has_changed:
             return self._has_changed
-        if (files := self._list()) != self._files:
-            is_rewritten = [each.modified_ns for each in files] != [each.modified_ns for each in self._files]
-            self._has_changed = (is_rewritten and _is_large(files)) or _digest(files) != self.digest
+        began = time.monotonic()
+        if began < self._next_look:
+            return False
+        files = self._list()
+        if files != self._files:
+            self._has_changed = self._differs(files)
             self._files = files
-        if (seconds := time.monotonic() - began) > FREE_SECONDS:
+        seconds = time.monotonic() - began
+        if seconds > FREE_SECONDS:
             self._next_look = began + PAUSE_FACTOR * seconds
         return self._has_changed
 
+    def _differs(self, files: Sequence[_File]) -> bool:
+        is_rewritten = [file.modified_ns for file in files] != [file.modified_ns for file in self._files]
+        if is_rewritten and _is_large(files):  # a sample could miss the change
+            return True
+        return _digest(files) != self.digest
+
     def _list(self) -> list[_File]:
-        walks = (self._walk(str(at), os.path.realpath(root), set()) for at, root in enumerate(self._roots))
-        return [file for walk in walks for file in islice(walk, MAX_LISTED_FILES)]
+        files: list[_File] = []
+        for position, root in enumerate(self._roots):
+            walk = self._walk(str(position), os.path.realpath(root), set())
+            files += islice(walk, MAX_LISTED_FILES)
+        return files
 
     def _walk(self, name: str, path: str, visited: set[str]) -> Iterator[_File]:
         with suppress(OSError):  # the trainer reports a file that it needs and cannot read
@@ -79,10 +103,15 @@ def _is_large(files: Sequence[_File]) -> bool:
 
 def _digest(files: Sequence[_File]) -> bytes:
     """Hash all names and sizes, and the content; of large data, evenly spread blocks of evenly spread files."""
-    hashed = xxhash.xxh3_128(ascii([(file.name, file.size) for file in files]).encode())
-    read, is_large = files[:: -(-len(files) // MAX_READ_FILES) or 1], _is_large(files)
-    for file in read:
-        stride = max(BLOCK_BYTES * file.size * len(read) // SAMPLE_BYTES if is_large else 0, BLOCK_BYTES)
+    listing = [(file.name, file.size) for file in files]
+    hashed = xxhash.xxh3_128(ascii(listing).encode())
+    is_large = _is_large(files)
+    file_stride = max(math.ceil(len(files) / MAX_READ_FILES), 1)
+    sampled = files[::file_stride]
+    for file in sampled:
+        stride = BLOCK_BYTES
+        if is_large:  # each file gets an equal share of SAMPLE_BYTES
+            stride = max(BLOCK_BYTES * file.size * len(sampled) // SAMPLE_BYTES, BLOCK_BYTES)
         with suppress(OSError), Path(file.path).open("rb") as stream:
             for offset in range(0, file.size, stride):
                 stream.seek(offset)

@@ -1,4 +1,13 @@
-"""Fingerprints of attributes, which tell whether a call has changed them."""
+"""Hash the attributes of a trainer, to tell whether a call has changed them.
+
+A `Fingerprint` covers one attribute with every object that pickle would reach from it. A `Snapshot` has the
+fingerprints of all attributes at one moment. The client takes one after the constructor and one after each step, and
+stores the attributes that differ. A *leaf* is an object that is hashed whole, such as an array. A *shared* object
+belongs to the process, such as a global data set, and counts only by its identity.
+
+Digests are compared within one process and never stored. The order of `Fingerprint.objects` is stored, however: a state
+file refers to an object by its position there. So the order of the walk must not change.
+"""
 
 import copyreg
 import marshal
@@ -28,7 +37,7 @@ WITHOUT_STATE: Final = (ClientContext, ModuleType, type, weakref.ref, type(threa
 CALLBACKS: Final = ("on_epoch", "check_cancelled")
 
 IsShared: TypeAlias = Callable[[str, int, Any], bool]
-"""Takes an attribute's name, a position among its objects, and the object there."""
+"""Tells whether an object is shared, from an attribute's name, a position among its objects, and the object."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -37,7 +46,7 @@ class Fingerprint:
 
     digest: object = None
     objects: list[Any] = field(default_factory=list)
-    """In a fixed order, so that a position names the same object of every trainer that a constructor creates."""
+    """The objects in the order of the walk. A position names the same one in every new trainer."""
     shared: list[int] = field(default_factory=list)
     """Positions of objects that belong to the process. They are not looked into."""
     unreadable: str | None = None
@@ -58,11 +67,15 @@ class Snapshot:
         self.leaves: dict[int, object] = {}
         """Digests of arrays, and of other objects that are not taken apart, by identity."""
         self._names = {id(item): name for name, item in attributes.named.items()}
-        self._is_shared, self._earlier = is_shared, earlier
+        self._is_shared = is_shared
+        self._earlier = earlier
         self.plain = {name: value for name, value in attributes.values.items() if type(value) in ATOMS}
-        self.prints = {
-            name: self._walk(name, value) for name, value in attributes.values.items() if name not in self.plain
-        }
+        """The attributes that are single numbers, strings or ``None``, and need no fingerprint."""
+        self.prints: dict[str, Fingerprint] = {}
+        """The fingerprints of all other attributes."""
+        for name, value in attributes.values.items():
+            if name not in self.plain:
+                self.prints[name] = self._walk(name, value)
 
     def differences(self, other: "Snapshot") -> list[str]:
         """Return the attributes that another snapshot lacks, or has with another value."""
@@ -72,11 +85,30 @@ class Snapshot:
         """Return the digest of an attribute; ``None`` if there is none of that name."""
         if name in self.plain:
             value = self.plain[name]
-            return type(value), repr(value) if isinstance(value, float) else value  # NaN equals itself
+            if isinstance(value, float):
+                return float, repr(value)  # so that NaN equals itself
+            return type(value), value
         return self.prints[name].digest if name in self.prints else None
 
+    def digests(self) -> dict[str, object]:
+        """Return the digests of all attributes, by name."""
+        return {name: self.digest(name) for name in self.attributes.values}
+
+    def objects(self) -> list[Any]:
+        """Return the objects that the attributes refer to."""
+        return [item for fingerprint in self.prints.values() for item in fingerprint.objects]
+
+    def shared_objects(self) -> list[Any]:
+        """Return those of the `objects` that belong to the process."""
+        shared = []
+        for fingerprint in self.prints.values():
+            shared += [fingerprint.objects[position] for position in fingerprint.shared]
+        return shared
+
     def _walk(self, name: str, value: Any) -> Fingerprint:
-        found, stack = Fingerprint(), [value]
+        """Hash one attribute, depth first and without recursion."""
+        fingerprint = Fingerprint()
+        stack = [value]
         parts: list[object] = []
         positions: dict[int, int] = {}
         while stack:
@@ -90,42 +122,53 @@ class Snapshot:
             elif id(item) in positions:
                 parts.append(("again", positions[id(item)]))
             else:
-                positions[id(item)] = len(found.objects)
-                parts.append((type(item).__qualname__, self._visit(name, item, found, stack)))
-                found.objects.append(item)
-        found.digest = xxhash.xxh3_128_digest(marshal.dumps(parts, 2))  # later versions depend on identities
-        return found
+                positions[id(item)] = len(fingerprint.objects)
+                content = self._visit(name, item, fingerprint, stack)
+                parts.append((type(item).__qualname__, content))
+                fingerprint.objects.append(item)
+        serialized = marshal.dumps(parts, 2)  # later versions of the format depend on identities
+        fingerprint.digest = xxhash.xxh3_128_digest(serialized)
+        return fingerprint
 
-    def _visit(self, name: str, item: Any, found: Fingerprint, stack: list[Any]) -> object:
+    def _visit(self, name: str, item: Any, fingerprint: Fingerprint, stack: list[Any]) -> object:
         """Return the digest of a leaf, or put an object's contents on the stack."""
-        if self._is_shared(name, len(found.objects), item):
-            found.shared.append(len(found.objects))
+        if self._is_shared(name, len(fingerprint.objects), item):
+            fingerprint.shared.append(len(fingerprint.objects))
             self.leaves[id(item)] = id(item)
         elif id(item) not in self.leaves:
             try:
-                if (digest := self._leaf(item)) is None:
+                digest = self._leaf(item)
+                if digest is None:
                     return _spread(_contents(item), stack)
             except Exception:  # noqa: BLE001 - objects refuse pickling with errors of many types
-                found.unreadable = type(item).__name__
+                fingerprint.unreadable = type(item).__name__
                 return None
             self.leaves[id(item)] = digest
         return self.leaves[id(item)]
 
     def _leaf(self, item: Any) -> object:
+        """Return the digest of an object that is hashed whole; ``None`` if it has to be taken apart."""
         if is_array(item):
-            gradient = item.grad if getattr(item, "is_leaf", False) else None
-            return array_digest(item), array_digest(gradient) if is_array(gradient) else None
+            return array_digest(item), _gradient_digest(item)
         if isinstance(item, LazyExamples):
             return array_digest(item)
         if isinstance(item, Dataset):
-            was_unread = self._earlier is not None and self._earlier.leaves.get(id(item)) == "unread"
-            train = None if was_unread else vars(item).get("train")
-            return "unread" if train is None else (array_digest(train.x), array_digest(train.y))
+            return self._dataset_digest(item)
         if isinstance(item, FunctionType):
-            held = _contents(item)
-            if all(type(value) in ATOMS or id(value) in self._names for value in held):
-                return tuple(self._names.get(id(value), value) for value in held)
-        return getattr(item, "__qualname__", "") if isinstance(item, WITHOUT_STATE) else None
+            captured = _contents(item)
+            if all(type(value) in ATOMS or id(value) in self._names for value in captured):
+                return tuple(self._names.get(id(value), value) for value in captured)
+        if isinstance(item, WITHOUT_STATE):
+            return getattr(item, "__qualname__", "")
+        return None
+
+    def _dataset_digest(self, dataset: Dataset) -> object:
+        """Hash the training examples. A data set reads them at their first use, which does not count as a change."""
+        was_unread = self._earlier is not None and self._earlier.leaves.get(id(dataset)) == "unread"
+        train = vars(dataset).get("train")
+        if was_unread or train is None:
+            return "unread"
+        return array_digest(train.x), array_digest(train.y)
 
 
 def is_array(item: Any) -> bool:
@@ -157,6 +200,12 @@ def array_digest(item: Any) -> tuple[object, ...]:
     return str(item.dtype), tuple(item.shape), item.device.type, item.requires_grad, xxhash.xxh3_128_digest(content)
 
 
+def _gradient_digest(array: Any) -> tuple[object, ...] | None:
+    if getattr(array, "is_leaf", False) and is_array(array.grad):
+        return array_digest(array.grad)
+    return None
+
+
 def _global_name(item: Any) -> str | None:
     """Return the name of a class or function that pickle can import."""
     if isinstance(item, type | FunctionType) and "<" not in item.__qualname__:
@@ -182,23 +231,36 @@ def _contents(item: Any) -> tuple[Any, ...]:
     if kind is bytearray:
         return (bytes(item),)
     if isinstance(item, FunctionType):
-        defaults = (*(item.__defaults__ or ()), *(item.__kwdefaults__ or {}).values())
-        return (id(item.__code__), *defaults, *_captured(item))
+        defaults = item.__defaults__ or ()
+        keyword_defaults = item.__kwdefaults__ or {}
+        return (id(item.__code__), *defaults, *keyword_defaults.values(), *_captured(item))
     if isinstance(item, TrainConfig):
         return (without_callbacks(item),)
-    reducer = copyreg.dispatch_table.get(kind)
+    return _pickled_contents(item)
+
+
+def _pickled_contents(item: Any) -> tuple[Any, ...]:
+    """Take an object apart by the protocol of ``__reduce__``."""
+    reducer = copyreg.dispatch_table.get(type(item))
+    # These settings record which of their fields the trainer reads. Our own reading must not count.
     reads = reads_of(item) if isinstance(item, DataConfig | PartitionConfig) else set()
-    by_trainer = set(reads)
+    earlier_reads = set(reads)
     reduced = reducer(item) if reducer else item.__reduce_ex__(4)
-    reads &= by_trainer  # a fingerprint is no use of a setting
+    reads &= earlier_reads
     if isinstance(reduced, str):
         return (reduced,)
-    return _keras_files(reduced) or (*reduced[1:3], *(tuple(iterator or ()) for iterator in reduced[3:5]))
+    if files := _keras_files(reduced):
+        return files
+    arguments_and_state = reduced[1:3]
+    list_and_dict_items = [tuple(iterator or ()) for iterator in reduced[3:5]]
+    return (*arguments_and_state, *list_and_dict_items)
 
 
 def _keras_files(reduced: tuple[Any, ...]) -> tuple[bytes, ...]:
     """Return the files of the archive that Keras pickles an object as, without the time at which it was written."""
-    match str(getattr(reduced[0], "__module__", "")).partition(".")[0], reduced[1]:
+    rebuild, arguments = reduced[:2]
+    package = str(getattr(rebuild, "__module__", "")).partition(".")[0]
+    match package, arguments:
         case "keras", (BytesIO() as buffer,):
             with ZipFile(buffer) as archive:
                 return tuple(archive.read(name) for name in archive.namelist() if name != "metadata.json")

@@ -1,4 +1,10 @@
-"""The global random number generators of Python, NumPy and PyTorch, which each client has for itself."""
+"""Give each client its own global random number generators of Python, NumPy and PyTorch.
+
+A trainer may call ``np.random.rand`` without a seed. Its results must still be the same after a restart, and when other
+clients share its process. So the life cycle sets the generators before each constructor (`FirstStates`), and saves and
+restores them around each step (`current_states`, `set_states`). If the numbers may be noise for privacy, they come from
+a secret instead of the job's seed, which the server knows.
+"""
 
 import hashlib
 import importlib
@@ -21,12 +27,15 @@ States: TypeAlias = dict[str, Any]
 
 CHOSEN_SEEDS: Final = 2**32
 """Our seeds for PyTorch are above this, so that they differ from those that people choose."""
+_NO_CLIENT: Final = -1
+"""Takes the place of a client's index during the import, which serves all clients."""
 
 
 def current_states() -> States:
     """Return the states of all generators."""
     numpy: Any = np.random.get_state()  # noqa: NPY002 - trainers use the global generator
-    states: States = {"python": random.getstate(), "numpy": (numpy[0], numpy[1].tobytes(), *numpy[2:])}
+    kind, key, *others = numpy
+    states: States = {"python": random.getstate(), "numpy": (kind, key.tobytes(), *others)}
     if torch := sys.modules.get("torch"):
         states["torch"] = torch.get_rng_state().numpy().tobytes()
         if torch.cuda.is_initialized():
@@ -75,7 +84,8 @@ class FirstStates:
 
     def __init__(self, secret: bytes | None = None, *, seed: int | None = None, is_private: bool = False) -> None:
         self._secret = secret or secrets.token_bytes(32)
-        self._seed, self._is_private = seed, is_private
+        self._seed = seed
+        self._is_private = is_private
         self.after_import = AfterImport()
 
     @property
@@ -86,8 +96,8 @@ class FirstStates:
     @contextmanager
     def importing(self) -> Iterator[None]:
         """Note which generators the block seeds. A changed state would not tell, since drawing changes it too."""
-        self.reset(-1)
-        with self.watching(-1) as seeded:
+        self.reset(_NO_CLIENT)
+        with self.watching(_NO_CLIENT) as seeded:
             yield
         names = seeded()
         self.after_import = AfterImport(
@@ -104,26 +114,28 @@ class FirstStates:
         """
         restart_numbering()
         names: set[str] = set()
-        ours = {_torch_seed()}
+        our_torch_seeds = {_torch_seed()}
 
         def seeded() -> set[str]:
-            return names if _torch_seed() in ours else names | {"torch", "cuda"}
+            if _torch_seed() in our_torch_seeds:
+                return names
+            return names | {"torch", "cuda"}
 
-        def define_torch() -> None:
+        def seed_imported_torch() -> None:
             seed_torch(int.from_bytes(self._key(index)[56:]) | CHOSEN_SEEDS)
-            ours.add(_torch_seed())
+            our_torch_seeds.add(_torch_seed())
 
-        def protect() -> None:
+        def make_secret() -> None:
             chosen = seeded()
             self.scramble(keep=chosen)
             if "torch" not in chosen:
-                ours.add(_torch_seed())
+                our_torch_seeds.add(_torch_seed())
 
         with (
             _watching_seed(random, lambda: names.add("python")),
             _watching_seed(np.random, lambda: names.add("numpy")),
-            _after_import(("torch",), define_torch),
-            _once_private(protect),
+            _after_import(("torch",), seed_imported_torch),
+            _once_private(make_secret),
         ):
             yield seeded
 
@@ -136,7 +148,7 @@ class FirstStates:
         self.reset_keras()
 
     def reset_keras(self) -> None:
-        """Do the part of `reset` that no seed of a training repeats."""
+        """Reset Keras's layer names and seed generator, which a training's own seeding leaves as they are."""
         start_numbering(self.after_import.keras_names)
         if keras := sys.modules.get(KERAS_GLOBALS):
             keras.set_global_attribute("global_seed_generator", None)
@@ -160,8 +172,11 @@ class FirstStates:
             _scrambled(torch.default_generator)
 
     def _key(self, *numbers: int) -> bytes:
-        key = self._secret if self._seed is None or self.is_secret else self._seed.to_bytes(8)
-        return hashlib.blake2b("/".join(map(str, numbers)).encode(), key=key).digest()
+        """Derive 64 bytes from some numbers: 24 seed Python's generator, 32 NumPy's and 8 PyTorch's."""
+        label = "/".join(map(str, numbers)).encode()
+        if self._seed is None or self.is_secret:
+            return hashlib.blake2b(label, key=self._secret).digest()
+        return hashlib.blake2b(label, key=self._seed.to_bytes(8)).digest()
 
 
 def _torch_seed() -> int | None:
@@ -171,6 +186,7 @@ def _torch_seed() -> int | None:
 
 @contextmanager
 def _watching_seed(module: Any, note: Callable[[], None]) -> Iterator[None]:
+    """Call ``note`` whenever the block passes a value to ``module.seed``."""
     original = module.seed
 
     def seed(*arguments: Any, **named: Any) -> None:

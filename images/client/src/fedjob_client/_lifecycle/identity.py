@@ -1,4 +1,9 @@
-"""Notice a module that reads its client's identity on import. It is imported once, whatever the number of clients."""
+"""Notice code that reads its client's index, name or group from the environment.
+
+A process imports a trainer's module once, whatever the number of its clients. A module that reads
+``FEDJOB_CLIENT_INDEX`` on import would give all of them the first one's value. The loader therefore watches the import,
+and refuses to run several clients with such a module.
+"""
 
 import os
 from collections.abc import Iterable, Iterator
@@ -7,10 +12,12 @@ from typing import Any, Final
 
 from fedjob_client.settings import INDEX_VARIABLE
 
-VARIABLES: Final = (INDEX_VARIABLE, "FEDJOB_CLIENT_NAME", "FEDJOB_CLIENT_GROUP")
+PER_CLIENT_VARIABLES: Final = (INDEX_VARIABLE, "FEDJOB_CLIENT_NAME")
+"""The variables that differ among the clients of one process."""
+VARIABLES: Final = (*PER_CLIENT_VARIABLES, "FEDJOB_CLIENT_GROUP")
 
 
-class _Listed(str):
+class _NameFromLoop(str):
     """A name that comes from a loop over all variables, as in a library that copies the environment."""
 
     __slots__ = ()
@@ -25,17 +32,17 @@ def identity_reads(*, with_copies: bool = False) -> Iterator[dict[str, str]]:
     reads: dict[str, str] = {}
     original: Any = type(os.environ)
 
-    class Watched(original):  # type: ignore[misc]
+    class WatchedEnvironment(original):  # type: ignore[misc]
         def __iter__(self) -> Iterator[str]:
-            return (_Listed(name) if name in VARIABLES else name for name in super().__iter__())
+            return (_NameFromLoop(name) if name in VARIABLES else name for name in super().__iter__())
 
         def __getitem__(self, name: str) -> str:
             value: str = super().__getitem__(name)
-            if name in VARIABLES and (with_copies or not isinstance(name, _Listed)):
+            if name in VARIABLES and (with_copies or not isinstance(name, _NameFromLoop)):
                 reads[name] = value
             return value
 
-    os.environ.__class__ = Watched  # the object stays, since modules hold references to it
+    os.environ.__class__ = WatchedEnvironment  # the object stays, since modules hold references to it
     try:
         yield reads
     finally:
@@ -43,8 +50,9 @@ def identity_reads(*, with_copies: bool = False) -> Iterator[dict[str, str]]:
 
 
 def hosting_problem(trainer: str | None, reads: Iterable[str]) -> str | None:
-    """Return why several clients cannot share the import of a trainer. They do have the same group."""
-    if not (names := [name for name in reads if name in VARIABLES[:2]]):
+    """Return why several clients cannot share the import of a trainer that has read these variables, if so."""
+    names = [name for name in reads if name in PER_CLIENT_VARIABLES]
+    if not names:
         return None
     return (
         f"trainer {trainer} reads {' and '.join(names)} on import, so all clients of a process would get the same "

@@ -1,4 +1,17 @@
-"""Give each step of a client the state that the step before it has left, whichever process has run that one."""
+"""Give each step of a client the state that the step before it has left, whichever process has run that one.
+
+A *step* is the creation of the initial model, a training or an evaluation. The *state* is whatever the trainer carries
+from one step to the next, such as an optimizer's moments, together with the global random generators. Each loaded job
+has one `StateKeeper`, and uses it for every call of its trainer::
+
+    keeper.begin(step)        # restores the state; if this returns false, `create` makes a new trainer
+    with keeper.running():    # stores the state, unless the block raises
+        ...
+    keeper.end()
+
+A repeated step thus starts where its first run did. A state that cannot be stored does not fail the job: it stays in
+the trainer, and `StateKeeper.problem` says why.
+"""
 
 import logging
 from collections.abc import Callable, Iterator
@@ -7,13 +20,25 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob_client._lifecycle.attributes import keeps_nothing, seeds_each_training, stores_itself, unwrapped
+from fedjob_client._lifecycle.attributes import keeps_nothing, seeds_each_training, stores_itself
 from fedjob_client._lifecycle.generators import States, current_states, set_states
 from fedjob_client._lifecycle.pickling import NotStorableError, TooLargeError
 from fedjob_client._lifecycle.profile import TrainerProfile
-from fedjob_client._lifecycle.state_files import NOTHING, Kept, StateFiles, StatesInMemory, Step, is_training
+from fedjob_client._lifecycle.state_files import (
+    INITIAL_STEP,
+    NOTHING,
+    Kept,
+    StateFiles,
+    StatesInMemory,
+    Step,
+    is_evaluation,
+    is_training,
+)
 from fedjob_client._lifecycle.states import ExplicitState, InferredState, TrainerState
 from fedjob_client._training.personal import Store
+from fedjob_client._training.wrappers import (
+    inner_trainer,
+)
 from fedjob_client.errors import DataError, one_line
 from fedjob_client.trainer import Stateful, Trainer
 from fedjob_protocol._codes.errors import shortened
@@ -33,7 +58,7 @@ class StateSettings:
     """Where and how one client's state is stored."""
 
     folder: Path | None = None
-    """``None``: in memory."""
+    """The folder of the state files; ``None`` keeps the states in memory."""
     is_durable: bool = False
     """The folder outlasts the client's pod."""
     is_dropped: bool = False
@@ -45,7 +70,7 @@ class StateSettings:
     is_private: bool = False
     """The job has differential privacy, so it must not learn whether the data have changed an attribute."""
     job_digest: str = ""
-    """At a member: of the trainer, data and privacy. A state that was stored under others is not used."""
+    """A member's digest of trainer, data and privacy. A state that was stored under another one is not used."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,7 +80,7 @@ class StateSummary:
     since: int | None = None
     """The round in which it began; ``None`` without state, or if the job must not learn of it."""
     names: tuple[str, ...] = ()
-    """Attributes, or keys of the ``state_dict``."""
+    """The attributes that are kept, or the keys of the ``state_dict``."""
     is_durable: bool = True
     problem: str | None = None
     """Why no folder would keep it, or why a step was not undone."""
@@ -65,9 +90,12 @@ class StateKeeper:
     """Creates one client's trainers, restores their state before a step, and stores it afterwards."""
 
     def __init__(self, index: int, profile: TrainerProfile, settings: StateSettings) -> None:
-        self._index, self._profile, self._settings = index, profile, settings
+        self._index = index
+        self._profile = profile
+        self._settings = settings
         self._memory: dict[Step, Kept] = {}
         self._seeded: Callable[[], set[str]] = set
+        """Returns the global generators that the trainer has seeded in the current step."""
         self.step: Step | None = None
         """The step of the current call; ``None`` if it only reads."""
         self.release()
@@ -76,16 +104,18 @@ class StateKeeper:
         """Forget the trainer, so that its memory is freed."""
         self._trainer: Any = None
         self._state: TrainerState | None = None
-        """``None`` until the trainer's first step."""
+        """Captures and restores the trainer's state; ``None`` until its first step."""
         self._files: StateFiles | None = None
-        """Set during a step."""
+        """The stored states as the current step sees them; ``None`` between steps."""
         self._stored_at: Step | None = None
         """The step whose stored state the trainer has, unless it `_is_dirty`."""
         self._is_dirty = False
+        """True from the start of a step until its state is stored."""
         self._current = NOTHING
         """The trainer's state, without the values."""
         self._is_captured = False
         self._unwritten: Kept | None = None
+        """The captured state that `store` has to write; ``None`` if the step has changed nothing."""
         self._first_generators: States = {}
         self.problem: Exception | None = None
         """Why the state is only in the trainer, from now on."""
@@ -111,7 +141,9 @@ class StateKeeper:
     @property
     def has_no_state(self) -> bool:
         """True if the trainer is as its constructor has left it."""
-        return self._state is not None and not (self.problem or self._current.has_values or self._current.generators)
+        if self._state is None or self.problem:
+            return False
+        return not (self._current.has_values or self._current.generators)
 
     @property
     def is_disposable(self) -> bool:
@@ -133,17 +165,18 @@ class StateKeeper:
         profile = self._profile
         self.release()
         trainer = make()
-        profile.keeps_nothing = keeps_nothing(unwrapped(trainer))
-        is_inferred = not (profile.keeps_nothing or isinstance(unwrapped(trainer), Stateful))
-        if self._settings.is_dropped and self.step is not None and is_inferred and profile.unstable is None:
+        profile.keeps_nothing = keeps_nothing(inner_trainer(trainer))
+        is_inferred = not (profile.keeps_nothing or isinstance(inner_trainer(trainer), Stateful))
+        is_hosted_step = self._settings.is_dropped and self.step is not None
+        if is_hosted_step and is_inferred and profile.unstable is None:
             # The second trainer shows which objects are shared, the third which attributes differ each time.
-            profile.study(unwrapped(trainer))
+            profile.study(inner_trainer(trainer))
             del trainer
-            second = profile.study(unwrapped(make()))
+            second = profile.study(inner_trainer(make()))
             trainer = make()
-            profile.unstable = frozenset(profile.snapshot(unwrapped(trainer)).differences(second))
-        self._trainer = unwrapped(trainer)
-        if not profile.keeps_nothing and not (is_training(self.step) and seeds_each_training(self._trainer)):
+            profile.unstable = frozenset(profile.snapshot(inner_trainer(trainer)).differences(second))
+        self._trainer = inner_trainer(trainer)
+        if self._uses_generators(self.step):
             self._first_generators = current_states()
         try:
             self.begin(self.step)
@@ -157,18 +190,18 @@ class StateKeeper:
         self.step = step
         if step is None or self._trainer is None or self._files is not None:
             return True
-        settings = self._settings
-        has_files = not self._profile.keeps_nothing or settings.is_declared or stores_itself(self._trainer) is not None
-        if settings.folder and has_files and not self.problem:
-            files = StateFiles(settings.folder, step, settings.job_digest)
-        else:
-            files = StatesInMemory(self._memory, step)
-        is_current = self._state is not None and not self._is_dirty and files.previous == self._stored_at
-        if not (self.problem or is_current or self._restore(files)):
-            return False
-        self._missed_rollback |= bool(self.problem) and (step <= self._last_step or not self._is_captured)
+        files = self._files_for(step)
+        if self.problem:  # the trainer has the only state, so nothing can be undone
+            is_repeated = step <= self._last_step
+            self._missed_rollback |= is_repeated or not self._is_captured
+        elif not self._has_state_of(files.previous):
+            is_restored = self._restore(files)
+            if not is_restored:
+                return False
         self._last_step = step
-        self._files, self._is_dirty, self._is_captured = files, True, False
+        self._files = files
+        self._is_dirty = True
+        self._is_captured = False
         self._set_generators(step)
         return True
 
@@ -179,7 +212,8 @@ class StateKeeper:
             if self.step is None or self._profile.keeps_nothing:
                 yield
             else:
-                with self._profile.first_states.watching(self._index) as self._seeded:
+                with self._profile.first_states.watching(self._index) as seeded:
+                    self._seeded = seeded
                     yield
             self.store()
 
@@ -197,12 +231,16 @@ class StateKeeper:
 
     def end(self) -> None:
         """End a call, however it went."""
-        self.step = self._files = self._unwritten = None
+        self.step = None
+        self._files = None
+        self._unwritten = None
 
     def summary(self) -> StateSummary:
         """Describe the state. Within a step, the trainer must have done its work."""
         self._capture()
-        problem = None if isinstance(self.problem, TooLargeError) and not self._missed_rollback else self.problem
+        problem = self.problem
+        if isinstance(problem, TooLargeError) and not self._missed_rollback:
+            problem = None  # a folder would keep this state, and `is_durable` already says that there is none
         return StateSummary(
             since=self._current.since,
             names=(*self._current.changed, *self._current.removed),
@@ -212,12 +250,14 @@ class StateKeeper:
 
     def store(self) -> None:
         """Store the state that the step leaves. If that is not possible, set `problem`."""
-        if (files := self._files) is None or files.is_late:
+        files = self._files
+        if files is None or files.is_late:
             return
         self._capture()
         if not self.problem:
             try:
-                self._stored_at, self._is_dirty = files.leave(self._unwritten), False
+                self._stored_at = files.leave(self._unwritten)
+                self._is_dirty = False
             except DataError as error:
                 self._give_up(files, error)
 
@@ -230,7 +270,20 @@ class StateKeeper:
         with self._profile.first_states.watching(self._index):
             return make()
 
+    def _files_for(self, step: Step) -> StateFiles:
+        settings = self._settings
+        has_other_files = settings.is_declared or stores_itself(self._trainer) is not None
+        may_have_state = has_other_files or not self._profile.keeps_nothing
+        if settings.folder and may_have_state and not self.problem:
+            return StateFiles(settings.folder, step, settings.job_digest)
+        return StatesInMemory(self._memory, step)
+
+    def _has_state_of(self, step: Step | None) -> bool:
+        """Return whether the trainer is still as a step has left it."""
+        return self._state is not None and not self._is_dirty and self._stored_at == step
+
     def _restore(self, files: StateFiles) -> bool:
+        """Give the trainer the state that the step starts from; return false if that takes a new trainer."""
         kept = files.kept
         try:
             if self._state is None:
@@ -242,7 +295,8 @@ class StateKeeper:
             raise
         except Exception as error:
             raise files.unfit(one_line(error)) from error
-        self._current, self._stored_at = replace(kept, values=b""), files.previous
+        self._current = replace(kept, values=b"")
+        self._stored_at = files.previous
         return True
 
     def _new_state(self) -> TrainerState:
@@ -252,14 +306,21 @@ class StateKeeper:
             return ExplicitState(self._trainer, self._profile)
         return InferredState(self._trainer, self._profile, is_dropped=self._settings.is_dropped)
 
+    def _uses_generators(self, step: Step | None) -> bool:
+        """Return whether a step may depend on the states in which it finds the global generators."""
+        if self._profile.keeps_nothing:
+            return False
+        return not (is_training(step) and seeds_each_training(self._trainer))
+
     def _set_generators(self, step: Step) -> None:
-        first, seeds_itself = self._profile.first_states, seeds_each_training(self._trainer)
-        if self._profile.keeps_nothing or (seeds_itself and is_training(step)):
+        if not self._uses_generators(step):
             return
-        if first.is_secret and step != (0, 0):
-            first.scramble()
-        elif seeds_itself and step != (0, 0):
-            first.seed(self._index, step[0])
+        first_states = self._profile.first_states
+        if step != INITIAL_STEP and first_states.is_secret:
+            first_states.scramble()
+        elif step != INITIAL_STEP and seeds_each_training(self._trainer):
+            round_number, _ = step
+            first_states.seed(self._index, round_number)
         else:
             set_states(self._first_generators | self._current.generators)
 
@@ -270,26 +331,39 @@ class StateKeeper:
         return {name: state for name, state in current_states().items() if state != self._first_generators.get(name)}
 
     def _capture(self) -> None:
+        """Take the state out of the trainer, once in a step, and note whether it has to be written."""
         if self._is_captured or self._files is None or self._state is None or self.step is None:
             return
-        before, generators = self._current, self._changed_generators()
-        self._is_captured, self._stored_at, kept = True, None, None
+        before = self._current
+        generators = self._changed_generators()
+        self._is_captured = True
+        self._stored_at = None
+
+        captured = None
         if not self.problem:
+            limit = None if self._settings.folder else MAX_BYTES_IN_MEMORY
+            may_keep_file = before.has_values and generators == before.generators
             try:
-                limit = None if self._settings.folder else MAX_BYTES_IN_MEMORY
-                kept = self._state.capture(limit, if_changed=before.has_values and generators == before.generators)
+                captured = self._state.capture(limit, if_changed=may_keep_file)
             except NotStorableError as error:
                 self._give_up(self._files, error)
-        after = replace(kept or before, generators=generators, since=before.since)
+
+        after = replace(captured or before, generators=generators, since=before.since)
         if after.since is None and self._carries_over(before, after):
-            after = replace(after, since=sum(self.step))  # an evaluation leaves it to the next round
+            round_number, _ = self.step
+            after = replace(after, since=round_number + 1 if is_evaluation(self.step) else round_number)
+        self._log_changes(before, after)
+        has_changed = captured is not None and after != before
+        self._unwritten = after if has_changed else None
+        self._current = replace(after, values=b"")
+
+    def _log_changes(self, before: Kept, after: Kept) -> None:
         if after.has_values and not before.has_values and not self._settings.is_dropped:
             _log.info("the trainer keeps %s", shortened([*after.changed, *after.removed], 10))
-        is_member_training = self._settings.job_digest and is_training(self.step)
-        if is_member_training and self._has_drawn(before, after) and self._profile.is_first_warning(PUBLIC_NUMBERS):
+        is_member = bool(self._settings.job_digest)
+        draws_predictably = is_member and is_training(self.step) and self._has_drawn(before, after)
+        if draws_predictably and self._profile.is_first_warning(PUBLIC_NUMBERS):
             _log.warning(PUBLIC_NUMBERS)
-        self._unwritten = after if kept is not None and after != before else None
-        self._current = replace(after, values=b"")
 
     def _carries_over(self, before: Kept, after: Kept) -> bool:
         """Return whether later steps may depend on this one. A generator that a training seeds does not count."""
@@ -305,6 +379,7 @@ class StateKeeper:
         return bool(changed - self._seeded())
 
     def _give_up(self, files: StateFiles, problem: Exception) -> None:
+        """Stop storing this trainer's state, and warn of it."""
         self.problem = type(problem)(str(problem))  # without the frames, which hold the state
         with suppress(DataError):
             files.clear()  # a new process would take an outdated state for the current one

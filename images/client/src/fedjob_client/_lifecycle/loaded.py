@@ -1,4 +1,10 @@
-"""Call a client's trainer. Every step of every client passes through `Loaded.call`."""
+"""One client's job in memory. Every step of every client passes through `Loaded.call`.
+
+A *step* is the creation of the initial model, a training or an evaluation. `call` gives the trainer its identity and
+its stored state, runs the step, and stores the new state. A trainer whose training has raised is *stale*: the next call
+replaces it, as a restart would. With ``training.localBaseline``, a *twin* of the job holds the separate trainer of the
+model that the client trains alone.
+"""
 
 import gc
 import os
@@ -11,7 +17,7 @@ from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
 from fedjob_client._lifecycle.model_signature import MeaningTracker
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
-from fedjob_client._lifecycle.state_files import Step
+from fedjob_client._lifecycle.state_files import Step, is_evaluation
 from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.model_files import LoadedModel
@@ -46,9 +52,11 @@ class Loaded:
         self.model = model
         """The job's model file, if it has one."""
         self.keeper = keeper or StateKeeper(config.index, TrainerProfile(), StateSettings())
-        """Has the state of the trainers that were created through it."""
+        """Restores and stores the trainer's state."""
         self.provenance = provenance
+        """Has the fingerprints of the job's data and code."""
         self.meaning = meaning or MeaningTracker(hides_names=True)
+        """Follows how the trainer numbers its classes, and which pretrained weights it has."""
         self.check_preparation: Callable[[Trainer, Preparation], None] = lambda *_: None
         """May refuse the inputs of a model, before any row is converted."""
         self.load_twin: Callable[[tuple[str, ...] | None, Step | None], Loaded] | None = None
@@ -67,7 +75,8 @@ class Loaded:
         Raises:
             Refusal: ``unavailable``: it failed, and the next one is not ready.
         """
-        if (trainer := self.current_trainer) is None:
+        trainer = self.current_trainer
+        if trainer is None:
             raise Refusal(ErrorCode.UNAVAILABLE, "the trainer failed, and a new one is not ready yet")
         return trainer
 
@@ -94,7 +103,9 @@ class Loaded:
     def held_out(self) -> Split:
         """Return the client's held-out examples; raise `DataError` if it has none."""
         dataset = getattr(self.trainer, "dataset", None)
-        return (dataset if isinstance(dataset, Dataset) else self.context.load_data()).test
+        if isinstance(dataset, Dataset):
+            return dataset.test
+        return self.context.load_data().test
 
     def working_trainer(self, columns: tuple[str, ...] | None = None) -> Trainer:
         """Return a working trainer. Call it in the worker's thread: this may create one, which takes time.
@@ -102,8 +113,11 @@ class Loaded:
         ``columns`` is the order of a task. A trainer that has read its examples in another one is replaced.
         """
         order = self.context.column_order
-        if (columns and order and order.adopt(columns)) or self._is_stale:
-            self.current_trainer, self.site_cache = None, SiteCache()  # the new trainer may read other rows
+        if columns and order and order.adopt(columns):
+            self._is_stale = True
+        if self._is_stale:
+            self.current_trainer = None
+            self.site_cache = SiteCache()  # the new trainer may read other rows
             self.keeper.release()
             gc.collect()  # memory, also a GPU's, may not be enough for two trainers
             self._is_stale = False
@@ -128,7 +142,7 @@ class Loaded:
 
     @property
     def indices(self) -> range:
-        """Its one client, as a host has its clients."""
+        """The index of its one client, as a range, so that this object can take the place of a host."""
         return range(self.config.index, self.config.index + 1)
 
     def call(
@@ -148,7 +162,7 @@ class Loaded:
             step: The round, and 0 for the initial model or a training, 1 for an evaluation. ``None`` for a question,
                 which neither needs nor leaves a state.
             columns: The order of the features of the data set ``csv``.
-            preparation: For the data set ``table``.
+            preparation: How the rows of a table become examples.
 
         Raises:
             ClientError: The trainer, its data or its stored state cannot be used.
@@ -161,7 +175,8 @@ class Loaded:
         except Cancelled:
             raise
         except BaseException:
-            self._is_stale |= step is not None and step[1] == 0  # the failure may have damaged more than the state
+            if step is not None and not is_evaluation(step):
+                self._is_stale = True  # the failure may have damaged more than the state
             raise
         finally:
             self.keeper.end()
@@ -179,8 +194,9 @@ class Loaded:
             return function(self)
         generators = current_states()
         try:
-            self._twin = twin = self._twin or self.load_twin(columns, step)
-            return twin.call(self.config.index, function, step=step, columns=columns, preparation=preparation)
+            if self._twin is None:
+                self._twin = self.load_twin(columns, step)
+            return self._twin.call(self.config.index, function, step=step, columns=columns, preparation=preparation)
         finally:
             set_states(generators)
             if self._twin and self._twin.keeper.settings.is_dropped and self._twin.is_disposable:
@@ -194,10 +210,12 @@ class Loaded:
 
     def _begin(self, step: Step | None, columns: tuple[str, ...] | None, preparation: Preparation | None) -> None:
         self.keeper.step = step
-        was_stale, self._is_stale = self._is_stale, True  # until the state is restored in full
-        self._is_stale = was_stale or not self.keeper.begin(step)
-        trainer = self.working_trainer(columns)
-        if preparation is not None and isinstance(trainer, TableTrainer):
-            self.check_preparation(trainer, preparation)
-            check_preparation(self.config, trainer, preparation)  # first: the errors of preparing tell about the rows
-            trainer.prepare(preparation)
+        if not self._is_stale:
+            self._is_stale = True  # it stays so if restoring the state raises halfway
+            is_restored = self.keeper.begin(step)
+            self._is_stale = not is_restored
+        table = table_of(self.working_trainer(columns))
+        if table is not None and preparation is not None:
+            self.check_preparation(table, preparation)
+            check_preparation(self.config, table, preparation)  # first: the errors of preparing tell about the rows
+            table.prepare(preparation)

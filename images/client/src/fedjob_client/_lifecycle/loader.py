@@ -1,4 +1,10 @@
-"""Import a job's trainer, and create it for a client: in a process of its own, on a host, at a member or in a trial."""
+"""Import a job's trainer, and create it for a client.
+
+A process has one `TrainerLoader` for its job. A single client calls `load` once; a *host*, which runs many clients in
+turn, does so for each call. A *member* is a client that a site has started under its own policy. `load` returns a
+`Loaded` job, whose trainer is wrapped where needed: in `Personal` for layers that stay at the client, and in
+`TableTrainer` for data that need a survey before the trainer can exist.
+"""
 
 import copy
 import hashlib
@@ -26,6 +32,7 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.model_signature import MeaningTracker
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
+from fedjob_client._lifecycle.source_code import code_folders, top_level_name
 from fedjob_client._lifecycle.state_files import Step
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import state_name
@@ -33,7 +40,7 @@ from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.algorithm import import_algorithm
 from fedjob_client._training.baseline_files import ALONE
-from fedjob_client._training.model_files import LoadedModel, read_model_file
+from fedjob_client._training.model_files import read_model_file
 from fedjob_client._training.personal import Folder, Personal, Store
 from fedjob_client._training.training import announced_examples
 from fedjob_client._watched import watched_data
@@ -42,6 +49,7 @@ from fedjob_client.errors import RefusedError, TrainerError
 from fedjob_client.settings import Settings, set_identity
 from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory, load_trainer, make_trainer
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
+from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
 
@@ -49,11 +57,15 @@ Create: TypeAlias = Callable[[Callable[[], Trainer], ClientContext], Trainer]
 """Runs the construction of a trainer; a host may take one from its cache instead."""
 
 MAX_KNOWN_CLIENTS: Final = 2048
-"""Clients whose settings a host keeps, since making them anew takes a tenth of a small training."""
+"""The most clients whose settings a host keeps, since making them anew takes a tenth of a small training."""
 
 _IMPORTS: Final = weakref.WeakKeyDictionary[ModuleType, tuple[AfterImport, dict[str, str]]]()
 """The seeds that the import of a module has set, and the identity that it has read. A member's next job finds the
 module imported."""
+
+
+def _create_anew(make: Callable[[], Trainer], _context: ClientContext) -> Trainer:
+    return make()
 
 
 class TrainerLoader:
@@ -61,12 +73,12 @@ class TrainerLoader:
 
     Args:
         config: The job, as the first client has it.
-        settings: Of the process.
+        settings: The settings of the process.
         shared_data: Given by a host, which drops each trainer after its call.
         secret: Replaces the job's seed for the global generators.
 
     Raises:
-        ClientError: One of them cannot be used.
+        ClientError: The data, the trainer or the model file cannot be used.
     """
 
     def __init__(
@@ -76,24 +88,28 @@ class TrainerLoader:
         shared_data: SharedData | None = None,
         secret: bytes | None = None,
     ) -> None:
-        self._settings, self._shared_data = settings, shared_data
+        self._settings = settings
+        self._shared_data = shared_data
+        self._is_member = bool(settings.server_urls)
+        self._is_private = bool(config.privacy and config.privacy.differential)
         self.profile = TrainerProfile(modules=partial(own_modules, config))
-        self._is_private = is_private = bool(config.privacy and config.privacy.differential)
-        self.profile.first_states = FirstStates(secret, seed=None if secret else config.seed, is_private=is_private)
+        seed = None if secret else config.seed
+        self.profile.first_states = FirstStates(secret, seed=seed, is_private=self._is_private)
         self.profile.keeps_nothing = config.trainer is None
-        # A group checks its trainer by calling it. Doing that again would leave traces that a host's clients lack.
+        # `vectorize` checks a trainer by calling it. Doing that again would leave traces that a host's clients lack.
         self._checks = Results() if config.training and config.training.vectorize else None
         self.bases = BaseCache(self.profile)
         self.hosting_problem: str | None = None
         """Why several clients cannot share this import."""
+
         set_identity(os.environ, config)
-        self._data = _data_of(config, is_member=bool(settings.server_urls))
+        self._data = _data_of(config, is_member=self._is_member)
         self._provenance = ProvenanceTracker(config, self._data, settings)
         self._data_reads: set[str] = set()
         self._factory = self._import(config.trainer, config) if config.trainer else built_in_factory(config)
         if shared_data is not None:
             self._factory = self.bases.wrap(self._factory)
-        import_algorithm(config, is_member=bool(settings.server_urls))  # last: it may be in the trainer's module
+        import_algorithm(config, is_member=self._is_member)  # last: it may be in the trainer's module
         self._model = None if config.model_file is None else read_model_file(config.model_file, config.model_digest)
         trains_alone = config.baseline and config.traits.trains
         has_state = config.model.exclude or config.traits.keeps_memory or trains_alone
@@ -102,13 +118,15 @@ class TrainerLoader:
     def for_data_of(self, config: ClientConfig) -> Self:
         """Return a loader with the same trainer and base, for a client of the job that has other data."""
         other = copy.copy(self)
-        other._data = data = _data_of(config, is_member=bool(self._settings.server_urls))  # noqa: SLF001 - our own
+        data = _data_of(config, is_member=self._is_member)
+        other._data = data  # noqa: SLF001 - our own
         other._provenance = ProvenanceTracker(config, data, self._settings)  # noqa: SLF001
         return other
 
     def state_folder(self, config: ClientConfig) -> Path | None:
         """Return the folder of a client, if this process has a state directory."""
-        root, mandate = self._settings.state_dir, mandate_of(self._settings.site)
+        root = self._settings.state_dir
+        mandate = mandate_of(self._settings.site)
         job = state_name(mandate.analysis.config) if mandate else config.job_uid
         return _client_folder(root, job, config.index) if root else None
 
@@ -116,7 +134,7 @@ class TrainerLoader:
         self,
         config: ClientConfig,
         columns: tuple[str, ...] | None = None,
-        create: Create = lambda make, _: make(),
+        create: Create = _create_anew,
         step: Step | None = None,
     ) -> Loaded:
         """Create a client's trainer, which reads its examples in the order of ``columns``; on a host, for a ``step``.
@@ -139,9 +157,11 @@ class TrainerLoader:
         return keeper.construct(partial(make_trainer, self._factory, context))
 
     def _load_twin(self, config: ClientConfig, columns: tuple[str, ...] | None, step: Step | None) -> Loaded:
+        """Load the job a second time, with a separate state, for the model that the client trains alone."""
         context = self.context(config)
-        context = replace(context, state_folder=context.state_folder and context.state_folder / ALONE)
-        return self._loaded(config, context, lambda make, _: make(), columns, step)
+        if context.state_folder is not None:
+            context = replace(context, state_folder=context.state_folder / ALONE)
+        return self._loaded(config, context, _create_anew, columns, step)
 
     def _loaded(
         self,
@@ -161,17 +181,21 @@ class TrainerLoader:
         meaning = MeaningTracker(hides_names=context.is_member or config.privacy is not None)
 
         def make_for(context: ClientContext) -> Trainer:
-            construct = partial(keeper.construct, partial(self._make_for, config, store, context, meaning))
-            return keeper.create(partial(create, construct, context))
+            construct = partial(self._new_trainer, config, store, context, meaning)
+            construct_seeded = partial(keeper.construct, construct)
+            construct_or_reuse = partial(create, construct_seeded, context)
+            return keeper.create(construct_or_reuse)
 
         make = partial(self._make, config, context, make_for)
         return Loaded(config, context, make, self._model, keeper, self._provenance, meaning)
 
     def _import(self, reference: str, config: ClientConfig) -> TrainerFactory:
+        """Import a user's trainer, and note which generators its module seeds and which identity it reads."""
         first = self.profile.first_states
         with first.importing(), identity_reads() as reads:
             factory = load_trainer(reference, config.trainer_path)
-        if isinstance(module := sys.modules.get(reference.partition(":")[0]), ModuleType):
+        module = sys.modules.get(reference.partition(":")[0])
+        if isinstance(module, ModuleType):
             first.after_import, reads = _IMPORTS.setdefault(module, (first.after_import, reads))
         self.hosting_problem = hosting_problem(reference, reads)
         if self.hosting_problem and (config.hosts or 1) > 1:
@@ -185,18 +209,13 @@ class TrainerLoader:
         return factory
 
     def _state_settings(self, config: ClientConfig, context: ClientContext, layers: Store) -> StateSettings:
-        folder, is_host = context.state_folder, self._shared_data is not None
+        folder = context.state_folder
+        is_host = self._shared_data is not None
         is_durable = folder is not None and os.environ.get(TEMPORARY_STATE_VARIABLE) != "1"
         if not (is_durable or is_host):  # no other process would read the files, and they could fill the pod's space
             folder = None
         if folder and config.role is not Role.TRAINER:
             folder = folder.with_name("evaluator")  # its index is that of a client
-        # The server chooses a job's id, and must not carry the state of one data set over to another.
-        job = (
-            config.model_dump_json(include={"trainer", "data", "privacy"}, exclude_defaults=True)
-            if context.is_member
-            else ""
-        )
         return StateSettings(
             folder=folder,
             is_durable=is_durable,
@@ -204,12 +223,13 @@ class TrainerLoader:
             is_declared=self._declares_state,
             layers=layers if config.model.exclude else None,
             is_private=self._is_private,
-            job_digest=job and hashlib.sha256(job.encode()).hexdigest(),
+            job_digest=_job_digest(config) if context.is_member else "",
         )
 
     def context(self, config: ClientConfig) -> ClientContext:
         """Return a new context of a client."""
-        settings, data = self._settings, self._data
+        settings = self._settings
+        data = self._data
         if data.partition is not config.data.partition:
             data = data.model_copy(update={"partition": config.data.partition})
         return ClientContext(
@@ -221,11 +241,11 @@ class TrainerLoader:
             data=watched_data(data, self._data_reads) if config.trainer else data,
             device=config.device,
             role=config.role,
-            is_member=bool(settings.server_urls),
+            is_member=self._is_member,
             threads=settings.threads_for(config),
             max_model_bytes=config.max_model_bytes,
             column_order=column_order(config),
-            disclosure=settings.site.statistics if settings.server_urls else OWN_CLIENT,
+            disclosure=settings.site.statistics if self._is_member else OWN_CLIENT,
             state_folder=self.state_folder(config),
             shared_data=self._shared_data,
             process_checks=self._checks,
@@ -234,32 +254,54 @@ class TrainerLoader:
     def _make(
         self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
     ) -> Trainer:
-        if not _has_table(config, self._model):
+        """Create the trainer; for data that need a survey, the wrapper that will create it afterwards."""
+        if self._served_preparation(config) is None:
             with suppress(NotSurveyedError):  # which shows that a custom trainer means our data set by that name
                 trainer = make_for(context)
                 if not config.traits.trains:
                     name = config.site_algorithm.name
                     raise RefusedError(f"data: {name} needs a table; offer the file as one in the site's policy")
                 return trainer
+        return self._make_table(config, context, make_for)
+
+    def _make_table(
+        self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
+    ) -> TableTrainer:
         if context.disclosure is None:
             what = f"the data set {config.data.name}" if config.data.name in (IMAGES, TEXTS) else "a table"
             raise RefusedError(
                 f"statistics: {what} needs a survey; allow it with `statistics: {{}}` in the site's policy"
             )
-        stored = self._model.preparation if self._model and config.role is Role.SERVER else None
-        has_examples = stored.design.data_set if stored else config.data.name in (IMAGES, TEXTS)
-        kind = ExampleTrainer if has_examples else TableTrainer
-        trainer = kind(config.model_copy(update={"data": context.data}), context, make_for, context.disclosure)
-        if isinstance(trainer, ExampleTrainer) and config.role is Role.TRAINER:
+        local_config = config.model_copy(update={"data": context.data})
+        if not self._has_images_or_texts(config):
+            return TableTrainer(local_config, context, make_for, context.disclosure)
+        trainer = ExampleTrainer(local_config, context, make_for, context.disclosure)
+        if config.role is Role.TRAINER:
             self._provenance.watch(trainer.site.files)
         return trainer
 
-    def _make_for(self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker) -> Trainer:
+    def _has_images_or_texts(self, config: ClientConfig) -> bool:
+        preparation = self._served_preparation(config)
+        if preparation is not None:
+            return bool(preparation.design.data_set)
+        return config.data.name in (IMAGES, TEXTS)
+
+    def _served_preparation(self, config: ClientConfig) -> Preparation | None:
+        """Return the preparation in a model server's file. Its job may know the data by a member's name only."""
+        if config.role is Role.SERVER and self._model is not None:
+            return self._model.preparation
+        return None
+
+    def _new_trainer(
+        self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker
+    ) -> Trainer:
+        """Call the constructor, and let the trainer read its data, so that errors show before the first round."""
         trainer = make_trainer(self._factory, context)
         if config.model.exclude:
             trainer = Personal(trainer, config.model.exclude, seed=config.seed, store=store)
         # The order of a csv's columns comes with the first task, so the evaluator must not read that file yet.
-        with meaning.meeting(trainer, evaluates=config.role is Role.EVALUATOR and context.column_order is None):
+        reads_held_out = config.role is Role.EVALUATOR and context.column_order is None
+        with meaning.watching_new(trainer, evaluates=reads_held_out):
             if config.role is Role.TRAINER:
                 announced_examples(trainer)
         if config.role is Role.EVALUATOR and config.data.name in SURVEYED and context.dataset is None:
@@ -273,25 +315,30 @@ def _client_folder(root: Path, job: str, index: int) -> Path:
     return root.joinpath(job, f"client-{index}")
 
 
+def _job_digest(config: ClientConfig) -> str:
+    """Identify a member's job. The server chooses its id, and must not carry one data set's state over to another."""
+    job = config.model_dump_json(include={"trainer", "data", "privacy"}, exclude_defaults=True)
+    return hashlib.sha256(job.encode()).hexdigest()
+
+
 def _data_of(config: ClientConfig, *, is_member: bool) -> DataConfig:
     """Download the data, except for a model server. A custom trainer may open a manifest's URL itself."""
     keeps_url = config.trainer is not None and config.data.name != TABLE and not is_member
-    return config.data if keeps_url or config.role is Role.SERVER else local_data(config.data)
-
-
-def _has_table(config: ClientConfig, model: LoadedModel | None) -> bool:
-    """Return whether a model server has a model of tables; its job may know the data by a member's name only."""
-    return config.role is Role.SERVER and model is not None and model.preparation is not None
+    if keeps_url or config.role is Role.SERVER:
+        return config.data
+    return local_data(config.data)
 
 
 def own_modules(config: ClientConfig) -> list[ModuleType]:
     """Return the imported modules of the trainer's package, and those that come from its folders."""
-    package = (config.trainer or "").partition(":")[0].partition(".")[0]
-    folders = [Path(folder) for folder in (config.trainer_path or "").split(os.pathsep) if folder]
-    tops = {name.partition(".")[0] for name in sys.modules}
-    files = {top: (f"{top}.py", f"{top}/__init__.py") for top in tops}
-    own = {package} | {top for top in tops for file in files[top] for folder in folders if (folder / file).is_file()}
-    return [module for name, module in list(sys.modules.items()) if name.partition(".")[0] in own]
+    trainer_module, _, _ = (config.trainer or "").partition(":")
+    packages = {top_level_name(trainer_module)}
+    imported = {top_level_name(name) for name in list(sys.modules)}
+    for folder in code_folders(config.trainer_path):
+        for name in imported:
+            if (folder / f"{name}.py").is_file() or (folder / f"{name}/__init__.py").is_file():
+                packages.add(name)
+    return [module for name, module in list(sys.modules.items()) if top_level_name(name) in packages]
 
 
 def trainer_class(config: ClientConfig) -> type | None:

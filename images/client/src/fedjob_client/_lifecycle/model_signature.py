@@ -1,4 +1,11 @@
-"""Learn which numbers a client's classes have, and which base its trainer has loaded."""
+"""Learn how a client numbers its classes, and which pretrained weights its trainer has loaded.
+
+Updates of equal shape can still be incompatible: output 0 may be "cat" at one site and "dog" at another, or two
+adapters may sit on different frozen weights (the *base*). So each training and evaluation runs through
+`MeaningTracker.observed`, and its report carries a signature of both, the `Meaning`. The job compares the signatures of
+its clients. A trainer may declare ``class_to_idx`` and ``base_digest``; otherwise they are read from its PyTorch data
+sets and its module.
+"""
 
 import logging
 import sys
@@ -7,7 +14,6 @@ from contextlib import contextmanager, suppress
 from importlib import import_module
 from typing import Any, Final, TypeVar
 
-from fedjob_client._lifecycle.attributes import unwrapped
 from fedjob_client._lifecycle.class_numbers import (
     Classes,
     as_classes,
@@ -17,7 +23,14 @@ from fedjob_client._lifecycle.class_numbers import (
     watching_loaders,
 )
 from fedjob_client._lifecycle.generators import current_states, set_states
-from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._training.torch_lookup import (
+    is_torch_trainer,
+    torch_trainer_class,
+)
+from fedjob_client._training.wrappers import (
+    inner_trainer,
+    is_prepared,
+)
 from fedjob_client.errors import ClientError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
@@ -43,17 +56,21 @@ class MeaningTracker:
         self._base: Meaning | None = None
         self._known: Classes = {}
         """All classes that its data sets have shown."""
-        self._is_taken_over = False
+        self._is_from_dataset = False
         """True if the trainer's ``class_to_idx`` is only that of one of its data sets."""
-        self._is_inferred = self._has_conflict = False
-        """As in `Meaning`."""
+        self._is_inferred = False
+        """True if the trainer's code may change the labels, so that a conflict is only a warning."""
+        self._has_conflict = False
         self._announced: Classes | None = None
+        """The classes that the trainer has shown before its first step."""
         self._conflict: ClassesError | None = None
 
     @contextmanager
-    def meeting(self, trainer: Any, *, evaluates: bool) -> Iterator[None]:
+    def watching_new(self, trainer: Any, *, evaluates: bool) -> Iterator[None]:
         """Note the loaders that a new trainer creates in the block. ``evaluates`` also asks for its held-out one."""
-        self._base = self._announced = self._conflict = None
+        self._base = None
+        self._announced = None
+        self._conflict = None
         with watching_loaders("__init__") as datasets:
             yield
             if evaluates:
@@ -64,8 +81,8 @@ class MeaningTracker:
             self._conflict = error
 
     def announced(self, trainer: Any) -> Meaning | None:
-        """Return what is known before the first step. The first call for a trainer reads its whole base."""
-        return self._told(trainer, self._announced)
+        """Return the signature before the first step. The first call for a trainer reads its whole base."""
+        return self._signature(trainer, self._announced)
 
     def observed(self, trainer: Any, step: Callable[[], Result]) -> tuple[Result, Meaning | None]:
         """Run a training or an evaluation, and return its result with the meaning that it had.
@@ -78,46 +95,58 @@ class MeaningTracker:
         self._read_base(trainer)  # first, since an evaluation may merge an adapter into it
         with watching_loaders("__iter__") as datasets:
             result = step()
-        return result, self._told(trainer, self._classes(trainer, datasets) or self._announced)
+        classes = self._classes(trainer, datasets) or self._announced
+        return result, self._signature(trainer, classes)
 
-    def _told(self, trainer: Any, classes: Classes | None) -> Meaning | None:
+    def _signature(self, trainer: Any, classes: Classes | None) -> Meaning | None:
         meaning = self._read_base(trainer) or Meaning()
         if classes and not _has_personal_classes(trainer):
             numbering = numbering_of(classes, hides_names=self._hides_names)
             flags = {"is_inferred": self._is_inferred, "has_conflict": self._has_conflict}
             meaning = meaning.model_copy(update={"classes": numbering, **flags})
-        return meaning if meaning.classes or meaning.base or meaning.frozen else None
+        is_empty = not (meaning.classes or meaning.base or meaning.frozen)
+        return None if is_empty else meaning
 
     def _read_base(self, trainer: Any) -> Meaning | None:
-        if self._base is None and (inner := _inner(trainer)) is not None:
-            declared = getattr(inner, "base_digest", None)
-            if isinstance(declared, str | bytes | int):
-                self._base = Meaning(base=hashed(declared.hex() if isinstance(declared, bytes) else str(declared), 32))
-            elif _is_torch(inner) and inner.shared != "all":
-                self._base = Meaning(frozen=_frozen().sketch_of(inner.model, inner._fedjob_fates))  # noqa: SLF001 - our own
-            else:
-                self._base = Meaning()
+        if self._base is None and is_prepared(trainer):
+            self._base = _base_signature(inner_trainer(trainer))
         return self._base
 
     def _classes(self, trainer: Any, datasets: Sequence[Any]) -> Classes:
         """Return the classes of one step. A declared numbering counts alone, unless it is that of a data set."""
-        loaders = [found for found in map(classes_in, datasets) if found]
-        parts = _labelled([[numbers for _, numbers in found] for found in loaders])
-        declared = getattr(inner := _inner(trainer), "class_to_idx", None)
-        if (classes := as_classes(declared)) is not None:
-            is_loaded = any(declared is own for found in loaders for own, _ in found)
-            self._is_taken_over = self._is_taken_over or is_loaded or is_of_a_dataset(declared, inner)
-            parts = parts if self._is_taken_over and parts else [classes]
-        if parts and (classes is None or self._is_taken_over):
-            self._is_inferred |= not (_uses_labels(inner) and all(map(keeps_labels, datasets)))
-        for part in parts:
-            self._add(part)
-        return {name: number for part in parts for name, number in part.items()}
+        loaders: list[list[Classes]] = []
+        dataset_mappings = []
+        for dataset in datasets:
+            if parts := classes_in(dataset):
+                dataset_mappings += [mapping for mapping, _ in parts]
+                loaders.append([numbering for _, numbering in parts])
+        numberings = _labelled(loaders)
+
+        inner = _inner(trainer)
+        trainer_mapping = getattr(inner, "class_to_idx", None)
+        declared = as_classes(trainer_mapping)
+        if declared is not None and not self._is_from_dataset:
+            is_from_loader = any(mapping is trainer_mapping for mapping in dataset_mappings)
+            self._is_from_dataset = is_from_loader or is_of_a_dataset(trainer_mapping, inner)
+        is_explicit = declared is not None and not self._is_from_dataset
+        if declared is not None and (is_explicit or not numberings):
+            numberings = [declared]
+        if numberings and not is_explicit:
+            are_labels_certain = _uses_labels(inner) and all(map(keeps_labels, datasets))
+            self._is_inferred |= not are_labels_certain
+
+        classes: Classes = {}
+        for numbering in numberings:
+            self._add(numbering)
+            classes |= numbering
+        return classes
 
     def _add(self, classes: Classes) -> None:
+        """Add a numbering to the known classes; raise `ClassesError` if it surely contradicts them."""
         if classes.items() <= self._known.items():
             return
-        if (number := clash(_pairs(self._known), _pairs(classes))) is not None:
+        number = clash(_pairs(self._known), _pairs(classes))
+        if number is not None:
             if not self._has_conflict:
                 _log.warning("one data set has the classes %s, another %s", _listed(self._known), _listed(classes))
             if self._is_inferred:
@@ -133,7 +162,8 @@ class MeaningTracker:
 
 def check_adapter(trainer: Any) -> None:
     """Raise `TrainerError` if a trainer's adapter would not fit its base outside the job."""
-    if _is_torch(inner := _inner(trainer)) and "peft" in sys.modules:
+    inner = _inner(trainer)
+    if is_torch_trainer(inner) and "peft" in sys.modules:
         states = current_states()
         try:
             import_module("fedjob_client.torch._adapter").check_loadable(inner)
@@ -141,49 +171,63 @@ def check_adapter(trainer: Any) -> None:
             set_states(states)
 
 
+def _base_signature(trainer: Any) -> Meaning:
+    """Identify the weights that a trainer does not share: by its ``base_digest``, or by a sketch of their values."""
+    declared = getattr(trainer, "base_digest", None)
+    if isinstance(declared, bytes):
+        declared = declared.hex()
+    if isinstance(declared, str | int):
+        return Meaning(base=hashed(str(declared), 32))
+    if is_torch_trainer(trainer) and trainer.shared != "all":
+        roles = trainer._fedjob_fates  # noqa: SLF001 - our own
+        return Meaning(frozen=_frozen_tensors().sketch_of(trainer.model, roles))
+    return Meaning()
+
+
 def _labelled(loaders: Sequence[Sequence[Classes]]) -> list[Classes]:
     """Return the numberings of a step, without loaders of unrelated data such as a folder ``unlabelled``."""
-    names = [{name for part in parts for name in part} for parts in loaders]
-    main = max(names, key=len, default=set())
-    return [part for own, parts in zip(names, loaders, strict=True) if own & main for part in parts]
+    names_by_loader = [set[str]().union(*numberings) for numberings in loaders]
+    main_names = max(names_by_loader, key=len, default=set())
+    related: list[Classes] = []
+    for names, numberings in zip(names_by_loader, loaders, strict=True):
+        if names & main_names:
+            related += numberings
+    return related
 
 
 def _uses_labels(trainer: Any) -> bool:
     """Return whether a batch's labels surely reach the loss as they are."""
-    if not _is_torch(trainer):
+    if not is_torch_trainer(trainer):
         return False
-    base = sys.modules["fedjob_client.torch._trainer"].TorchTrainer
+    base = torch_trainer_class()
     methods = ("train", "fit", "evaluate", "forward", "loss")
     return all(getattr(getattr(trainer, name), "__func__", None) is getattr(base, name) for name in methods)
 
 
 def _ask_for_held_out(trainer: Any) -> None:
+    """Let a `TorchTrainer` create its test loader, so that the loader's classes are seen."""
     inner = _inner(trainer)
-    if not _is_torch(inner):
+    if not is_torch_trainer(inner):
         return
-    base, kind = sys.modules["fedjob_client.torch._trainer"].TorchTrainer, type(inner)
+    base = torch_trainer_class()
+    kind = type(inner)
     if kind.evaluate is base.evaluate and kind.make_loader is not base.make_loader:
         with suppress(Exception):  # the first evaluation reports it
             inner.make_loader("test", 1, sys.modules["torch"].Generator())
 
 
 def _has_personal_classes(trainer: Any) -> bool:
+    """Return whether the output layer stays at the client, which may then number its classes as it likes."""
     inner = _inner(trainer)
-    return _is_torch(inner) and _frozen().has_personal_output(inner.model, inner._fedjob_fates)  # noqa: SLF001 - our own
+    return is_torch_trainer(inner) and _frozen_tensors().has_personal_output(inner.model, inner._fedjob_fates)  # noqa: SLF001 - our own
 
 
 def _inner(trainer: Any) -> Any:
     """Return the user's trainer; ``None`` before the survey."""
-    inner: Any = trainer._trainer if isinstance(trainer, TableTrainer) else trainer  # noqa: SLF001 - our own
-    return unwrapped(inner)
+    return inner_trainer(trainer) if is_prepared(trainer) else None
 
 
-def _is_torch(trainer: Any) -> bool:
-    module = sys.modules.get("fedjob_client.torch._trainer")
-    return module is not None and isinstance(trainer, module.TorchTrainer)
-
-
-def _frozen() -> Any:
+def _frozen_tensors() -> Any:
     return import_module("fedjob_client.torch._frozen")  # it needs PyTorch
 
 

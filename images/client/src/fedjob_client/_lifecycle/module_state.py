@@ -1,4 +1,8 @@
-"""Digests of the globals and class attributes in a trainer's own modules, which all its instances share."""
+"""Hash the globals and class attributes of a user's modules, to see whether a training changes them.
+
+All trainers of a process share these values, and no client stores them. ``fedjob try`` and ``training.localBaseline``
+compare the digests before and after a training, and name the variables that differ.
+"""
 
 from collections.abc import Iterable
 from types import ModuleType
@@ -18,4 +22,4 @@ def digests_of(modules: Iterable[ModuleType]) -> dict[str, object]:
                 values |= {f"{module.__name__}.{name}.{key}": item for key, item in vars(value).items()}
     values = {name: value for name, value in values.items() if not name.endswith(("__", "._abc_impl"))}
     snapshot = Snapshot(Attributes(values=values, named={}), lambda _name, _position, _item: False)
-    return {name: snapshot.digest(name) for name in values}
+    return snapshot.digests()

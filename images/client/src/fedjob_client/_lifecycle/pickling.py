@@ -1,4 +1,13 @@
-"""Pickle changed attributes, with references to the objects that a new trainer has again."""
+"""Turn a trainer's state into bytes for its state file, and back.
+
+`dumps` and `loads` serve a trainer that declares a ``state_dict``. `pickled` and `unpickled` serve the others, of which
+the changed attributes are stored. These may refer to objects that a new trainer has again, as an optimizer refers to
+the module's parameters. Such an object is stored as a `Reference`, so that the restored optimizer steps the new
+trainer's parameters and not copies of the old ones.
+
+Stored pickles name this module and its functions `_config`, `_secret_config`, `_secret_generator`, `_set_gradient` and
+`_tensor`. Do not move or rename them.
+"""
 
 import importlib
 import io
@@ -9,7 +18,7 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import pairwise
 from types import MappingProxyType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import numpy as np
 from numpy.lib.array_utils import byte_bounds
@@ -33,7 +42,7 @@ class NotStorableError(Exception):
 
 
 class TooLargeError(NotStorableError):
-    """A state needs a folder."""
+    """A state is too large to be copied in memory, and needs a folder."""
 
 
 def dumps(state: dict[str, Any], max_bytes: int | None) -> bytes:
@@ -88,9 +97,10 @@ def pickled(
             raise
         except Exception as error:
             raise NotStorableError(f"{name} cannot be pickled ({one_line(error)})") from error
-        if any(item.nbytes >= LARGE_BYTES and is_shared(item) for item in pickler.arrays.values()):
+        shared_arrays = [array for array in pickler.arrays.values() if is_shared(array)]
+        if any(array.nbytes >= LARGE_BYTES for array in shared_arrays):
             raise NotStorableError(f"{name} has data of all clients, which each would store; set it in the constructor")
-        if any(getattr(item, "requires_grad", False) and is_shared(item) for item in pickler.arrays.values()):
+        if any(getattr(array, "requires_grad", False) for array in shared_arrays):
             raise NotStorableError(f"{name} refers to parameters of a global module; create that in the trainer")
         arrays += [(name, item) for item in pickler.arrays.values()]
         pickler.arrays.clear()
@@ -117,25 +127,60 @@ def _created_by(unpickler: pickle.Unpickler) -> Iterable[Any]:
 
 def _references(fresh: Snapshot, now: Snapshot, changed: list[str], unstable: Collection[str]) -> dict[int, Reference]:
     """Name the objects of unchanged attributes, and the unchanged leaves of the others, such as a loader's data."""
-    found: dict[int, Reference] = {}
+    references: dict[int, Reference] = {}
     for name, before in fresh.prints.items():
-        is_same = name in now.prints and name not in changed
-        for position, item in enumerate(now.prints[name].objects if is_same else before.objects):
-            is_same_leaf = id(item) in fresh.leaves and fresh.leaves[id(item)] == now.leaves.get(id(item))
-            if is_same or (is_same_leaf and name not in unstable):
-                found.setdefault(id(item), (name, position, type(item).__qualname__))
-    return found | {id(item): name for name, item in now.attributes.named.items() if name in fresh.attributes.named}
+        if name in now.prints and name not in changed:
+            reusable = list(enumerate(now.prints[name].objects))
+        elif name in unstable:
+            continue
+        else:
+            reusable = [
+                (position, item) for position, item in enumerate(before.objects) if _is_same_leaf(item, fresh, now)
+            ]
+        for position, item in reusable:
+            references.setdefault(id(item), (name, position, type(item).__qualname__))
+    for name, item in now.attributes.named.items():
+        if name in fresh.attributes.named:
+            references[id(item)] = name
+    return references
+
+
+def _is_same_leaf(item: Any, fresh: Snapshot, now: Snapshot) -> bool:
+    """Return whether an object that is hashed whole, such as an array, is unchanged."""
+    return id(item) in fresh.leaves and fresh.leaves[id(item)] == now.leaves.get(id(item))
+
+
+class _MemorySpan(NamedTuple):
+    """The addresses that an array occupies."""
+
+    begin: int
+    end: int
+    is_stored: bool
+    attribute: str
 
 
 def _check_separate(arrays: list[tuple[str, Any]], named: dict[str, Any]) -> None:
     """Refuse arrays that are views of each other or of the module's tensors, since copies would not change together."""
-    own = {id(item): (name, item) for name, item in arrays}
-    others = {id(item): (name, item) for name, item in named.items() if is_array(item)} if own else {}
-    spans = sorted((*_span(item), key in own, name) for key, (name, item) in (others | own).items() if item.nbytes)
-    for (_, end, is_own, name), (begin, _, is_next_own, next_name) in pairwise(spans):
-        if begin < end and (is_own or is_next_own):
-            first, second = (name, next_name) if is_own else (next_name, name)
-            raise NotStorableError(f"{first} has an array that shares memory with one of {second}; keep a copy")
+    stored = {id(array): (name, array) for name, array in arrays}
+    if not stored:
+        return
+    of_module = {id(item): (name, item) for name, item in named.items() if is_array(item)}
+    spans = []
+    for name, array in (of_module | stored).values():
+        if array.nbytes:
+            begin, end = _span(array)
+            spans.append(_MemorySpan(begin, end, is_stored=id(array) in stored, attribute=name))
+    for lower, upper in pairwise(sorted(spans)):
+        if upper.begin >= lower.end:
+            continue
+        if lower.is_stored:
+            raise _overlap_error(lower.attribute, upper.attribute)
+        if upper.is_stored:
+            raise _overlap_error(upper.attribute, lower.attribute)
+
+
+def _overlap_error(stored: str, other: str) -> NotStorableError:
+    return NotStorableError(f"{stored} has an array that shares memory with one of {other}; keep a copy")
 
 
 def _span(item: Any) -> tuple[int, int]:
@@ -181,12 +226,15 @@ def _without_secret(item: Any) -> Any:
         return type(item), ()
     if isinstance(item, np.random.Generator):
         return type(item), (item.bit_generator,)
-    if (torch := sys.modules.get("torch")) and isinstance(item, torch.Generator):
+    torch = sys.modules.get("torch")
+    if torch and isinstance(item, torch.Generator):
         return _secret_generator, (item.device,)
     return None
 
 
 class _Stream(io.BytesIO):
+    """A buffer that raises `TooLargeError` before it would exceed a limit."""
+
     def __init__(self, max_bytes: int | None) -> None:
         super().__init__()
         self._max_bytes = max_bytes
@@ -200,6 +248,8 @@ class _Stream(io.BytesIO):
 
 
 class _Pickler(pickle.Pickler):
+    """Writes references in place of some objects, and collects the `arrays` that it stores."""
+
     def __init__(self, stream: io.BytesIO, references: dict[int, Reference]) -> None:
         super().__init__(stream, pickle.HIGHEST_PROTOCOL)
         self._references = references
@@ -218,26 +268,33 @@ class _Pickler(pickle.Pickler):
             return reduced
         if isinstance(obj, TrainConfig):
             return _config, (without_callbacks(obj),)
-        if is_array(obj):
-            if id(obj) not in self._contents:
-                self.arrays[id(obj)] = obj
-            if isinstance(obj, np.ndarray):
-                return NotImplemented
-            if isinstance(obj, sys.modules["torch"].nn.Parameter):
-                rebuild, arguments = obj.__reduce_ex__(pickle.HIGHEST_PROTOCOL)
-                self._contents[id(arguments[0])] = arguments[0]
-                return rebuild, arguments, obj.grad, None, None, _set_gradient  # PyTorch would drop the gradient
-            if _is_plain(obj):
-                content = obj.numpy()
-                self._contents[id(content)] = content
-                return _tensor, (content, obj.stride())
-            is_slice = obj.untyped_storage().nbytes() > obj.nbytes
-            if is_slice and not obj.requires_grad:  # PyTorch would store all that it is a slice of
-                return obj.clone().__reduce_ex__(pickle.HIGHEST_PROTOCOL)
+        if not is_array(obj):
+            return NotImplemented
+        if id(obj) not in self._contents:
+            self.arrays[id(obj)] = obj
+        if isinstance(obj, np.ndarray):
+            return NotImplemented
+        return self._reduce_tensor(obj)
+
+    def _reduce_tensor(self, tensor: Any) -> Any:
+        if isinstance(tensor, sys.modules["torch"].nn.Parameter):
+            rebuild, arguments = tensor.__reduce_ex__(pickle.HIGHEST_PROTOCOL)
+            content = arguments[0]
+            self._contents[id(content)] = content
+            return rebuild, arguments, tensor.grad, None, None, _set_gradient  # PyTorch would drop the gradient
+        if _is_plain(tensor):
+            content = tensor.numpy()
+            self._contents[id(content)] = content
+            return _tensor, (content, tensor.stride())
+        is_slice = tensor.untyped_storage().nbytes() > tensor.nbytes
+        if is_slice and not tensor.requires_grad:  # PyTorch would store all that it is a slice of
+            return tensor.clone().__reduce_ex__(pickle.HIGHEST_PROTOCOL)
         return NotImplemented
 
 
 class _Unpickler(pickle.Unpickler):
+    """Resolves references to the objects of a new trainer."""
+
     def __init__(self, stream: io.BytesIO, fresh: Snapshot, renamed: Mapping[str, str]) -> None:
         super().__init__(stream)
         self._fresh = fresh

@@ -1,4 +1,11 @@
-"""Tell the objects that belong to a process from those of a client's trainer."""
+"""Facts about a job's trainer that a process learns once, and uses for all its clients.
+
+If a trainer does not declare its state, its client stores the attributes that a step has changed. Two facts are needed
+for that. An object is *shared* if it belongs to the process rather than to one client, as in ``self.data =
+GLOBAL_DATA``; it is neither hashed nor stored. An attribute is *unstable* if the constructor gives it another value
+each time, as in ``self.id = uuid4()``; it is always stored. A host, which runs many clients in turn and drops each
+trainer after its call, learns both by constructing its first trainer three times.
+"""
 
 import functools
 import gc
@@ -17,7 +24,7 @@ from fedjob_client._lifecycle.generators import FirstStates
 from fedjob_client._lifecycle.pickling import LARGE_BYTES
 
 MAX_GARBAGE_BYTES: Final = 32 << 20
-"""Arrays of dropped trainers that may wait for Python's next search for reference cycles."""
+"""The bytes of dropped trainers' arrays that may wait for Python's next search for reference cycles."""
 CACHED_FUNCTION: Final = type(functools.cache(len))
 WITHOUT_DATA: Final = (ModuleType, type, FunctionType, FrameType, logging.Logger)
 """Objects through which nearly everything in a process can be reached."""
@@ -27,13 +34,14 @@ class TrainerProfile:
     """Facts about the trainer's class that a process learns once, for all its clients.
 
     Args:
-        secret: See `FirstStates`.
+        secret: Seeds the global random generators. Default: a random one.
         modules: Returns the user's modules besides those that define the class.
     """
 
     def __init__(self, secret: bytes | None = None, modules: Callable[[], Iterable[ModuleType]] = tuple) -> None:
         self.first_states = FirstStates(secret)
         self.keeps_nothing = False
+        """True if the trainer is one of ours, whose attributes need no inspection."""
         self.unstable: frozenset[str] | None = None
         """Attributes that the constructor creates differently each time. Only a host finds them out."""
         self.has_tried_group = False
@@ -43,7 +51,9 @@ class TrainerProfile:
         self._modules = modules
         self._globals: dict[int, Any] = {}
         self._earlier: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
+        """The objects of earlier trainers that are still alive, by identity."""
         self._dropped: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
+        """The large arrays that should be freed with their trainers, by identity."""
         self._warned: set[str] = set()
 
     def is_shared(self, item: Any) -> bool:
@@ -59,12 +69,17 @@ class TrainerProfile:
     def find_globals(self, trainer: Any) -> None:
         """Note the globals, class attributes and cached results of a trainer's code, and the arrays within them."""
         classes = type(trainer).__mro__
-        owners = (*self._modules(), *(sys.modules.get(kind.__module__) for kind in classes))
-        values = [item for owner in owners for name, item in _namespace(owner) if not name.startswith("__")]
-        values += [result for item in values if type(item) is CACHED_FUNCTION for result in _cached_results(item)]
-        values += [item for kind in classes for _, item in _namespace(kind)]
-        self._globals |= {id(item): item for item in values if type(item) not in ATOMS}
-        self.remember(_arrays_within(values, (*WITHOUT_DATA, CACHED_FUNCTION, type(trainer))))
+        class_modules = [sys.modules.get(kind.__module__) for kind in classes]
+        values = []
+        for module in (*self._modules(), *class_modules):
+            values += [value for name, value in _namespace(module) if not name.startswith("__")]
+        cached_functions = [value for value in values if type(value) is CACHED_FUNCTION]
+        for function in cached_functions:
+            values += _cached_results(function)
+        for kind in classes:
+            values += [value for _, value in _namespace(kind)]
+        self._globals |= {id(value): value for value in values if type(value) not in ATOMS}
+        self.remember(_arrays_within(values, skipped=(*WITHOUT_DATA, CACHED_FUNCTION, type(trainer))))
 
     def snapshot(self, trainer: Any) -> Snapshot:
         """Return the fingerprints of a trainer's attributes."""
@@ -75,16 +90,15 @@ class TrainerProfile:
         self.find_globals(trainer)
         snapshot = self.snapshot(trainer)
         self.watch(snapshot)
-        for each in snapshot.prints.values():
-            self.remember(each.objects)
-            each.objects.clear()
+        for fingerprint in snapshot.prints.values():
+            self.remember(fingerprint.objects)
+            fingerprint.objects.clear()
         snapshot.attributes = replace(snapshot.attributes, values=dict.fromkeys(snapshot.attributes.values), named={})
         return snapshot
 
     def watch(self, snapshot: Snapshot) -> None:
         """Note the large arrays of a trainer, for `free_memory`."""
-        own = (item for each in snapshot.prints.values() for item in each.objects)
-        for item in (*snapshot.attributes.named.values(), *own):
+        for item in (*snapshot.attributes.named.values(), *snapshot.objects()):
             if is_array(item) and item.nbytes >= LARGE_BYTES and not self.is_shared(item):
                 self._dropped[id(item)] = item
 
@@ -107,13 +121,19 @@ def _namespace(owner: Any) -> list[tuple[str, Any]]:
 
 def _cached_results(function: Any) -> Iterator[Any]:
     """Yield the results that `functools.cache` holds. Only the garbage collector shows them."""
-    for item in gc.get_referents(function):
-        for result in item.values() if type(item) is dict else (item,):
-            yield from result if type(result) is tuple else (result,)
+    for referent in gc.get_referents(function):
+        results = referent.values() if type(referent) is dict else (referent,)
+        for result in results:
+            if type(result) is tuple:
+                yield from result
+            else:
+                yield result
 
 
 def _arrays_within(objects: list[Any], skipped: tuple[type, ...]) -> Iterator[Any]:
-    seen, stack = set(), list(objects)
+    """Yield the arrays that can be reached from some objects, without passing through the ``skipped`` types."""
+    seen = set()
+    stack = list(objects)
     while stack:
         item = stack.pop()
         if type(item) in ATOMS or id(item) in seen or issubclass(type(item), skipped):

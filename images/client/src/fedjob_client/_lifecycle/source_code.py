@@ -1,6 +1,8 @@
-"""Hash the source files behind a trainer or an algorithm, without running them.
+"""Hash the source files behind a user's trainer or algorithm, without running them.
 
-Imports are followed in the text, so the result does not depend on what a process happens to have imported.
+A client does this before it imports a job's code, so that the job can tell whether all clients run the same version.
+Imports are followed in the text, so the result does not depend on what a process happens to have imported. fedjob's own
+packages and other installed libraries are left out. A *home* is a folder that holds a top-level module or package.
 """
 
 import ast
@@ -16,51 +18,73 @@ from importlib.util import find_spec, resolve_name
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from fedjob_protocol._codes.packages import is_our_module
+
 MAX_MODULES: Final = 500
-_BUILT_IN: Final = frozenset({"fedjob", "fedjob_client", "fedjob_protocol", "fedjob_aggregator", "fedjob_operator"})
 _INSTALLED: Final = frozenset({"site-packages", "dist-packages"})
 
 _IMPORTED: Final[dict[Path, str]] = {}
-"""By file: its digest before it was imported. Like `sys.modules`, this outlasts a member's job."""
+"""The digest that each file had before it was imported. Like `sys.modules`, this outlasts a member's job."""
 
 
 class Sources(NamedTuple):
-    """Modules by name."""
+    """The modules that were found, with the SHA-256 of each by its name."""
 
     digests: dict[str, str]
     stale: list[str]
-    """Those that this process has imported from an earlier version of their file."""
+    """The modules that this process has imported from an earlier version of their file."""
+
+
+def code_folders(trainer_path: str | None) -> list[Path]:
+    """Split a job's ``trainerPath``, which has the form of ``PYTHONPATH``."""
+    return [Path(folder) for folder in (trainer_path or "").split(os.pathsep) if folder]
+
+
+def top_level_name(module: str) -> str:
+    """Return the first part of a dotted module name."""
+    return module.partition(".")[0]
 
 
 def read_sources(entries: Iterable[str], folders: Sequence[Path] = ()) -> Sources:
     """Hash some modules, and all that they import from their package, from beside it, or from ``folders``."""
-    pending, sources = list(entries), Sources({}, [])
-    homes = {top: _homes(top) for top in (entry.partition(".")[0] for entry in pending)}
-    shared = [*folders, *(home for each in homes.values() for home in each if home.name not in _INSTALLED)]
-    seen = {""}
+    pending = list(entries)
+    homes = {top: _homes(top) for top in map(top_level_name, pending)}
+    user_folders = list(folders)
+    for entry_homes in homes.values():
+        user_folders += [home for home in entry_homes if home.name not in _INSTALLED]
+
+    sources = Sources(digests={}, stale=[])
+    seen = {""}  # the parent of a top-level module
     while pending and len(sources.digests) < MAX_MODULES:
         name = pending.pop(0)
-        if name in seen or (top := name.partition(".")[0]) in _BUILT_IN:
+        if name in seen or is_our_module(name):
             continue
         seen.add(name)
-        pending.append(parent := name.rpartition(".")[0])
+        parent = name.rpartition(".")[0]
+        pending.append(parent)
+        top = top_level_name(name)
         if top not in homes:
-            homes[top] = [each for each in shared if any(os.access(each / at, os.F_OK) for at in (top, f"{top}.py"))]
+            homes[top] = [folder for folder in user_folders if _is_home(folder, top)]
         file, text = _read(name, homes[top])
-        digest = sha256(text).hexdigest()
-        if _is_stale(name):
+        is_stale = _is_stale(name)
+        if is_stale:
             sources.stale.append(name)
-        elif file is not None:
-            _IMPORTED[file.resolve()] = digest
-        if file is not None:
-            sources.digests[name] = digest
-            pending += _imports(text, name if file.stem == "__init__" else parent)
+        if file is None:
+            continue
+        sources.digests[name] = sha256(text).hexdigest()
+        if not is_stale:
+            _IMPORTED[file.resolve()] = sources.digests[name]
+        package = name if file.stem == "__init__" else parent
+        pending += _imports(text, package)
     return sources
 
 
 def _is_stale(name: str) -> bool:
     imported = getattr(sys.modules.get(name), "__file__", None)
-    if not isinstance(imported, str) or (file := Path(imported).resolve()) not in _IMPORTED:
+    if not isinstance(imported, str):
+        return False
+    file = Path(imported).resolve()
+    if file not in _IMPORTED:
         return False
     try:
         return sha256(_text(file)).hexdigest() != _IMPORTED[file]
@@ -69,6 +93,7 @@ def _is_stale(name: str) -> bool:
 
 
 def _text(file: Path) -> bytes:
+    """Read a file without the byte order mark and line endings that differ between systems."""
     return b"\n".join(file.read_bytes().removeprefix(BOM_UTF8).splitlines())
 
 
@@ -78,15 +103,23 @@ def _homes(top: str) -> list[Path]:
         spec = find_spec(top)
     except (ImportError, ValueError):
         return []
-    places = (spec.submodule_search_locations or [spec.origin or ""]) if spec else []
+    if spec is None:
+        return []
+    places = spec.submodule_search_locations or [spec.origin or ""]
     return [Path(place).parent for place in places if place]
 
 
+def _is_home(folder: Path, top: str) -> bool:
+    return os.access(folder / top, os.F_OK) or os.access(folder / f"{top}.py", os.F_OK)
+
+
 def _read(name: str, folders: Iterable[Path]) -> tuple[Path | None, bytes]:
+    """Return the file and text of a module, from the first folder that has it."""
     path = name.replace(".", "/")
-    for file in (folder / each for folder in folders for each in (f"{path}/__init__.py", f"{path}.py")):
-        with suppress(OSError):
-            return file, _text(file)
+    for folder in folders:
+        for file in (folder / f"{path}/__init__.py", folder / f"{path}.py"):
+            with suppress(OSError):
+                return file, _text(file)
     return None, b""
 
 
@@ -95,12 +128,12 @@ def _imports(text: bytes, package: str) -> tuple[str, ...]:
     """Return the names that may be modules. A mistake in the text is for the import to report."""
     try:
         with warnings.catch_warnings(action="ignore"):
-            return tuple(_names(ast.parse(text), package))
+            return tuple(_imported_names(ast.parse(text), package))
     except (SyntaxError, ValueError, RecursionError):
         return ()
 
 
-def _names(node: ast.AST, package: str) -> Iterator[str]:
+def _imported_names(node: ast.AST, package: str) -> Iterator[str]:
     if isinstance(node, ast.Import):
         yield from (alias.name for alias in node.names)
     elif isinstance(node, ast.ImportFrom):
@@ -109,4 +142,4 @@ def _names(node: ast.AST, package: str) -> Iterator[str]:
             yield from (f"{module}.{alias.name}" for alias in node.names)
     elif not isinstance(node, ast.expr):
         for child in ast.iter_child_nodes(node):
-            yield from _names(child, package)
+            yield from _imported_names(child, package)

@@ -1,11 +1,16 @@
-"""The files with what a client's trainer keeps. A step starts from the last one before it, also if it is repeated."""
+"""Read and write the files that hold a trainer's state between steps.
+
+A *step* is a training or an evaluation. One that changes the state leaves a file in the client's folder:
+``trainer-3-0.state`` after the training of round 3, ``trainer-3-1.state`` after its evaluation. A step starts from the
+last file before it. That file is kept beside the new one, so a step that is repeated after a crash starts from the same
+state. A file is an xxh3-128 checksum, followed by the fields of `Kept` as a pickled dict.
+"""
 
 import os
 import pickle
 import re
-from contextlib import suppress
 from dataclasses import dataclass, field, fields
-from functools import cached_property, partial
+from functools import cached_property
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final, TypeAlias
@@ -14,11 +19,12 @@ import xxhash
 from typing_extensions import override
 
 from fedjob_client.errors import DataError
-from fedjob_protocol._runtime.system import retry_while_busy
+from fedjob_protocol._storage.durable import write_durably
 
 Step: TypeAlias = tuple[int, int]
 """Round, and 0 for the initial model or the training, 1 for the evaluation."""
 
+INITIAL_STEP: Final[Step] = (0, 0)
 NAME: Final = re.compile(r"trainer-(\d+)-(\d+)\.state")
 CHECKSUM_BYTES: Final = 16
 REMEDY: Final = "delete the client's files trainer-*.state to start it with a new trainer"
@@ -29,12 +35,14 @@ class Kept:
     """The difference between a client's trainer and a new one."""
 
     changed: list[str] = field(default_factory=list)
+    """The names of the attributes that are new or have changed."""
     values: bytes = b""
     """The pickled values of the changed attributes."""
     removed: list[str] = field(default_factory=list)
     shared: dict[str, list[int]] = field(default_factory=dict)
-    """By attribute: positions of the objects that were not looked into. The positions of others depend on them."""
+    """The positions of the process's objects within each attribute. The references in `values` depend on them."""
     generators: dict[str, Any] = field(default_factory=dict)
+    """The states of the global random generators that the trainer has drawn from."""
     is_explicit: bool = False
     """`values` is the result of ``state_dict``, and `changed` has its keys."""
     since: int | None = None
@@ -49,9 +57,14 @@ class Kept:
 NOTHING: Final = Kept()
 
 
+def is_evaluation(step: Step) -> bool:
+    """Return whether a step is the evaluation of a round's model."""
+    return step[1] > 0
+
+
 def is_training(step: Step | None) -> bool:
     """Return whether a step is the training of a round."""
-    return step is not None and step[0] > 0 and step[1] == 0
+    return step is not None and step > INITIAL_STEP and not is_evaluation(step)
 
 
 class StateFiles:
@@ -61,11 +74,14 @@ class StateFiles:
     """
 
     def __init__(self, folder: Path, step: Step, job_digest: str = "") -> None:
-        self._folder, self._step, self._job_digest = folder, step, job_digest
+        self._folder = folder
+        self._step = step
+        self._job_digest = job_digest
         self._steps = self._list()
-        self.is_late = step[1] > 0 and any(other > step for other in self._steps)
+        self.is_late = is_evaluation(step) and any(other > step for other in self._steps)
         """An evaluation that comes after the next training finds its state, and must not replace it."""
-        self.previous = max((other for other in self._steps if other < step or self.is_late), default=None)
+        candidates = self._steps if self.is_late else {other for other in self._steps if other < step}
+        self.previous = max(candidates, default=None)
         """The step that has left `kept`."""
 
     @cached_property
@@ -115,25 +131,20 @@ class StateFiles:
         if xxhash.xxh3_128_digest(data[CHECKSUM_BYTES:]) != data[:CHECKSUM_BYTES]:
             raise DataError(f"the trainer's state in {file} is damaged; restore it, or {REMEDY}")
         content = pickle.loads(data[CHECKSUM_BYTES:])  # noqa: S301 - written by this client, never received
-        return Kept(**content) if content.pop("job_digest", "") == self._job_digest else NOTHING
+        job_digest = content.pop("job_digest", "")
+        return Kept(**content) if job_digest == self._job_digest else NOTHING
 
     def _write(self, kept: Kept) -> None:
         content = {item.name: getattr(kept, item.name) for item in fields(kept)} | {"job_digest": self._job_digest}
         parts: list[bytes] = []  # the values are not copied
         pickle.dump(content, SimpleNamespace(write=parts.append), pickle.HIGHEST_PROTOCOL)
-        checksum, new = xxhash.xxh3_128(), self._folder / "trainer.new"
+        checksum = xxhash.xxh3_128()
         for part in parts:
             checksum.update(part)
         try:
-            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with open(new, "wb", opener=partial(os.open, mode=0o600)) as stream:  # a state may hold examples
-                stream.writelines((checksum.digest(), *parts))
-                stream.flush()
-                os.fsync(stream.fileno())
-            retry_while_busy(lambda: new.replace(self._file(self._step)))
+            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)  # a state may hold examples
+            write_durably(self._file(self._step), [checksum.digest(), *parts], temporary=self._folder / "trainer.new")
         except OSError as error:
-            with suppress(OSError):
-                new.unlink()
             raise DataError(f"cannot write the trainer's state to {self._folder}: {error}") from error
 
     def _remove(self, steps: set[Step]) -> None:

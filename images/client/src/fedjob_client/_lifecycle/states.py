@@ -1,4 +1,10 @@
-"""Take the state out of a trainer, and put it into a new one: as the trainer declares it, or from its attributes."""
+"""Take the state out of a trainer after a step, and put it back into a new or used one.
+
+The state is whatever a trainer carries from round to round. There is a class for each way to know it: `TrainerState`
+for our trainers, which have none; `ExplicitState` for a trainer with a ``state_dict``; and `InferredState`, which
+compares all attributes with their *fresh* values, those after the constructor. The client's `StateKeeper` chooses one,
+and writes the captured `Kept` to a file.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -49,7 +55,8 @@ class ExplicitState(TrainerState):
     """The ``state_dict`` of a `Stateful` trainer. Its attributes are never looked at."""
 
     def __init__(self, trainer: Stateful, profile: TrainerProfile) -> None:
-        self._trainer, self._profile = trainer, profile
+        self._trainer = trainer
+        self._profile = profile
         self._digest: bytes | None = None
 
     @override
@@ -66,16 +73,21 @@ class ExplicitState(TrainerState):
         if not isinstance(state, Mapping):
             raise TrainerError(f"state_dict returned {type(state).__name__}, expected a dict")
         values = dumps(dict(state), max_bytes) if state else b""
-        before, self._digest = self._digest, xxhash.xxh3_128_digest(values)
+        before = self._digest
+        self._digest = xxhash.xxh3_128_digest(values)
         if if_changed and before == self._digest:
             return None
-        return Kept(changed=[*map(str, state)], values=values, is_explicit=True) if state else NOTHING
+        if not state:
+            return NOTHING
+        return Kept(changed=[str(key) for key in state], values=values, is_explicit=True)
 
     @override
     def rewind(self, kept: Kept, *, is_last_capture: bool) -> bool:
         if kept.is_explicit:
             self.restore(kept)
-        return kept.is_explicit or not (kept.has_values or self._trainer.state_dict())
+            return True
+        # `load_state_dict` is never given an empty state, so only a trainer that still has none can stay.
+        return not kept.has_values and not self._trainer.state_dict()
 
 
 class InferredState(TrainerState):
@@ -84,8 +96,11 @@ class InferredState(TrainerState):
     _fresh: Snapshot
 
     def __init__(self, trainer: Any, profile: TrainerProfile, *, is_dropped: bool) -> None:
-        self._trainer, self._profile, self._is_dropped = trainer, profile, is_dropped
-        self._digests: object = None
+        self._trainer = trainer
+        self._profile = profile
+        self._is_dropped = is_dropped
+        self._digests: dict[str, object] | None = None
+        """The digests of the attributes at the last capture."""
         self._is_verified = False
 
     @override
@@ -93,9 +108,10 @@ class InferredState(TrainerState):
         profile = self._profile
         if kept.is_explicit:
             raise TypeError("it was stored by a Stateful trainer")
-        fresh, profile.unchanged = profile.unchanged, None
-        if fresh is not None and fresh.attributes.named["self"] is self._trainer and not kept.has_values:
-            self._fresh = fresh
+        cached = profile.unchanged
+        profile.unchanged = None
+        if cached is not None and cached.attributes.named["self"] is self._trainer and not kept.has_values:
+            self._fresh = cached  # a host has reused this trainer
             return
         if not self._is_dropped:
             profile.find_globals(self._trainer)
@@ -103,10 +119,13 @@ class InferredState(TrainerState):
         kept = with_current_names(kept, renamed)
 
         def is_shared(name: str, position: int, item: Any) -> bool:
-            is_fixed = name in kept.shared and name not in (profile.unstable or ())
-            return position in kept.shared[name] if is_fixed else profile.is_shared(item)
+            # Stored references count positions, so the walk has to skip the same objects as when they were stored.
+            if name in kept.shared and name not in (profile.unstable or ()):
+                return position in kept.shared[name]
+            return profile.is_shared(item)
 
-        self._fresh = fresh = Snapshot(attributes_of(self._trainer), is_shared)
+        fresh = Snapshot(attributes_of(self._trainer), is_shared)
+        self._fresh = fresh
         profile.watch(fresh)
         if kept.has_values:
             values = unpickled(kept.values, kept.changed, fresh, renamed)
@@ -115,9 +134,12 @@ class InferredState(TrainerState):
 
     @override
     def capture(self, max_bytes: int | None, *, if_changed: bool) -> Kept | None:
-        fresh, profile, now = self._fresh, self._profile, self._snapshot()
+        fresh = self._fresh
+        profile = self._profile
+        now = self._snapshot()
         kept = self._differences(now)
-        before, self._digests = self._digests, None if self._is_dropped else _digests(now)
+        before = self._digests
+        self._digests = None if self._is_dropped else now.digests()
         if if_changed and before is not None and before == self._digests:
             return None
         if not kept.changed:
@@ -127,7 +149,8 @@ class InferredState(TrainerState):
         if self._is_dropped:
             profile.remember(arrays)
         self._verify(values, kept.changed)
-        return replace(kept, values=values, shared={name: each.shared for name, each in fresh.prints.items()})
+        shared = {name: fingerprint.shared for name, fingerprint in fresh.prints.items()}
+        return replace(kept, values=values, shared=shared)
 
     @override
     def rewind(self, kept: Kept, *, is_last_capture: bool) -> bool:
@@ -136,24 +159,29 @@ class InferredState(TrainerState):
             is_fresh = not self._differences(now).has_values
         except NotStorableError:
             return False
-        return is_last_capture and _digests(now) == self._digests if kept.has_values else is_fresh
+        if not kept.has_values:
+            return is_fresh
+        return is_last_capture and now.digests() == self._digests
 
     @override
     def lasting_snapshot(self) -> Snapshot | None:
         # A call may replace an object with an equal one, and stored states refer to objects by their identity.
-        return None if any(each.objects for each in self._fresh.prints.values()) else self._fresh
+        return None if self._fresh.objects() else self._fresh
 
     def _snapshot(self) -> Snapshot:
-        shared = {id(each.objects[position]) for each in self._fresh.prints.values() for position in each.shared}
+        shared = {id(item) for item in self._fresh.shared_objects()}
         return Snapshot(attributes_of(self._trainer), lambda _name, _position, item: id(item) in shared, self._fresh)
 
     def _differences(self, now: Snapshot) -> Kept:
+        """Name the attributes to store or delete; raise `NotStorableError` if a change cannot be seen or stored."""
         fresh = self._fresh
         if now.attributes.structure != fresh.attributes.structure:
             raise NotStorableError("model has other layers, hooks or types than make_model gave it")
-        for name, each in now.prints.items():
-            if each.unreadable:
-                raise NotStorableError(f"{name} holds an object of the type {each.unreadable}, which cannot be pickled")
+        for name, fingerprint in now.prints.items():
+            if fingerprint.unreadable:
+                raise NotStorableError(
+                    f"{name} holds an object of the type {fingerprint.unreadable}, which cannot be pickled"
+                )
         names = {*now.differences(fresh), *(self._profile.unstable or ())}
         return Kept(
             changed=[name for name in now.attributes.values if name in names and not self._is_cached_data(name, now)],
@@ -173,7 +201,3 @@ class InferredState(TrainerState):
             except Exception as error:
                 raise NotStorableError(f"{' or '.join(names[:5])} cannot be unpickled ({one_line(error)})") from error
         self._is_verified = True
-
-
-def _digests(snapshot: Snapshot) -> dict[str, object]:
-    return {name: snapshot.digest(name) for name in snapshot.attributes.values}

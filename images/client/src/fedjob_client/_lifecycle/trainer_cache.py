@@ -1,32 +1,40 @@
-"""Reuse one stateless `TorchTrainer` across the clients of a host, to avoid rebuilding its module."""
+"""Reuse one stateless `TorchTrainer` across the clients of a host, to avoid rebuilding its module.
 
-import sys
+A *host* is a process that trains many clients in turn, as a rule with a new trainer for each call. It asks
+`TrainerCache.trainer` for that trainer, and calls `release` afterwards. A trainer's *fingerprint* is a digest of all
+that a training depends on, besides the client's context and the round's model. Trainers with equal fingerprints give
+equal results, so one can stand in for the other.
+"""
+
 from collections.abc import Callable
 from dataclasses import fields
 from typing import Any
 
 import xxhash
 
-from fedjob_client._lifecycle.attributes import HOOKS, TENSOR_HOOKS, attributes_of
+from fedjob_client._lifecycle.attributes import HOOKS, attributes_of, has_tensor_hooks, layer_parameters
 from fedjob_client._lifecycle.fingerprints import Snapshot
+from fedjob_client._training.torch_lookup import is_torch_trainer, torch_trainer_class
 from fedjob_client.trainer import ClientContext, Stateful, Trainer
 
-_OWN_LOOP = ("train", "train_with", "fit", "load")
+_LOOP_METHODS = ("train", "train_with", "fit", "load")
+_DATA_METHODS = ("__init__", "make_loader", "data")
 _CONTEXT_FIELDS = tuple(item.name for item in fields(ClientContext))
 
 
 def give_context(trainer: Any, context: ClientContext) -> None:
     """Make a trainer that of another client. Its context changes in place, since the module may refer to it too."""
-    own = trainer.context
     for name in _CONTEXT_FIELDS:
-        object.__setattr__(own, name, getattr(context, name))
+        object.__setattr__(trainer.context, name, getattr(context, name))
 
 
 def has_own_code(trainer: Any) -> bool:
     """Return whether a `TorchTrainer` has its own loop, or own code that may have changed the data that it holds."""
-    base = sys.modules["fedjob_client.torch._trainer"].TorchTrainer
-    inherited = (*_OWN_LOOP, "__init__", "make_loader", "data") if "data" in vars(trainer) else _OWN_LOOP
-    return any(getattr(type(trainer), name) is not getattr(base, name) for name in inherited)
+    base = torch_trainer_class()
+    methods = list(_LOOP_METHODS)
+    if "data" in vars(trainer):
+        methods += _DATA_METHODS
+    return any(getattr(type(trainer), name) is not getattr(base, name) for name in methods)
 
 
 class TrainerCache:
@@ -40,67 +48,90 @@ class TrainerCache:
 
     def __init__(self, is_shared: Callable[[Any], bool]) -> None:
         self.is_shared = is_shared
-        self._likeness: dict[int, bytes | None] = {}
-        """By client."""
+        self._fingerprints: dict[int, bytes | None] = {}
+        """The fingerprint of each client's own trainer."""
         self._trainers: dict[bytes, Any] = {}
-        """At most one."""
-        self._last: tuple[bytes | None, Any] = None, None
+        """At most one idle trainer, by its fingerprint."""
+        self._in_use: tuple[bytes, Any] | None = None
+        """The fingerprint and the trainer of the current call, if it could be reused."""
 
     def trainer(self, make: Callable[[], Trainer], context: ClientContext, *, is_training: bool) -> Trainer:
         """Return the cached trainer for a training if it fits the client, otherwise a new trainer."""
-        self._last, likeness = (None, None), self._likeness.get(context.index)
-        if is_training and likeness in self._trainers:
-            trainer = self._trainers.pop(likeness)
+        self._in_use = None
+        fingerprint = self._fingerprints.get(context.index)
+        trainer: Trainer
+        if is_training and fingerprint in self._trainers:
+            trainer = self._trainers.pop(fingerprint)
             give_context(trainer, context)
         else:
             trainer = make()
-            likeness = self._likeness[context.index] = self.likeness_of(trainer)
-        self._last = (likeness, trainer) if likeness else (None, None)
-        return trainer  # type: ignore[no-any-return]
+            fingerprint = self.fingerprint_of(trainer)
+            self._fingerprints[context.index] = fingerprint
+        if fingerprint is not None:
+            self._in_use = (fingerprint, trainer)
+        return trainer
 
-    def note(self, index: int, likeness: bytes) -> None:
+    def note(self, index: int, fingerprint: bytes) -> None:
         """Record the fingerprint that a client's own trainer would have."""
-        self._likeness[index] = likeness
+        self._fingerprints[index] = fingerprint
 
-    def of_another(self, index: int) -> bytes | None:
+    def fingerprint_of_another(self, index: int) -> bytes | None:
         """Return the fingerprint of the first other client, if that is known."""
-        return next((likeness for other, likeness in self._likeness.items() if other != index), None)
+        for client, fingerprint in self._fingerprints.items():
+            if client != index:
+                return fingerprint
+        return None
 
     def release(self, *, is_unchanged: bool) -> bool:
         """End a call; keep its trainer, and return true, if it was a training that neither found nor left a state."""
-        (likeness, trainer), self._last = self._last, (None, None)
-        if likeness is not None and is_unchanged:
-            vars(trainer).pop("data", None)
-            for layer in trainer.model.modules():  # zero_grad takes three times as long
-                for item in vars(layer)["_parameters"].values():
-                    if item is not None:
-                        item.grad = None
-            self._trainers = {likeness: trainer}
-            return True
-        return False
+        in_use = self._in_use
+        self._in_use = None
+        if in_use is None or not is_unchanged:
+            return False
+        fingerprint, trainer = in_use
+        vars(trainer).pop("data", None)
+        for parameter in layer_parameters(trainer.model):  # zero_grad takes three times as long
+            parameter.grad = None
+        self._trainers = {fingerprint: trainer}
+        return True
 
-    def likeness_of(self, trainer: Any) -> bytes | None:
+    def fingerprint_of(self, trainer: Any) -> bytes | None:
         """Return a digest of all that a training depends on besides the context; ``None`` if that is not known."""
-        module = sys.modules.get("fedjob_client.torch._trainer")
-        if module is None or not isinstance(trainer, module.TorchTrainer) or trainer.shared != "all":
+        if not is_torch_trainer(trainer) or trainer.shared != "all":
             return None
         if isinstance(trainer, Stateful):  # nothing tells whether its other attributes have changed
             return None
         if has_own_code(trainer):
             return None
-        layers, tensors = list(trainer.model.modules()), trainer.model.state_dict(keep_vars=True)
-        has_hooks = any(vars(layer).get(name) for layer in layers for name in HOOKS) or any(
-            getattr(item, name, None) for item in tensors.values() for name in TENSOR_HOOKS
-        )
-        if has_hooks or not trainer._fedjob_is_loaded_whole():  # noqa: SLF001 - no part of the interface for subclasses
+        layers = list(trainer.model.modules())
+        tensors = trainer.model.state_dict(keep_vars=True)
+        if any(map(_has_layer_hooks, layers)) or any(map(has_tensor_hooks, tensors.values())):
             return None
+        if not trainer._fedjob_is_loaded_whole():  # noqa: SLF001 - no part of the interface for subclasses
+            return None
+        snapshot = self.snapshot_without_data(trainer)
+        if any(fingerprint.unreadable for fingerprint in snapshot.prints.values()):
+            return None
+        classes = [(type(item).__qualname__, id(type(item))) for item in (trainer, *layers)]
+        content = (snapshot.attributes.structure, classes, _layouts(tensors), snapshot.digests())
+        return xxhash.xxh3_128_digest(repr(content).encode())
+
+    def snapshot_without_data(self, trainer: Any) -> Snapshot:
+        """Hash a trainer's attributes, except the examples, which each client reads for itself."""
         attributes = attributes_of(trainer)
         attributes.values.pop("data", None)
-        snapshot = Snapshot(attributes, lambda _name, _position, item: self.is_shared(item))
-        if any(each.unreadable for each in snapshot.prints.values()):
-            return None
-        first = {id(item): name for name, item in reversed(tensors.items())}
-        shapes = [(name, first[id(item)], item.shape, item.stride(), item.dtype) for name, item in tensors.items()]
-        digests = [(name, snapshot.digest(name)) for name in attributes.values]
-        kinds = [(type(each).__qualname__, id(type(each))) for each in (trainer, *layers)]
-        return xxhash.xxh3_128_digest(repr((attributes.structure, kinds, shapes, digests)).encode())
+        return Snapshot(attributes, lambda _name, _position, item: self.is_shared(item))
+
+
+def _has_layer_hooks(layer: Any) -> bool:
+    return any(map(vars(layer).get, HOOKS))
+
+
+def _layouts(tensors: dict[str, Any]) -> list[object]:
+    """Describe tensors without their values. Tied tensors have the same first name."""
+    first_names: dict[int, str] = {}
+    layouts: list[object] = []
+    for name, tensor in tensors.items():
+        first_name = first_names.setdefault(id(tensor), name)
+        layouts.append((name, first_name, tensor.shape, tensor.stride(), tensor.dtype))
+    return layouts

@@ -1,4 +1,9 @@
-"""Evaluate a committed model with a client's trainer, within the limits of its site."""
+"""Evaluate a committed model on a client's held-out examples, within the limits of its site.
+
+The operator asks for this between rounds. The answer has the trainer's metrics, without those that the site's policy
+hides. For a built-in model it also has the *sums* behind them, such as the number of correct predictions. From the sums
+of all clients, the operator computes the metrics that the pooled data would give.
+"""
 
 import time
 
@@ -6,7 +11,6 @@ from fedjob_client._differential.evaluation import check_evaluation
 from fedjob_client._differential.tables import check_preparation
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.held_out import held_out_examples
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import evaluate
@@ -22,31 +26,35 @@ def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: Ev
     began = time.perf_counter()
     trainer = job.working_trainer(task.columns)
     check_preparation(job.config, trainer, model.preparation)
-    (metrics, left_out), meaning = job.meaning.observed(trainer, lambda: evaluate(trainer, model, task))
+    result, meaning = job.meaning.observed(trainer, lambda: evaluate(trainer, model, task))
+    metrics, not_finite = result
     return EvaluationView(
         base=task.base,
         state=EvaluationState.DONE,
         metrics=site.shown(metrics),
         examples=held_out_examples(trainer),
         seconds=time.perf_counter() - began,
-        reason=Reason.NON_FINITE_METRIC if left_out else None,
-        message=NON_FINITE_METRICS + ", ".join(left_out) if left_out else None,
+        reason=Reason.NON_FINITE_METRIC if not_finite else None,
+        message=NON_FINITE_METRICS + ", ".join(not_finite) if not_finite else None,
         sums=_sums(job, site),
         meaning=meaning,
     )
 
 
 def _sums(job: Loaded, site: SitePolicy) -> dict[str, int] | None:
-    """Return the sums of a built-in model, if the site allows statistics and every metric that they tell."""
-    trainer, is_allowed = job.current_trainer, job.context.disclosure is not None
-    found = getattr(trainer, "evaluation_sums", None) if is_allowed and job.config.trainer is None else None
-    if not found:
+    """Return the sums of a built-in model, if the site allows statistics and every metric that follows from them."""
+    if job.context.disclosure is None or job.config.trainer is not None:
         return None
-    if isinstance(trainer, TableTrainer) and not trainer.site.holds_out:
-        found = {**found, "trained": found["rows"]}
+    totals = getattr(job.current_trainer, "evaluation_sums", None)
+    if not totals:
+        return None
+    if job.table is not None and not job.table.site.holds_out:
+        totals = {**totals, "trained": totals["rows"]}  # the model was evaluated on its training rows
     try:
-        sums = {name: to_fixed(value) for name, value in found.items()}
+        sums = {name: to_fixed(value) for name, value in totals.items()}
     except ValueError:  # the model has diverged, which its metrics show
         return None
-    told = pooled_metrics(sums) | ({"auc": 0.0} if "yes" in sums else {})
-    return sums if site.shown(told) == told else None
+    revealed = dict(pooled_metrics(sums))
+    if "yes" in sums:  # the sums of a binary classifier contribute to the pooled AUC; only the name matters here
+        revealed["auc"] = 0.0
+    return sums if site.shown(revealed) == revealed else None

@@ -1,4 +1,8 @@
-"""Call a trainer's group, for ``training.vectorize``."""
+"""Call the methods by which a trainer trains many clients at once, for ``training.vectorize``.
+
+A trainer's *group* runs one computation for several clients. A *lane* is one client's input to it, such as its batches.
+A round takes a lane in each client's turn with `lane_of`, and then passes them all to `train_lanes`.
+"""
 
 import time
 from collections.abc import Sequence
@@ -7,8 +11,8 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from fedjob_client._gpu import named
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.training import announced_examples
+from fedjob_client._training.wrappers import inner_trainer, personal_of
 from fedjob_client._vectorize.interface import Group, StackedUpdates, Vectorizable
 from fedjob_client.errors import Cancelled, ClientError, GpuFailedError, SettingsError
 from fedjob_client.randomness import secret_noise
@@ -64,6 +68,6 @@ def train_lanes(group: Group, lanes: Sequence[Lane]) -> StackedUpdates:
 
 
 def _vectorizable(trainer: Trainer) -> Vectorizable:
-    inner: Any = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
+    inner: Any = personal_of(trainer) or inner_trainer(trainer)  # the wrapper for personal layers is refused
     check_class(type(inner))
     return cast("Vectorizable", inner)

@@ -1,4 +1,9 @@
-"""Train once for a job, with the privacy that it has."""
+"""Train once for a job, with the differential privacy that it has.
+
+A client calls `admit` at its start, `initial_for` in round 0, and `train_for` in each later round. With the unit
+``Record``, fedjob's own loop clips each example's gradient, adds noise, and charges the budget. With the unit
+``Client``, the trainer runs as usual and its update is clipped.
+"""
 
 import logging
 import time
@@ -13,7 +18,7 @@ from fedjob_client._differential.tables import check_preparation
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.model_signature import check_adapter
 from fedjob_client._sgd import needs_sgd
-from fedjob_client._tables.trainer import TableTrainer, prepare
+from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.completion import completion
 from fedjob_client._tasks.training_checks import check_training, check_training_of_table
 from fedjob_client._training.encoding import EncodedUpdate
@@ -60,7 +65,7 @@ def check_support(job: Loaded) -> Differential | None:
     if job.config.traits.needs_sgd and job.config.trainer:
         _check_steps_visible(load_trainer(job.config.trainer, job.config.trainer_path))
     # The trainer of a table exists only after the survey.
-    if settings is not None and settings.unit is PrivacyUnit.RECORD and not isinstance(job.trainer, TableTrainer):
+    if settings is not None and settings.unit is PrivacyUnit.RECORD and job.table is None:
         loop_for(job.config, job.context, job.trainer)
     return settings
 

@@ -1,4 +1,9 @@
-"""Refuse settings of the training that a trainer cannot follow, before round 1."""
+"""Refuse settings of the training that a trainer cannot follow, before round 1.
+
+Most of this concerns ``training.vectorize``, with which a *group* of clients trains in one computation. The surest
+check is to take one step in such a group. That happens at the client's start; for a table, whose trainer exists only
+after the survey, before the initial model is created.
+"""
 
 import logging
 
@@ -7,10 +12,11 @@ import numpy as np
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import trainer_class
 from fedjob_client._tables.preprocessing import continued
-from fedjob_client._tables.trainer import TableTrainer, prepare
+from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.lanes import check_class, group_of, lane_of, refusal, train_lanes
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import checked_params
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import GpuFailedError, SettingsError
 from fedjob_client.trainer import Params, TrainConfig, Trainer
 from fedjob_protocol._messages.client_api import InitTask
@@ -27,7 +33,7 @@ def check_training(job: Loaded) -> None:
     if config.training is None:
         return
     kind = trainer_class(config)
-    # Of the class, since the trainer of a table exists only after the survey.
+    # Ask the class, since the trainer of a table exists only after the survey.
     if check := getattr(kind, "_fedjob_check_settings", None):
         check(config.training)
     if not config.training.vectorize:
@@ -35,13 +41,13 @@ def check_training(job: Loaded) -> None:
     check_job(config)
     if kind is not None:
         check_class(kind)
-    if not isinstance(job.trainer, TableTrainer):
+    if job.table is None:
         try_group(job, config.training)
 
 
 def check_training_of_table(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Trainer:
     """Before the initial model: do the rest of `check_training`, and return the trainer to go on with."""
-    if not (job.config.training and job.config.training.vectorize and isinstance(trainer, TableTrainer)):
+    if not (job.config.training and job.config.training.vectorize and table_of(trainer) is not None):
         return trainer
     prepare(trainer, task.preparation if given is None else continued(given.preparation, task.preparation))
     try_group(job, job.config.training)
@@ -66,7 +72,7 @@ def try_group(job: Loaded, training: TrainingConfig, params: Params | None = Non
     profile = job.keeper.profile
     if profile.has_tried_group or job.keeper.problem:  # a state that is not stored would be lost
         return
-    preparation = job.trainer.preparation if isinstance(job.trainer, TableTrainer) else None
+    preparation = job.preparation
     try:
         profile.has_tried_group = _takes_step(job, training, params)
     except (SettingsError, GpuFailedError):
@@ -80,7 +86,9 @@ def try_group(job: Loaded, training: TrainingConfig, params: Params | None = Non
 
 def _takes_step(job: Loaded, training: TrainingConfig, params: Params | None) -> bool:
     params = params or checked_params(job.trainer.init(job.config.seed))
-    correction = {name: np.zeros_like(array) for name, array in params.items()} if job.config.traits.needs_sgd else None
+    correction = None
+    if job.config.traits.needs_sgd:
+        correction = {name: np.zeros_like(array) for name, array in params.items()}
     brief = TrainConfig(**dict(training) | {"epochs": 1, "local_steps": 1}, round=1, correction=correction)
     group = group_of(job.trainer, params, brief)
     lane = lane_of(group, job.trainer, brief)

@@ -1,4 +1,10 @@
-"""The part of a step that computes a client's answer: for a round, or for a statistic."""
+"""Compute one client's answer to a task of the operator.
+
+The runner of a task fetches the model and sends the answers; in between, it calls `Work.compute` for each client of the
+process, in the trainers' thread. `RoundWork` answers a *round*, whose result is committed: it trains, or creates the
+initial model. `StatisticWork` answers a *statistic*, a question between commits such as the survey or an evaluation.
+Some algorithms begin a round with *queries* from the aggregator, which a `Respondent` answers.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
@@ -14,7 +20,7 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.admission import check_epochs, check_steps
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tables.site_table import Rows
-from fedjob_client._tables.trainer import TableTrainer, prepare
+from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.answering_site import AnsweringSite
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.training import initial_for, train_for
@@ -44,11 +50,11 @@ class Work(ABC):
     """Computes answers in the trainers' thread."""
 
     title: str
-    """Its name in messages."""
+    """The name of the work in messages."""
     step: tuple[int, int] | None
-    """Its place in a client's life, by which the client's state is stored."""
+    """The key of the trainer's stored state: the round, and 1 for an evaluation. ``None`` leaves no state."""
     needs_state = False
-    """True if it needs the arrays of the job's algorithm with the model."""
+    """True if the arrays of the algorithm's state have to be fetched with the model."""
 
     def __init__(self, site: SitePolicy, recorder: MetricsRecorder) -> None:
         self._site, self._recorder = site, recorder
@@ -77,7 +83,7 @@ class RoundWork(Work):
         self.title, self.step, self.needs_state = f"round {task.round}: training", (task.round, 0), task.round > 0
         self._observe = observe
         self._queried: dict[int, Rows] = {}
-        """By client: the rows that have answered queries."""
+        """The rows from which each client has answered queries."""
 
     @override
     def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:
@@ -94,16 +100,19 @@ class RoundWork(Work):
             cache=job.site_cache,
             threads=context.threads,
         )
-        answer = site.respondent(as_algorithm(load(job.config.site_algorithm)), task.round)
-        count = len(site.table) if isinstance(trainer, TableTrainer) else announced_examples(trainer)
+        algorithm = as_algorithm(load(job.config.site_algorithm))
+        answer = site.respondent(algorithm, task.round)
+        count = announced_examples(trainer) if job.table is None else len(site.table)
         return Respondent(answer=answer, has_rows=count != 0)
 
     def _check_rows(self, job: Loaded, task: StepTask) -> None:
         """Refuse to answer one round from two versions of a table, as a trainer that replaces a failed one would."""
-        if task.queries and isinstance(job.trainer, TableTrainer):
-            rows = job.trainer.site.train
-            if not _are_equal(rows, self._queried.setdefault(job.config.index, rows)):
-                raise DataError(f"the table has changed during round {task.round}; restore it, or start a new job")
+        if not task.queries or job.table is None:
+            return
+        rows = job.table.site.train
+        first_rows = self._queried.setdefault(job.config.index, rows)
+        if not _are_equal(rows, first_rows):
+            raise DataError(f"the table has changed during round {task.round}; restore it, or start a new job")
 
     @override
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
@@ -112,7 +121,8 @@ class RoundWork(Work):
             with recorder.training_seconds.time():
                 update = self._train(job, task, model) if task.round else _initial(job, task, model)
         finally:
-            recorder.trainings.labels(backend=trainer_backend(job.trainer) if task.round else "cpu").inc()
+            backend = trainer_backend(job.trainer) if task.round else "cpu"
+            recorder.trainings.labels(backend=backend).inc()
         update = replace(update, report=self._site.shown_report(update.report))
         progress.metrics = update.report.metrics or progress.metrics
         recorder.model.values = update.report.metrics
@@ -127,27 +137,31 @@ class RoundWork(Work):
         if job.context.is_member:
             check_steps(self._site, task.config.local_steps, job.config)
         config = task.config.model_copy(update={"seed": task.seeds[job.config.index]})
-        own = TrainTask(**task.about_model(), config=config, destination=task.destination)
-        update = train_for(job, job.trainer, model, task.round, own, self.progress)
+        client_task = TrainTask(**task.about_model(), config=config, destination=task.destination)
+        update = train_for(job, job.trainer, model, task.round, client_task, self.progress)
         if job.config.baseline and self.progress.round == task.round:  # an algorithm need not train in each step
             # Before the upload, after which the pod may be gone.
-            train_alone(job, model, task.round, own, self.progress.check_cancelled)
+            train_alone(job, model, task.round, client_task, self.progress.check_cancelled)
         return update
 
 
 def _are_equal(first: Rows, second: Rows) -> bool:
-    one, other = first.table.columns, second.table.columns
-    return first is second or (
-        np.array_equal(first.numbers, second.numbers)
-        and one.keys() == other.keys()
-        and all(one[key].levels == other[key].levels for key in one)
-        and all(np.array_equal(one[key].values, other[key].values, equal_nan=True) for key in one)
-    )
+    if first is second:
+        return True
+    if not np.array_equal(first.numbers, second.numbers):
+        return False
+    if first.table.columns.keys() != second.table.columns.keys():
+        return False
+    for key, column in first.table.columns.items():
+        other = second.table.columns[key]
+        if column.levels != other.levels or not np.array_equal(column.values, other.values, equal_nan=True):
+            return False
+    return True
 
 
 def _initial(job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
-    own = InitTask(**{name: getattr(task, name) for name in InitTask.model_fields})
-    return initial_for(job, job.trainer, model or job.model, own)
+    client_task = InitTask(**{name: getattr(task, name) for name in InitTask.model_fields})
+    return initial_for(job, job.trainer, model or job.model, client_task)
 
 
 class StatisticWork(Work):
@@ -156,8 +170,12 @@ class StatisticWork(Work):
     def __init__(self, task: StepTask, site: SitePolicy, recorder: MetricsRecorder) -> None:
         super().__init__(site, recorder)
         self._statistic = STATISTICS[task.purpose]
-        self.title = f"{self._statistic.title} of round {task.round}" if task.origin else self._statistic.title
-        self.step = (task.round, 1) if task.origin else None
+        if task.origin:  # the statistic is about a model
+            self.title = f"{self._statistic.title} of round {task.round}"
+            self.step = (task.round, 1)
+        else:
+            self.title = self._statistic.title
+            self.step = None
 
     @override
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Mapping[str, Any]:

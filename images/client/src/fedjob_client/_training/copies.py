@@ -1,4 +1,9 @@
-"""Copy a model's arrays on their way to and from a trainer only if the trainer could tell the difference."""
+"""Copy a model's arrays on their way to and from a trainer only if the trainer could tell the difference.
+
+A user's ``train`` may change the arrays that it is given, and may keep those that it returns. Copying both ways is
+safe, but a large model then needs several times its size in memory. The code that calls a trainer uses `lent` for the
+argument, and `is_unshared` to learn whether it may overwrite a result.
+"""
 
 import sys
 import weakref
@@ -6,8 +11,7 @@ from typing import Final, Literal
 
 import numpy as np
 
-from fedjob_client._tables.trainer import TableTrainer
-from fedjob_client._training.personal import Personal
+from fedjob_client._training.wrappers import inner_trainer
 from fedjob_client.trainer import Params, Trainer
 
 SMALL_ELEMENTS: Final = 1 << 16
@@ -16,9 +20,8 @@ SMALL_ELEMENTS: Final = 1 << 16
 
 def lent(trainer: Trainer, params: Params, method: Literal["train", "evaluate"]) -> Params:
     """Return the argument of a trainer's method: a copy, unless the method is one of ours that only reads it."""
-    inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
-    inner = inner.inner if isinstance(inner, Personal) else inner
-    # Of the class: a user's wrapper may forward attributes to a TorchTrainer, and still change the arrays.
+    inner = inner_trainer(trainer)
+    # Ask the class: a user's wrapper may forward attributes to a TorchTrainer, and still change the arrays.
     only_reads = getattr(type(inner), "_fedjob_only_reads_params", None)
     if only_reads is not None and only_reads(inner, method):
         return dict(params)

@@ -1,7 +1,6 @@
-"""Find the weight of a client's metrics."""
+"""Count the held-out examples of a client's last evaluation. The job weights the client's metrics by that number."""
 
-from fedjob_client._tables.trainer import TableTrainer
-from fedjob_client._training.personal import Personal
+from fedjob_client._training.wrappers import inner_trainer
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.trainer import Trainer
 
@@ -14,8 +13,7 @@ def held_out_examples(trainer: Trainer) -> int | None:
     for name in ("num_test_examples", "_fedjob_test_loader_examples"):
         if (count := getattr(trainer, name, None)) is not None:
             return int(count)
-    inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
-    inner = inner.inner if isinstance(inner, Personal) else inner
+    inner = inner_trainer(trainer)
     splits = (value.loaded_test for value in getattr(inner, "__dict__", {}).values() if isinstance(value, Dataset))
     counts = {len(split) for split in splits if split is not None}
     return counts.pop() if len(counts) == 1 else None

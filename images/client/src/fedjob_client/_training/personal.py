@@ -6,7 +6,6 @@ initial model for the job's seed. Round r starts from the values after the clien
 training that is repeated after a crash gives the same bits.
 """
 
-import os
 import shutil
 from collections.abc import Iterator, MutableMapping, Sequence
 from dataclasses import replace
@@ -22,7 +21,7 @@ from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._numerics.tensors import decode, encode
-from fedjob_protocol._runtime.system import retry_while_busy
+from fedjob_protocol._storage.durable import DEFAULT_MODE, write_durably
 
 SUFFIX: Final = ".safetensors"
 KEPT_JOBS: Final = 3
@@ -41,8 +40,8 @@ def forget_old_jobs(state: Path) -> None:
 
 def given_layers(params: Params, exclude: Sequence[str]) -> Store:
     """Return a store with the excluded tensors of an exported model, or an empty one for a checkpoint."""
-    own = {name: array for name, array in params.items() if any(fnmatchcase(name, pattern) for pattern in exclude)}
-    return {0: own} if own else {}
+    personal = {name: array for name, array in params.items() if any(fnmatchcase(name, pattern) for pattern in exclude)}
+    return {0: personal} if personal else {}
 
 
 class Folder(Store):
@@ -62,14 +61,8 @@ class Folder(Store):
     @override
     def __setitem__(self, number: int, values: Params) -> None:
         file = self._file(number)
-        new = file.with_suffix(".new")
         try:
-            self._path.mkdir(parents=True, exist_ok=True)
-            with new.open("wb") as stream:
-                stream.write(encode(values))
-                stream.flush()
-                os.fsync(stream.fileno())
-            retry_while_busy(lambda: new.replace(file))
+            write_durably(file, [encode(values)], temporary=file.with_suffix(".new"), mode=DEFAULT_MODE)
         except OSError as error:
             raise DataError(f"cannot write the personal layers to {file}: {error}") from error
 
@@ -124,9 +117,9 @@ class Personal:
         """
         arrays = self._trainer.init(seed)
         names = list(arrays)
-        idle = [pattern for pattern in self._exclude if not any(fnmatchcase(name, pattern) for name in names)]
-        if idle:
-            raise TrainerError(f"model.exclude: {idle[0]!r} matches none of the tensors {names[:10]}")
+        unmatched = [pattern for pattern in self._exclude if not any(fnmatchcase(name, pattern) for name in names)]
+        if unmatched:
+            raise TrainerError(f"model.exclude: {unmatched[0]!r} matches none of the tensors {names[:10]}")
         shared = self.shared(arrays)
         if not shared:
             raise TrainerError(f"model.exclude: {list(self._exclude)} leaves no tensor to train together")
@@ -134,19 +127,21 @@ class Personal:
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train the whole model; store the excluded tensors and return the others."""
-        own = self._values(config.round)
-        update: Any = self._trainer.train({**params, **{name: np.array(array) for name, array in own.items()}}, config)
+        personal = self._values(config.round)
+        copies = {name: np.array(array) for name, array in personal.items()}
+        update: Any = self._trainer.train({**params, **copies}, config)
+        del copies
         if not isinstance(update, Update):
             return cast("Update", update)  # the caller refuses it
         arrays = update.params if update.params is not None else update.delta
         if not isinstance(arrays, dict) or update.num_examples == 0:
             return update
-        missing = own.keys() - arrays.keys()
+        missing = personal.keys() - arrays.keys()
         if missing:
             raise TrainerError(f"train returned no {sorted(missing)[:5]}, which model.exclude keeps at this client")
-        trained = {name: np.asarray(arrays[name]) for name in own}
+        trained = {name: np.asarray(arrays[name]) for name in personal}
         if update.delta is not None:
-            trained = {name: (own[name] + array).astype(own[name].dtype) for name, array in trained.items()}
+            trained = {name: (personal[name] + array).astype(personal[name].dtype) for name, array in trained.items()}
         self._save(config.round, {name: np.array(array, order="C") for name, array in trained.items()})
         shared = self.shared(arrays)
         return replace(update, delta=shared) if update.params is None else replace(update, params=shared)

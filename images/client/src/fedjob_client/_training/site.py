@@ -1,4 +1,10 @@
-"""A client's half of a round: give the job's algorithm its site, and encode what it contributes."""
+"""A client's half of a round: give the job's algorithm its site, and encode what it contributes.
+
+An algorithm's ``contribute`` gets a ``site``, through which it may train, read the table, and keep *memory* for later
+rounds. `ClientSite` is that object, and refuses whatever the algorithm's traits do not declare. A client cannot know
+whether its answer has counted, so the round's state names the round whose memory is valid. Otherwise a late answer
+would change the memory, and Scaffold would drift.
+"""
 
 import logging
 import math
@@ -11,12 +17,12 @@ from typing import Any, TypeAlias
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._tables.rows import PreparedRows, smallest_group
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.encoding import EncodedUpdate, encode_update
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.personal import Folder
 from fedjob_client._training.rounding import rounded_channels
 from fedjob_client._training.site_cache import SiteCache
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError, _MisuseError
 from fedjob_client.trainer import Params, Trainer
 from fedjob_protocol._numerics.accumulator import Sums
@@ -71,7 +77,8 @@ class ClientSite:
         threads: int = 1,
     ) -> None:
         self._trainer, self._base, self._train, self._index, self._folder = trainer, base, train, index, folder
-        self._limits = trainer.limits if isinstance(trainer, TableTrainer) else limits
+        self._table = table_of(trainer)
+        self._limits = limits if self._table is None else self._table.limits
         self._trained: tuple[Training, TrainingReport] | None = None
         self._cache, self.threads = cache or SiteCache(), threads
         self._is_querying = False
@@ -141,10 +148,10 @@ class ClientSite:
 
     @cached_property
     def table(self) -> PreparedRows:
-        """Its training rows."""
-        if not isinstance(self._trainer, TableTrainer):
+        """The client's training rows."""
+        if self._table is None:
             raise DataError("the algorithm reads site.table, but the job has none; set spec.data.name to table")
-        return self._trainer.prepared_rows()
+        return self._table.prepared_rows()
 
     @property
     def min_cell(self) -> int:
@@ -161,10 +168,12 @@ class ClientSite:
         """The arrays of the last round in which its answer counted."""
         if not self._traits.keeps_memory:
             raise AlgorithmError("the algorithm uses site.memory; declare the trait keeps_memory")
-        if self._counted and self._counted not in set(self._store):
+        if not self._counted:
+            return {}
+        if self._counted not in set(self._store):
             lost = f"client {self._index} has lost the algorithm's memory of round {self._counted}"
             raise RefusedError(f"state: {lost}; restore its state folder, or start a new job with spec.model.initFrom")
-        return {name: array.copy() for name, array in self._store[self._counted].items()} if self._counted else {}
+        return {name: array.copy() for name, array in self._store[self._counted].items()}
 
     def train(self, *, correction: Mapping[str, Any] | None = None, proximal_mu: float = 0.0) -> Training:
         """Train the round's model."""
@@ -188,8 +197,10 @@ class ClientSite:
 
     def _examples(self) -> int:
         """Return the weight of an answer without a training."""
-        count = len(self.table) if isinstance(self._trainer, TableTrainer) else None
-        if count is None and (count := getattr(self._trainer, "num_examples", None)) is None:
+        if self._table is not None:
+            return len(self.table)
+        count = getattr(self._trainer, "num_examples", None)
+        if count is None:
             raise TrainerError("this step does not train, so its weight is unknown; give the trainer num_examples")
         return int(count)
 

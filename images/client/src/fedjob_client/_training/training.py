@@ -1,8 +1,14 @@
-"""Call the trainer: train, evaluate, create the initial model."""
+"""Call a trainer to create the initial model, to train or to evaluate, and check what it returns.
+
+`initial`, `train` and `evaluate` run in the trainers' thread, once for each task of a client. The *base* is the model
+that a round starts from. A client uploads the *delta*, its trained model less the base, because small numbers keep
+their precision in float32. The second half of this file checks the results of a user's methods.
+"""
 
 import logging
 import math
 import platform
+import re
 import time
 from collections import deque
 from collections.abc import Mapping
@@ -15,20 +21,20 @@ from typing import Any, Final, Literal
 import numpy as np
 from threadpoolctl import threadpool_info
 
-from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
+from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._gpu import named
 from fedjob_client._sgd import needs_sgd
 from fedjob_client._tables.preprocessing import continued
-from fedjob_client._tables.trainer import TableTrainer, prepare
+from fedjob_client._tables.trainer import prepare
 from fedjob_client._training.copies import SMALL_ELEMENTS, is_unshared, lent, make_own
 from fedjob_client._training.description import described
 from fedjob_client._training.encoding import EncodedUpdate, encode_update, evenly_spaced
 from fedjob_client._training.model_files import LoadedModel
-from fedjob_client._training.personal import Personal
 from fedjob_client._training.rounding import SAMPLE, rounded_away
 from fedjob_client._training.saved_models import in_types_of
 from fedjob_client._training.site import ClientSite, Train
 from fedjob_client._training.site_cache import SiteCache
+from fedjob_client._training.wrappers import inner_trainer, personal_of, table_of
 from fedjob_client._watched import WatchedConfig, unread_training
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import (
@@ -68,7 +74,6 @@ from fedjob_protocol.aggregator_api import (
 from fedjob_protocol.algorithms import Training
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS
-from fedjob_workloads._trees.trainer import ForestTrainer
 
 CPU_INFO: Final = Path("/proc/cpuinfo")
 MAX_KEPT_EPOCHS: Final = 1000
@@ -94,15 +99,18 @@ def hardware(backend: str) -> str:
     Returns:
         Printable ASCII, at most `MAX_MACHINE_LENGTH` characters.
     """
-    parts = [_cpu(), _blas(), *(["gpu"] if backend == "gpu" else [])]
-    return "".join(c if c.isascii() and c.isprintable() else "?" for c in ", ".join(parts))[:MAX_MACHINE_LENGTH]
+    parts = [_cpu(), _blas()]
+    if backend == "gpu":
+        parts.append("gpu")
+    printable = re.sub(r"[^ -~]", "?", ", ".join(parts))
+    return printable[:MAX_MACHINE_LENGTH]
 
 
 def _blas() -> str:
     """Return the BLAS of NumPy. Other packages may bring their own."""
     libraries = [library for library in threadpool_info() if library["user_api"] == "blas"]
-    own = [library for library in libraries if "numpy" in library["filepath"]]
-    for library in own or libraries:
+    of_numpy = [library for library in libraries if "numpy" in library["filepath"]]
+    for library in of_numpy or libraries:
         kernels = library.get("architecture") or library.get("version") or ""
         return f"{library['internal_api']} {kernels}, threads {library['num_threads']}"
     return "no blas known"
@@ -179,14 +187,17 @@ def train(  # noqa: PLR0913 - the parts of a site
         Exception: The trainer raised it.
     """
     prepare(trainer, base.preparation)
-    job = job or (trainer.config if isinstance(trainer, TableTrainer) else None)
+    table = table_of(trainer)
+    if job is None and table is not None:
+        job = table.config
     algorithm = as_algorithm(load(job.site_algorithm if job else StrategySettings()))
     train_once = train_once or partial(_train_once, trainer, base, round_number, task, progress)
-    folder, limits = (context.state_folder, context.disclosure or Disclosure()) if context else (None, OWN_CLIENT)
-    index, threads = job.index if job else 0, context.threads if context else 1
-    site = ClientSite(
-        trainer, base, train_once, index=index, folder=folder, limits=limits, cache=site_cache, threads=threads
-    )
+    make_site = partial(ClientSite, trainer, base, train_once, index=job.index if job else 0, cache=site_cache)
+    if context is None:
+        site = make_site()
+    else:
+        limits = context.disclosure or Disclosure()
+        site = make_site(folder=context.state_folder, limits=limits, threads=context.threads)
     update = site.answer(algorithm, round_number, hardware("cpu"))
     if not algorithm.traits.trains:
         _log.info("round %d: summed over %d rows", round_number, update.examples)
@@ -208,14 +219,14 @@ def _train_once(
     length = f"{config.local_steps} steps" if config.local_steps else f"{config.epochs} epochs"
     settings = f"{length}, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
     _log.info("round %d: training begins: %s", round_number, settings)
-    given = TrainConfig(
+    train_config = TrainConfig(
         **dict(config),
         round=round_number,
         on_epoch=progress.on_epoch,
         check_cancelled=progress.check_cancelled,
         correction=correction,
     )
-    update, unread = _watched_training(trainer, lent(trainer, base.params, "train"), given)
+    update, unread = _watched_training(trainer, lent(trainer, base.params, "train"), train_config)
     seconds = time.perf_counter() - began
     progress.check_cancelled()
     delta, is_whole = _returned(update, base.params)
@@ -245,7 +256,9 @@ def _train_once(
         epochs=evenly_spaced(progress.history, MAX_EPOCH_METRICS),
         machine=hardware(trainer_backend(trainer)),
     )
-    sizes = {} if correction is None or not update.num_examples else checked_step_sizes(update.step_sizes, delta)
+    sizes = {}
+    if correction is not None and update.num_examples:
+        sizes = checked_step_sizes(update.step_sizes, delta)
     return Training(update=delta, examples=int(update.num_examples), metrics=metrics, step_sizes=sizes), report
 
 
@@ -259,14 +272,18 @@ def notices_of(
     lacks_tensors: bool = False,
 ) -> tuple[Notice, ...] | None:
     """Return the notices of a training, which has these `finite_metrics`."""
-    notices = {
-        Notice.SECRET_NOISE: is_secret,
-        Notice.ROUNDED: is_rounded,
-        Notice.ZERO_UPDATE: is_zero,
-        Notice.TENSORS_MISSING: lacks_tensors,
-        Notice.NON_FINITE_LOSS: any(map(is_loss, left_out)) and not any(map(is_loss, metrics)),
-    }
-    return tuple(notice for notice, applies in notices.items() if applies) or None
+    notices = []
+    if is_secret:
+        notices.append(Notice.SECRET_NOISE)
+    if is_rounded:
+        notices.append(Notice.ROUNDED)
+    if is_zero:
+        notices.append(Notice.ZERO_UPDATE)
+    if lacks_tensors:
+        notices.append(Notice.TENSORS_MISSING)
+    if any(map(is_loss, left_out)) and not any(map(is_loss, metrics)):
+        notices.append(Notice.NON_FINITE_LOSS)
+    return tuple(notices) or None
 
 
 def _watched_training(trainer: Trainer, params: Params, config: TrainConfig) -> tuple[Update, list[str]]:
@@ -279,7 +296,9 @@ def _watched_training(trainer: Trainer, params: Params, config: TrainConfig) -> 
 
 def _is_zero(delta: Params) -> bool:
     """Return whether an update is all zeros. Its first values settle most, so a large one is not read again."""
-    return not any(array.reshape(-1)[:end].any() for end in (SAMPLE, None) for array in delta.values())
+    if any(array.reshape(-1)[:SAMPLE].any() for array in delta.values()):
+        return False
+    return not any(array.any() for array in delta.values())
 
 
 def checked_step_sizes(given: Mapping[str, float] | None, delta: Params) -> dict[str, float]:
@@ -338,17 +357,21 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Enco
 
 def fitted(trainer: Trainer, saved: Params, own: Params) -> Params:
     """Return a saved model in the form of the trainer's own; raise `ArchitectureError` if it has other tensors."""
-    inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
-    if isinstance(inner, ForestTrainer):  # its tensors have grown
-        return checked_params(inner.continued(saved), what="the checkpoint")
-    given = checked_params(in_types_of(own, getattr(trainer, "convert_state_dict", dict)(saved)), what="the checkpoint")
-    given = inner.shared(given) if isinstance(inner, Personal) else given
+    personal = personal_of(trainer)
+    inner = inner_trainer(trainer)
+    # A model that grows has other tensors than the initial one, so its trainer checks the checkpoint itself.
+    if personal is None and hasattr(type(inner), "_fedjob_continued"):
+        return checked_params(inner._fedjob_continued(saved), what="the checkpoint")  # noqa: SLF001 - our own
+    convert = getattr(trainer, "convert_state_dict", dict)
+    params = checked_params(in_types_of(own, convert(saved)), what="the checkpoint")
+    if personal is not None:
+        params = personal.shared(params)
     try:
-        compare_schema(TensorSchema.of_arrays(own), TensorSchema.of_arrays(given))
+        compare_schema(TensorSchema.of_arrays(own), TensorSchema.of_arrays(params))
     except Refusal as refusal:
         message = f"the checkpoint of model.initFrom does not fit the model: {refusal.detail}"
         raise ArchitectureError(message) from refusal
-    return given
+    return params
 
 
 def evaluate(trainer: Trainer, model: LoadedModel, task: EvaluateTask) -> tuple[Metrics, list[str]]:
@@ -466,7 +489,8 @@ def _subtract_in_place(array: Array, base: Array | None, name: str) -> None:
         check_finite(array, name, "train")
         return
     values, start = array.reshape(-1), base.reshape(-1)
-    for block in (slice(at, at + SMALL_ELEMENTS) for at in range(0, values.size, SMALL_ELEMENTS)):
+    for begin in range(0, values.size, SMALL_ELEMENTS):
+        block = slice(begin, begin + SMALL_ELEMENTS)
         values[block] = _delta(values[block], start[block], name, whole=array)
 
 

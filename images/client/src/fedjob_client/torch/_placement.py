@@ -10,6 +10,7 @@ from typing import Any, Final
 import torch
 
 from fedjob_client._gpu import requested_gpus
+from fedjob_protocol._codes.packages import OUR_PACKAGES
 
 _OWN_CHOICE: Final = re.compile(
     r"""cuda:|["']cuda["']\s*,\s*(index\s*=\s*)?\d|\.cuda\(\s*(device\s*=\s*)?\d|\.(to|device)\(\s*\d|device\s*=\s*\d"""
@@ -29,7 +30,7 @@ def chooses_gpus(kind: type, *, has_own_loop: bool) -> bool:
 def _source_of(kind: type) -> str | None:
     """Return the imported modules of a class's packages, and those beside them; ``None`` if one cannot be read."""
     packages = {each.__module__.partition(".")[0] for each in kind.__mro__}
-    packages -= {"fedjob_client", *sys.stdlib_module_names}
+    packages -= {*OUR_PACKAGES, *sys.stdlib_module_names}
     # Asking a lazy module for an attribute would import it.
     files = {name: getattr(module, "__dict__", {}).get("__file__") for name, module in list(sys.modules.items())}
     folders = {name: _folder_of(file) for name, file in files.items() if isinstance(file, str) and "." not in name}

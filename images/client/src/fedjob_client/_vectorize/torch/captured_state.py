@@ -30,6 +30,7 @@ from fedjob_client._vectorize.torch.program import storage_id
 from fedjob_client._vectorize.torch.refusals import check_layer, refusal
 from fedjob_client.torch._trainer import MODULE_BOOKKEEPING, TorchTrainer
 from fedjob_client.trainer import ClientContext, Stateful
+from fedjob_protocol._codes.packages import is_our_module
 
 _FIRST_NAMES: Final = frozenset({"forward", "loss", "metrics", "model", "task", "backward", "setup_context"})
 """The names that the loop and autograd look up."""
@@ -354,7 +355,7 @@ def _slots(kind: type) -> list[str]:
 
 def _is_library(name: str) -> bool:
     top = name.partition(".")[0]
-    if top in sys.stdlib_module_names or top in ("torch", "numpy", "fedjob_client", "fedjob_protocol"):
+    if top in sys.stdlib_module_names or top in ("torch", "numpy") or is_our_module(name):
         return True
     file = getattr(sys.modules.get(top), "__file__", None)
     return isinstance(file, str) and (file.startswith(_LIBRARIES) or "site-packages" in file)
