@@ -63,7 +63,8 @@ def with_baseline(
 def _compared(
     job: Loaded, site: SitePolicy, model: LoadedModel, task: EvaluateTask, federated: Evaluated, examples: int | None
 ) -> Baseline:
-    lone, min_cell = _lone_model(job, model, task.base.round), (job.context.disclosure or Disclosure()).min_cell
+    lone = _lone_model(job, model, task.base.round)
+    min_cell = (job.context.disclosure or Disclosure()).min_cell
     if lone is None:
         return Baseline(problem="it has not trained yet, or has lost its state")
     if lone.problem:
@@ -98,7 +99,8 @@ def _lone_model(job: Loaded, model: LoadedModel, number: int) -> LoneModel | Non
     models = lone_models(job)
     if job.config.traits.trains:
         return models.latest(before=number + 1)
-    if (fit := models.latest()) is None:
+    fit = models.latest()
+    if fit is None:
         assert job.table is not None
         assert job.config.baseline is not None
         fit = own_fit(job.table, model.params, job.config.baseline.ridge)

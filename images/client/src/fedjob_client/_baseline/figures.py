@@ -1,4 +1,9 @@
-"""Turn two evaluations into the figures that leave a site. Pure."""
+"""Turn two evaluations into the figures that leave a site. Pure.
+
+With ``training.localBaseline``, a client evaluates the *federated* model and the one that it has trained *alone* on the
+same examples. The figures are their metrics with intervals, confusion matrices and ROC curves. ``least`` is the site's
+smallest permitted count of patients: no cell and no step of a curve may stand for fewer.
+"""
 
 import math
 from collections.abc import Iterator, Mapping
@@ -42,13 +47,14 @@ class Evaluated:
 
     def values(self, name: str) -> Array | None:
         """Return each example's value of a metric, if their mean is what the trainer has reported."""
-        found, weights = self.outcomes.values.get(name), self.outcomes.weights
+        values = self.outcomes.values.get(name)
+        weights = self.outcomes.weights
         if name in _RATES and self.outcomes.classes == 2:
-            found = self.outcomes.values["accuracy"][self.outcomes.y == _RATES[name]]
-        if found is None or not len(found) or name not in self.metrics or not np.isfinite(found).all():
+            values = self.outcomes.values["accuracy"][self.outcomes.y == _RATES[name]]
+        if values is None or not len(values) or name not in self.metrics or not np.isfinite(values).all():
             return None
-        mean = float(np.average(found, weights=weights))
-        return found if math.isclose(mean, self.metrics[name], rel_tol=1e-4, abs_tol=1e-6) else None
+        mean = float(np.average(values, weights=weights))
+        return values if math.isclose(mean, self.metrics[name], rel_tol=1e-4, abs_tol=1e-6) else None
 
     @property
     def is_classified(self) -> bool:
@@ -66,18 +72,18 @@ def compared_metrics(
     if _has_few_errors(alone.outcomes, least, groups):  # the rates would tell the cells that its confusion matrix hides
         names = [name for name in names if name not in _RATES]
     names.sort(key=lambda name: not (name in _FIRST or is_loss(name)))
-    found = {}
+    compared = {}
     for name in names[:MAX_COMPARED_METRICS]:
         intervals = _intervals(name, federated, alone, groups) if _are_paired(federated, alone) else Intervals()
         first, second, difference = map(_rounded, intervals)
-        found[name] = ComparedMetric(
+        compared[name] = ComparedMetric(
             federated=federated.metrics[name],
             alone=alone.metrics[name],
             federated_interval=first,
             alone_interval=second,
             difference_interval=difference,
         )
-    return found
+    return compared
 
 
 def _has_few_errors(of: Outcomes, least: int, patients: Array | None) -> bool:
@@ -93,16 +99,19 @@ def _are_unassigned(patients: Array | None) -> bool:
 
 
 def _are_paired(federated: Evaluated, alone: Evaluated) -> bool:
-    one, other = federated.outcomes, alone.outcomes
+    one = federated.outcomes
+    other = alone.outcomes
     return all(np.array_equal(getattr(one, name), getattr(other, name)) for name in ("y", "weights", "classes"))
 
 
 def _intervals(name: str, federated: Evaluated, alone: Evaluated, groups: Array | None) -> Intervals:
-    one, other = federated.outcomes, alone.outcomes
+    one = federated.outcomes
+    other = alone.outcomes
     if name == "auc" and one.scores is not None and other.scores is not None:
         is_ours = groups is None and all(_has_auc(each) for each in (federated, alone))
         return of_aucs(one.scores, other.scores, np.asarray(one.y == 1)) if is_ours else Intervals()
-    first, second = federated.values(name), alone.values(name)
+    first = federated.values(name)
+    second = alone.values(name)
     if first is None or second is None or len(first) != len(second):
         return Intervals()
     if groups is not None and len(groups) != len(first):
@@ -111,20 +120,33 @@ def _intervals(name: str, federated: Evaluated, alone: Evaluated, groups: Array 
     if are_shares and groups is None and one.weights is None:
         return of_shares(first == 1, second == 1)
     intervals = of_means(first, second, one.weights, groups)
-    return Intervals(*(each and (each[0], min(each[1], 1)) for each in intervals)) if name == "accuracy" else intervals
+    if name == "accuracy":
+        return Intervals(*map(_at_most_one, intervals))
+    return intervals
+
+
+def _at_most_one(interval: Interval | None) -> Interval | None:
+    if interval is None:
+        return None
+    low, high = interval
+    return low, min(high, 1)
 
 
 def _has_auc(model: Evaluated) -> bool:
     """Return whether the trainer's AUC is that of the scores, and not a mean over batches."""
-    scores, is_yes = model.outcomes.scores, model.outcomes.y == 1
+    scores = model.outcomes.scores
+    is_yes = model.outcomes.y == 1
     assert scores is not None
-    others, own = np.sort(scores[~is_yes]), scores[is_yes]
-    pairs = np.searchsorted(others, own, "left").sum() + np.searchsorted(others, own, "right").sum()
-    return math.isclose(pairs / max(2 * len(own) * len(others), 1), model.metrics["auc"], abs_tol=1e-4)
+    negatives = np.sort(scores[~is_yes])
+    positives = scores[is_yes]
+    pairs = np.searchsorted(negatives, positives, "left").sum() + np.searchsorted(negatives, positives, "right").sum()
+    return math.isclose(pairs / max(2 * len(positives) * len(negatives), 1), model.metrics["auc"], abs_tol=1e-4)
 
 
 def _rounded(interval: Interval | None) -> Interval | None:
-    return interval and (float(f"{interval[0]:.5g}"), float(f"{interval[1]:.5g}"))
+    if interval is None:
+        return None
+    return (float(f"{interval[0]:.5g}"), float(f"{interval[1]:.5g}"))
 
 
 def confusions(federated: Evaluated, alone: Evaluated, least: int, patients: Array | None = None) -> Confusions | None:
@@ -148,7 +170,8 @@ def confusions(federated: Evaluated, alone: Evaluated, least: int, patients: Arr
 
 def rocs(federated: Evaluated, alone: Evaluated, least: int, patients: Array | None = None) -> Rocs | None:
     """Return the curves of two classifiers with two classes, if each class has ``least`` patients."""
-    one, other = federated.outcomes, alone.outcomes
+    one = federated.outcomes
+    other = alone.outcomes
     if one.scores is None or other.scores is None or not _are_paired(federated, alone) or _are_unassigned(patients):
         return None
     is_yes = np.asarray(one.y == 1)
@@ -172,10 +195,12 @@ def _corners(counts: list[tuple[int, int]], least: int) -> Iterator[tuple[int, i
     def is_step(lower: tuple[int, int], upper: tuple[int, int]) -> bool:
         return not any(0 < more - fewer < least for fewer, more in zip(lower, upper, strict=True))
 
-    last, end = (0, 0), counts[-1]
+    last = (0, 0)
+    end = counts[-1]
     yield last
     for corner in counts[:-1]:
         is_far = (sum(corner) - sum(last)) * MAX_ROC_STEPS >= sum(end)
         if is_far and is_step(last, corner) and is_step(corner, end):
-            yield (last := corner)
+            last = corner
+            yield corner
     yield end

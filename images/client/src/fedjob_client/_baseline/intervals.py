@@ -1,4 +1,9 @@
-"""95 % intervals for a metric of two models on the same examples, and for its difference."""
+"""95 % intervals for a metric of two models on the same examples, and for its difference.
+
+``training.localBaseline`` uses them to tell whether the federated model is better than a client's own. ``first`` and
+``second`` have one value for each example, in the same order. The difference is paired: if both models are right on the
+same 80 of 100 examples and only the first on 10 more, its interval rests on those 10, and excludes zero.
+"""
 
 import math
 from functools import lru_cache
@@ -33,13 +38,16 @@ def of_shares(first: Array, second: Array) -> Intervals:
     Wilson, JASA 22, 1927; for the difference, Bonett and Price, J. Educ. Behav. Stat. 37, 2012.
     """
     size = len(first) + 2
-    gained, lost = (int((first & ~second).sum()) + 1) / size, (int((second & ~first).sum()) + 1) / size
+    gained = (int((first & ~second).sum()) + 1) / size
+    lost = (int((second & ~first).sum()) + 1) / size
     error = math.sqrt((gained + lost - (gained - lost) ** 2) / size)
     return Intervals(_wilson(first), _wilson(second), _around(gained - lost, _critical(None) * error, -1, 1))
 
 
 def _wilson(hits: Array) -> Interval | None:
-    z, size, count = _critical(None), len(hits), int(hits.sum())
+    z = _critical(None)
+    size = len(hits)
+    count = int(hits.sum())
     margin = z * math.sqrt(count * (size - count) / size + z * z / 4)
     return _around((count + z * z / 2) / (size + z * z), margin / (size + z * z), 0, 1)
 
@@ -53,7 +61,8 @@ def of_means(first: Array, second: Array, weights: Array | None = None, groups: 
     weights = np.ones(len(first)) if weights is None else weights
     place = np.arange(len(first)) if groups is None else np.unique(groups, return_inverse=True)[1]
     sizes = np.bincount(place, weights)
-    if (count := len(sizes)) < MIN_FOR_MEANS:
+    count = len(sizes)
+    if count < MIN_FOR_MEANS:
         return Intervals()
 
     def interval(values: Array, low: float = -math.inf) -> Interval | None:
@@ -61,7 +70,8 @@ def of_means(first: Array, second: Array, weights: Array | None = None, groups: 
         mean = float(sums.sum() / sizes.sum())
         residuals = sums - mean * sizes
         spread = math.sqrt(float(residuals @ residuals))
-        error, critical = math.sqrt(count / (count - 1)) * spread / float(sizes.sum()), _critical(count - 1)
+        error = math.sqrt(count / (count - 1)) * spread / float(sizes.sum())
+        critical = _critical(count - 1)
         if _around(mean, critical * error, low, math.inf) is None:
             return None
         skew = float(((residuals / spread) ** 3).sum())

@@ -14,7 +14,8 @@ from fedjob_protocol._tables.keys import value_key
 
 def keep(job: Loaded, model: LoadedModel, number: int, baseline: Baseline) -> None:
     """Store the comparison with the model of a round, at the end of its evaluation; raise `OSError`."""
-    config, folder = job.config, job.context.state_folder  # <state directory>/<job>/<client>
+    config = job.config
+    folder = job.context.state_folder  # <state directory>/<job>/<client>
     if folder is None:
         raise OSError("start the client with --state-dir")
     assert config.baseline is not None

@@ -1,6 +1,8 @@
 """The files of a comparison that stays at its site: one for each evaluated round, so a repeated one counts once.
 
-They are beside the state folders of the jobs, which newer jobs replace.
+A comparison sets the federated model against the one that the site has trained alone. Under secure aggregation the
+job must not see it, so the client stores it for ``fedjob-client compare``. The files are beside the state folders of
+the jobs, which newer jobs replace.
 """
 
 from dataclasses import dataclass
@@ -25,7 +27,7 @@ class KeptRound(Answer):
     site: str
     round: int
     digest: str
-    """Of the federated model."""
+    """The digest of the federated model."""
     baseline: Baseline
     since: int | None
     """The round in which the client's state began. If it changes, the earlier state was lost."""
@@ -73,11 +75,11 @@ def find(state_dir: Path, typed: str) -> KeptRounds:
     if typed in jobs:
         return jobs[typed]
     names = {uid: _read(rounds.files()[-1]).job for uid, rounds in jobs.items()}
-    found = [uid for uid in jobs if names[uid] == typed] or [uid for uid in jobs if typed and uid.startswith(typed)]
-    if len(found) == 1:
-        return jobs[found[0]]
-    listed = shortened([f"{uid} ({names[uid]})" for uid in found or jobs], 10)
-    if found:
+    matches = [uid for uid in jobs if names[uid] == typed] or [uid for uid in jobs if typed and uid.startswith(typed)]
+    if len(matches) == 1:
+        return jobs[matches[0]]
+    listed = shortened([f"{uid} ({names[uid]})" for uid in matches or jobs], 10)
+    if matches:
         raise SettingsError(f"{quote(typed)} fits several jobs; give the start of one id: {listed}")
     needs = "a job with training.localBaseline and secure aggregation leaves one after its first evaluation"
     raise SettingsError(

@@ -77,9 +77,11 @@ def _predicted(trainer: Trainer, params: Params) -> Outcomes:
     sklearn: Any = getattr(sys.modules.get("fedjob_client.sklearn"), "SklearnTrainer", ())  # without importing it
     if isinstance(inner, BuiltinTrainer):
         preparation = current_preparation(trainer)
-        data, scale = inner.dataset, preparation.scale if preparation else 1.0
+        data = inner.dataset
+        scale = preparation.scale if preparation else 1.0
     elif isinstance(inner, sklearn) and type(inner).predict is sklearn.predict:
-        data, scale = inner.data, 1.0
+        data = inner.data
+        scale = 1.0
     else:
         return Outcomes()
     test: Split = data.test
@@ -94,7 +96,8 @@ def _predicted(trainer: Trainer, params: Params) -> Outcomes:
 
 def _of_classes(logs: Array, y: Array) -> Outcomes:
     """Return the outcomes for the logarithms of probabilities."""
-    classes, predicted = logs.shape[1], logs.argmax(axis=1)
+    classes = logs.shape[1]
+    predicted = logs.argmax(axis=1)
     if len(y) != len(logs) or not 0 <= y.min() <= y.max() < classes:
         return Outcomes()
     values = {"loss": -logs[np.arange(len(y)), y], "accuracy": predicted == y}
@@ -112,7 +115,8 @@ class _ForwardWatcher:
         self._parts: list[tuple[Array, ...] | None] = []
 
     def __call__(self, batch: Any) -> Any:
-        result, part = self._forward(batch), None
+        result = self._forward(batch)
+        part = None
         # A user's outputs may have any form.
         with suppress(AttributeError, IndexError, RuntimeError, TrainerError, TypeError, ValueError):
             if self._is_weighted:

@@ -24,7 +24,8 @@ NO_FIT: Final = "its own rows have no fit: "
 
 def own_fit(trainer: TableTrainer, like: Params, ridge: float) -> LoneModel:
     """Return the fit in the shapes of ``like``. A column that is constant or follows from others is left out."""
-    y, preparation = trainer.prepared_rows().examples[1], trainer.preparation
+    y = trainer.prepared_rows().examples[1]
+    preparation = trainer.preparation
     assert preparation is not None
     if preparation.design.outcome is Outcome.CLASSES and len(np.unique(y)) < 2:
         return LoneModel(problem=f"{NO_FIT}they have only one class")

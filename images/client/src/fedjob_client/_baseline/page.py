@@ -1,4 +1,7 @@
-"""A site's own comparison as one HTML file, without scripts or links to other files. Pure."""
+"""A site's own comparison as one HTML file, without scripts or links to other files. Pure.
+
+``fedjob-client compare`` writes it. It shows whether the federated model beats the one that the site has trained alone.
+"""
 
 from collections.abc import Iterator, Sequence
 from html import escape
@@ -16,25 +19,26 @@ _STROKES: Final = ('stroke="#17497a"', 'stroke="#b4500f" stroke-dasharray="7 3"'
 _SIDE: Final = 250
 
 
-def as_html(found: Comparison) -> str:
+def as_html(comparison: Comparison) -> str:
     """Return the page. It has only ASCII, so that no shell's redirection garbles it."""
-    return "\n".join(_parts(found)).encode("ascii", "xmlcharrefreplace").decode()
+    return "\n".join(_parts(comparison)).encode("ascii", "xmlcharrefreplace").decode()
 
 
-def _parts(found: Comparison) -> Iterator[str]:
+def _parts(comparison: Comparison) -> Iterator[str]:
     yield f"{_HEAD}<h1>Did federating help?</h1>"
-    yield f"<p>Job {escape(found.job)}, at {escape(found.site)}: <b>{escape(found.summary)}</b></p>"
-    yield from [f"<p><b>{escape(found.warning)}</b></p>"] if found.warning else ()
-    for title, (head, *rows) in figure_tables(found):
+    yield f"<p>Job {escape(comparison.job)}, at {escape(comparison.site)}: <b>{escape(comparison.summary)}</b></p>"
+    if comparison.warning:
+        yield f"<p><b>{escape(comparison.warning)}</b></p>"
+    for title, (head, *rows) in figure_tables(comparison):
         lines = "".join([_row("th", head), *(_row("td", row) for row in rows)])
         yield f"<table><caption>{escape(title)}</caption>{lines}</table>"
-    if len(found.history) > 1:
-        curves = [[(each.round, getattr(each, model)) for each in found.history] for model in MODELS]
-        yield "".join(_plot(curves, "Round", found.metric or ""))
-    if found.roc:
-        yield "".join(_plot([found.roc.federated, found.roc.alone], "1 - specificity", "Sensitivity"))
-    yield from (f"<p>{escape(line)}</p>" for line in found.caveats if found.metrics)
-    yield f"<p>Federated model: {escape(found.digest)}</p></html>"
+    if len(comparison.history) > 1:
+        curves = [[(each.round, getattr(each, model)) for each in comparison.history] for model in MODELS]
+        yield "".join(_plot(curves, "Round", comparison.metric or ""))
+    if comparison.roc:
+        yield "".join(_plot([comparison.roc.federated, comparison.roc.alone], "1 - specificity", "Sensitivity"))
+    yield from (f"<p>{escape(line)}</p>" for line in comparison.caveats if comparison.metrics)
+    yield f"<p>Federated model: {escape(comparison.digest)}</p></html>"
 
 
 def _row(tag: str, cells: Sequence[str]) -> str:
@@ -44,7 +48,10 @@ def _row(tag: str, cells: Sequence[str]) -> str:
 def _plot(curves: Sequence[Sequence[tuple[float, float]]], across: str, upwards: str) -> Iterator[str]:
     """Draw a line for each model, between axes that span their points."""
     xs, ys = zip(*(point for curve in curves for point in curve), strict=True)
-    left, right, low, high = min(xs), max(xs), min(ys), max(ys)
+    left = min(xs)
+    right = max(xs)
+    low = min(ys)
+    high = max(ys)
     yield f'<svg width="360" height="330" viewBox="-80 -40 360 330" role="img" aria-label="{escape(upwards)}" '
     yield f'font-size="12" text-anchor="middle"><path d="M0 0V{_SIDE}H{_SIDE}" fill="none" stroke="#16191d"/>'
     for at, x, y in ((0, left, low), (_SIDE, right, high)):

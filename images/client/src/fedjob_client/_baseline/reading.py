@@ -1,4 +1,8 @@
-"""Judge the rounds that a site has kept, and arrange the result for its people. Pure."""
+"""Judge the rounds that a site has kept, and arrange the result for its people. Pure.
+
+With ``training.localBaseline`` and secure aggregation, each evaluation leaves a file at the site that compares the
+federated model with the one that the site has trained alone. ``fedjob-client compare`` turns these into a `Comparison`.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, Self
@@ -43,10 +47,12 @@ class Comparison(Answer):
     @classmethod
     def of(cls, rounds: Sequence[KeptRound]) -> Self:
         """Judge the last of some rounds."""
-        last, has_restarted = rounds[-1], len({each.since for each in rounds} - {None}) > 1
+        last = rounds[-1]
+        has_restarted = len({each.since for each in rounds} - {None}) > 1
         baseline = Baseline(problem=LOST) if has_restarted and last.baseline.metrics else last.baseline
         finding, metric = verdict(baseline, last.goal, generates_text=last.generates_text)
-        count, warning = len(baseline.confusion.alone) if baseline.confusion else 0, None
+        count = len(baseline.confusion.alone) if baseline.confusion else 0
+        warning = None
         if 0 < baseline.rounds < last.round:
             warning = (
                 f"The site's own model has only {baseline.rounds} of {last.round} rounds. If the site trained for the "
@@ -83,9 +89,9 @@ class Table(NamedTuple):
     """The first one is the head."""
 
 
-def figure_tables(found: Comparison) -> Iterator[Table]:
+def figure_tables(comparison: Comparison) -> Iterator[Table]:
     """Yield the metrics and the confusion matrices."""
-    if found.metrics:
+    if comparison.metrics:
         rows = [
             [
                 name,
@@ -93,39 +99,39 @@ def figure_tables(found: Comparison) -> Iterator[Table]:
                 _ranged(item.alone, item.alone_interval),
                 _ranged(item.federated - item.alone, item.difference_interval),
             ]
-            for name, item in found.metrics.items()
+            for name, item in comparison.metrics.items()
         ]
         yield Table("Metrics, with 95 % intervals", [["metric", *MODELS, "federated - alone"], *rows])
-    if both := found.confusion:
+    if both := comparison.confusion:
         note = f" (- is below {both.min_cell}; the others are rounded to its multiples)" if both.min_cell > 1 else ""
         for model in MODELS:
             rows = [
                 [name, *("-" if count is None else str(count) for count in row)]
-                for name, row in zip(found.classes, getattr(both, model), strict=True)
+                for name, row in zip(comparison.classes, getattr(both, model), strict=True)
             ]
-            yield Table(f"Confusion matrix, {model}{note}", [["true \\ predicted", *found.classes], *rows])
+            yield Table(f"Confusion matrix, {model}{note}", [["true \\ predicted", *comparison.classes], *rows])
 
 
-def curve_tables(found: Comparison) -> Iterator[Table]:
+def curve_tables(comparison: Comparison) -> Iterator[Table]:
     """Yield the curves, for a place that cannot draw them."""
-    if len(found.history) > 1:
-        points = found.history[:: len(found.history) // -MAX_SHOWN_ROUNDS][::-1]
+    if len(comparison.history) > 1:
+        points = comparison.history[:: len(comparison.history) // -MAX_SHOWN_ROUNDS][::-1]
         rows = [[str(each.round), f"{each.federated:.4g}", f"{each.alone:.4g}"] for each in points]
-        yield Table(f"Learning curves: {found.metric}", [["round", *MODELS], *rows])
-    for model in MODELS if found.roc else ():
-        rows = [[f"{false:.3f}", f"{true:.3f}"] for false, true in getattr(found.roc, model)]
+        yield Table(f"Learning curves: {comparison.metric}", [["round", *MODELS], *rows])
+    for model in MODELS if comparison.roc else ():
+        rows = [[f"{false:.3f}", f"{true:.3f}"] for false, true in getattr(comparison.roc, model)]
         yield Table(f"ROC curve, {model}", [["1 - specificity", "sensitivity"], *rows])
 
 
-def as_lines(found: Comparison) -> Iterator[str]:
+def as_lines(comparison: Comparison) -> Iterator[str]:
     """Yield everything for a terminal."""
-    yield f"Job {found.job}, at {found.site}: {found.summary}"
-    yield from filter(None, [found.warning, f"Federated model: {found.digest}"])
-    for title, rows in (*figure_tables(found), *curve_tables(found)):
+    yield f"Job {comparison.job}, at {comparison.site}: {comparison.summary}"
+    yield from filter(None, [comparison.warning, f"Federated model: {comparison.digest}"])
+    for title, rows in (*figure_tables(comparison), *curve_tables(comparison)):
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         yield from ("", title)
         yield from ("  " + "  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
-    for line in found.caveats if found.metrics else ():
+    for line in comparison.caveats if comparison.metrics else ():
         yield from ("", line)
 
 

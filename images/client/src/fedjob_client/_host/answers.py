@@ -1,4 +1,8 @@
-"""Ask a host's clients the same question one after the other, for a caller that waits only some seconds."""
+"""Ask a host's clients the same question one after the other, for a caller that waits only some seconds.
+
+A *host* is a process with many clients. Asking thousands of them, as for their numbers of examples, takes longer than
+one request of the operator may. So each request gets the answers that are ready, and the next asks for the rest.
+"""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
@@ -20,14 +24,16 @@ class Answers(Generic[Item]):
     ) -> dict[int, Item]:
         """Return the answers that are there after at most some seconds."""
         if question != self._question:
-            self._question, self._running = question, {}
-        running, found = self._running, dict[int, Item]()
+            self._question = question
+            self._running = {}
+        running = self._running
+        answers = dict[int, Item]()
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 for client in clients:
                     if client not in running:
                         running[client] = asyncio.create_task(ask(client))
-                    found[client] = await asyncio.shield(running[client])
-        for client in found:  # the caller has them now
+                    answers[client] = await asyncio.shield(running[client])
+        for client in answers:  # the caller has them now
             running.pop(client, None)
-        return found
+        return answers

@@ -1,4 +1,9 @@
-"""The clients of one process, each of which behaves as if it had a process of its own."""
+"""The clients of one process, each of which behaves as if it had a process of its own.
+
+Such a process is a *host*. It creates a client's trainer for each call, restores its state from files, and drops it
+afterwards. So its memory does not grow with its clients, and a restart changes nothing. A client that would lose
+something that way stays in memory, as a *resident*.
+"""
 
 from collections.abc import Callable
 from functools import lru_cache, partial
@@ -25,7 +30,7 @@ class HostedClients:
 
     Args:
         config: The job, as the first client has it.
-        settings: Of the process.
+        settings: The settings of the process.
         secret: Seeds the global generators that the trainer leaves unseeded. Default: the job's seed.
 
     Raises:
@@ -53,7 +58,8 @@ class HostedClients:
         preparation: Preparation | None = None,
     ) -> Result:
         """Do `Loaded.call` for one client. The function must not keep the job."""
-        resident, create = self._residents.get(index), partial(self._create, index, step)
+        resident = self._residents.get(index)
+        create = partial(self._create, index, step)
         loaded = resident or self._loader.load(self._config_of(index), columns, create, step)
         try:
             result = loaded.call(index, function, step=step, columns=columns, preparation=preparation)

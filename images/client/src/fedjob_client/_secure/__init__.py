@@ -1,1 +1,11 @@
-"""A party of secure sums: a client, or a host of many. protocol/README.md has the steps."""
+"""A client's side of secure aggregation, in which the server learns only the sum of the sites' answers.
+
+A *party* is one client's process, or a host of many. It announces a fresh key in a signed statement (*ready*). The
+statements of all parties are the *roster*. The party checks the roster, and sends its *input* under two kinds of masks:
+one for each peer, which cancel in the sum, and a self mask. Last, it stores the *seal*, a digest of the parties and
+their inputs, and *reveals* the seed of its self mask. protocol/README.md lists the messages.
+
+`party` and `rosters` have the rules, and `folder` the files that enforce them across restarts. `masked_upload`,
+`masked_reply` and `query_masks` apply them to rounds, statistics and queries. This folder may import `_tasks` and the
+layers below it. Start with `party`.
+"""

@@ -1,4 +1,12 @@
-"""What a party must remember across restarts: its secret, the seals that it has revealed under, and its last update."""
+"""The files that a party of secure aggregation (a client's process) needs across restarts.
+
+- Its secret, from which the key that signs its statements follows.
+- Its *seals*. A seal is a digest of the parties and inputs of one sum. A party helps to unmask only one sum per purpose
+  and round: from A + B + C + D and A + B + C, the server could compute D. The file has a line for each, such as
+  ``Update 3 sha256:...``, which is on the disk before the party reveals anything.
+- Its last update, since a later attempt needs the same bits to match the seal. That file is a line of JSON, followed
+  by the integers.
+"""
 
 import os
 import re
@@ -29,7 +37,9 @@ class SealError(ClientError):
     reason = Reason.SEAL_BROKEN
 
 
-class _Stored(Message):
+class _UpdateHeader(Message):
+    """The first line of the update's file."""
+
     context: str
     terms: str | None
     examples: dict[int, int]
@@ -70,14 +80,16 @@ class PartyFolder:
     """The files of one party in one job. Methods raise `OSError`."""
 
     def __init__(self, path: Path, update_file: Path) -> None:
-        self._seals_file, self._update_file = path / "seals", update_file
+        self._seals_file = path / "seals"
+        self._update_file = update_file
         self._kept_context: str | None = None
 
     def check_seal(self, purpose: str, number: int, seal: str) -> None:
         """Raise `SealError` if this party has revealed under another seal."""
-        if self._seals.get(f"{purpose} {number}", seal) != seal:
-            found = f"this party has revealed for round {number} ({purpose}) with other parties or inputs"
-            raise SealError(f"{found}; the difference of two sums would expose one of them")
+        earlier = self._seals.get(f"{purpose} {number}")
+        if earlier is not None and earlier != seal:
+            problem = f"this party has revealed for round {number} ({purpose}) with other parties or inputs"
+            raise SealError(f"{problem}; the difference of two sums would expose one of them")
 
     def keep_seal(self, purpose: str, number: int, seal: str) -> None:
         """Make a seal durable; raise `SealError` if there is another."""
@@ -87,7 +99,8 @@ class PartyFolder:
             write_durably(self._seals_file, [])
         with self._seals_file.open("r+b") as stream:
             if name not in self._seals:
-                stream.seek(sum(len(f"{key} {value}\n") for key, value in self._seals.items()))  # over a torn line
+                end_of_whole_lines = sum(len(f"{key} {value}\n") for key, value in self._seals.items())
+                stream.seek(end_of_whole_lines)  # a crash may have left half a line
                 stream.write(f"{name} {seal}\n".encode())
                 stream.truncate()
                 stream.flush()
@@ -97,12 +110,18 @@ class PartyFolder:
     def keep_update(self, given: Input) -> None:
         """Make the input of a training durable, since another training might give other bits."""
         checksum = xxhash.xxh3_128_hexdigest(given.data)
-        head = _Stored(
-            context=given.context, terms=given.terms, examples=dict(given.examples), form=given.form,
-            spending=given.spending, checksum=checksum, wide_bytes=given.wide_bytes, reports=dict(given.reports),
-        )  # fmt: skip
+        header = _UpdateHeader(
+            context=given.context,
+            terms=given.terms,
+            examples=dict(given.examples),
+            form=given.form,
+            spending=given.spending,
+            checksum=checksum,
+            wide_bytes=given.wide_bytes,
+            reports=dict(given.reports),
+        )
         self._kept_context = None  # after an error, the file may have either input
-        write_durably(self._update_file, [head.model_dump_json(exclude_defaults=True).encode(), b"\n", given.data])
+        write_durably(self._update_file, [header.model_dump_json(exclude_defaults=True).encode(), b"\n", given.data])
         self._kept_context = given.context
 
     def may_have(self, context: str) -> bool:
@@ -113,30 +132,39 @@ class PartyFolder:
         """Return the stored input, if it is whole and belongs to a context and to a site's terms."""
         try:
             with self._update_file.open("rb") as stream:
-                head = _Stored.model_validate_json(stream.readline())
-                if (head.context, head.terms) != (context, terms):
+                header = _UpdateHeader.model_validate_json(stream.readline())
+                if (header.context, header.terms) != (context, terms):
                     return None
                 data = stream.read()
         except (OSError, ValidationError):
             return None
-        if xxhash.xxh3_128_hexdigest(data) != head.checksum:
+        if xxhash.xxh3_128_hexdigest(data) != header.checksum:
             return None
         return Input(
             context=context,
             terms=terms,
-            examples=head.examples,
-            form=head.form,
+            examples=header.examples,
+            form=header.form,
             data=data,
-            spending=head.spending,
-            wide_bytes=head.wide_bytes,
-            reports=head.reports,
+            spending=header.spending,
+            wide_bytes=header.wide_bytes,
+            reports=header.reports,
         )
 
     @cached_property
     def _seals(self) -> dict[str, str]:
         """The seals by purpose and round. Nothing was revealed under a last line that has no end."""
-        text = self._seals_file.read_bytes().decode(errors="replace") if self._seals_file.exists() else ""
-        lines = [_SEAL.fullmatch(line) for line in text.split("\n")[:-1]]
-        if not all(lines):
-            raise SealError("the list of seals in this party's state folder is damaged; restore it, or start a new job")
-        return {line[1]: line[2] for line in lines if line}
+        if not self._seals_file.exists():
+            return {}
+        text = self._seals_file.read_bytes().decode(errors="replace")
+        *whole_lines, _unfinished = text.split("\n")
+        seals = {}
+        for line in whole_lines:
+            match = _SEAL.fullmatch(line)
+            if match is None:
+                raise SealError(
+                    "the list of seals in this party's state folder is damaged; restore it, or start a new job"
+                )
+            name, seal = match.groups()
+            seals[name] = seal
+        return seals

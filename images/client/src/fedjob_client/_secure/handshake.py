@@ -1,4 +1,10 @@
-"""Take a party through ready, roster and reveal, one call at a time and off the event loop."""
+"""Answer the operator's requests in a secure sum, one at a time and off the event loop.
+
+This process is one *party* of the sum. It first signs a statement with a fresh key (`ready`). The operator sends back
+the *roster* of all statements, for which the party masks its input (`accept`). Once all masked inputs have arrived, the
+party gives out the seed that removes its self mask (`reveal`). `Party` enforces the rules of these steps; this module
+runs it in a thread, turns its refusals into answers, and describes the protection for the audit log.
+"""
 
 import asyncio
 import base64
@@ -33,9 +39,9 @@ class Handshake:
         self._compared_code: dict[str, list[str]] = {}
         self.worker = Worker()  # unlike a lock, it stays in order when a caller is cancelled
 
-    async def ready(self, name: SumName, given: Input) -> Ready:
+    async def ready(self, name: SumName, party_input: Input) -> Ready:
         """Begin an attempt, and return the signed statement."""
-        return await self.worker.run(partial(self.job.party.ready, name, given))
+        return await self.worker.run(partial(self.job.party.ready, name, party_input))
 
     async def accept(self, task: RosterTask, upload: Callable[[Session, Destination], None]) -> PartyView:
         """Check a roster. With a destination, call ``upload``; otherwise the masked input is in the answer."""
@@ -60,6 +66,7 @@ class Handshake:
         return PartyView(sum=task.sum, ready=session.ready, is_masked=True, seed=session.seed.hex())
 
     def _warn_of_code(self, sites: dict[str, list[str]]) -> None:
+        """Warn once if the site's peers have signed other code than this site, or none."""
         if not sites or sites == self._compared_code:
             return
         self._compared_code = sites
@@ -84,7 +91,11 @@ class Handshake:
 def proof_of_sum(session: Session) -> Proof:
     """Return the protection of an input, for the audit log."""
     proof: Proof = {"masked": session.name.purpose.value, "parties": len(session.roster)}
-    proof |= {"listed": [*session.peers]} if session.peers else {}
-    proof |= {"code": {verdict: [*names] for verdict, names in session.code.items()}} if session.code else {}
-    proof |= {"epsilon": session.input.spending.epsilon} if session.input.spending else {}
-    return proof | {"seal": seal_of(session.roster)}
+    if session.peers:
+        proof["listed"] = [*session.peers]
+    if session.code:
+        proof["code"] = {verdict: [*names] for verdict, names in session.code.items()}
+    if session.input.spending:
+        proof["epsilon"] = session.input.spending.epsilon
+    proof["seal"] = seal_of(session.roster)
+    return proof

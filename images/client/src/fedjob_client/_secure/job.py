@@ -1,4 +1,10 @@
-"""A party's view of its job: its clients, and the digests by which it shows the others that they have the same."""
+"""Set a client's process up as a party of secure sums, and compute the digests that the parties compare.
+
+`party_of` runs when a job is loaded: it finds the party's key and files, and refuses a job that could expose its site.
+Masks hide an update only while the server does not know the peers' updates, so the server must not give the peers
+another task. Each party therefore signs two digests. The *context* covers the job, round and settings. The *terms*
+cover trainer and data settings, at sites with a *rule*: ``require.secureAggregation``, which lists their peers' keys.
+"""
 
 import os
 from dataclasses import dataclass
@@ -8,7 +14,7 @@ from fedjob_client._datasets.csv_order import ColumnOrder
 from fedjob_client._policy.audit import Note
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import UPDATE_FILE, state_name
-from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._policy.policy import SecureRule, SitePolicy
 from fedjob_client._secure.folder import KEY_FILE, PartyFolder, kept_secret
 from fedjob_client._secure.party import Party
 from fedjob_client._tasks.turns import Turns
@@ -28,11 +34,12 @@ class SecureJob:
     """A job with secure sums."""
 
     config: ClientConfig
-    """As the operator has sent it, before a site has put in its files."""
+    """The job as the operator has sent it, before a site has put in its files."""
     party: Party
     clients: Turns
     site: SitePolicy
     note: Note
+    """Writes a line into the site's audit log."""
     order: ColumnOrder | None = None
     """For ``csv``: the order of the features that the last task had."""
 
@@ -52,7 +59,8 @@ class SecureJob:
 
         The server assigns indices. With another one for one site, it would learn the difference of two of its updates.
         """
-        if (rule := self.site.require.secure_aggregation) is not None:
+        rule = self.site.require.secure_aggregation
+        if rule is not None:
             client = list(rule.parties.values()).index(self.party.identity.public)
         return training_seed(seed=self.config.seed, round_number=number, index=client)
 
@@ -61,15 +69,25 @@ class SecureJob:
 
         It covers the order of the features: the one that a task wants, or else the trainer's.
         """
-        if (rule := self.site.require.secure_aggregation) is None:
+        rule = self.site.require.secure_aggregation
+        if rule is None:
             return None
         data = self.config.data
-        part = data.partition and data.partition.model_copy(update={"index": 0})
-        columns = (wanted or [*map(hashed, self.order.model.names)]) if self.order else None
-        asked = self.config.trainer, data.model_copy(update={"partition": part}), columns
+        if data.partition:  # each site has another index
+            common_partition = data.partition.model_copy(update={"index": 0})
+            data = data.model_copy(update={"partition": common_partition})
+        else:
+            data = data.model_copy(update={"partition": None})
+        columns = None
+        if self.order:
+            columns = wanted or [hashed(name) for name in self.order.model.names]
+        parties = sorted(rule.parties.values())
+        allowances = sorted(set(rule.allow))
+        parts: list[object] = [parties, allowances, self.config.trainer, data, columns]
         mandate = mandate_of(self.site)
-        code = [mandate.analysis.code] if mandate and mandate.analysis.code else []
-        return digest_of("terms", sorted(rule.parties.values()), sorted(set(rule.allow)), *asked, *code)
+        if mandate and mandate.analysis.code:
+            parts.append(mandate.analysis.code)
+        return digest_of("terms", *parts)
 
 
 def site_identity(state_dir: Path) -> IdentityKey:
@@ -79,13 +97,17 @@ def site_identity(state_dir: Path) -> IdentityKey:
 
 def check_own_key(site: SitePolicy, state_dir: Path | None) -> None:
     """Raise `SettingsError` if a site demands secure sums, but its state folder has none of the listed keys."""
-    if (rule := site.require.secure_aggregation) is None:
+    rule = site.require.secure_aggregation
+    if rule is None:
         return
-    has_key = state_dir is not None and (state_dir / KEY_FILE).exists()
-    if not (state_dir and has_key and site_identity(state_dir).public in rule.parties.values()):
-        found = f"the state folder {state_dir} has {'a key that is not among the parties' if has_key else 'no key'}"
-        remedy = "use the --state-dir that `fedjob-client key` was run with, and list that key at every site"
-        raise SettingsError(f"require.secureAggregation: {found}; {remedy}")
+    if state_dir is None or not (state_dir / KEY_FILE).exists():
+        content = "no key"
+    elif site_identity(state_dir).public not in rule.parties.values():
+        content = "a key that is not among the parties"
+    else:
+        return
+    remedy = "use the --state-dir that `fedjob-client key` was run with, and list that key at every site"
+    raise SettingsError(f"require.secureAggregation: the state folder {state_dir} has {content}; {remedy}")
 
 
 def party_of(config: ClientConfig, settings: Settings) -> Party | None:
@@ -94,29 +116,52 @@ def party_of(config: ClientConfig, settings: Settings) -> Party | None:
     Raises:
         ClientError: It has no state folder, or not the key that its site has listed; or the job could expose it.
     """
-    if (secure := secure_aggregation(config.privacy)) is None:
+    secure = secure_aggregation(config.privacy)
+    if secure is None:
         return None
-    if (root := settings.state_dir) is None:
+    root = settings.state_dir
+    if root is None:
         raise RefusedError("secureAggregation: it needs a state folder; start the client with --state-dir")
     if settings.server_urls and config.hosts is not None:  # its update would be in the sum once for each client
         raise RefusedError("secureAggregation: a member is one client; the job must not set hosts")
-    # No job's uid leads to a folder of this form: a server can get those of jobs deleted, by sending further ones.
-    seals, own = root / "_seals" / f"job-{config.job_uid}", root / config.job_uid / f"party-{config.index}"
-    if settings.server_urls:  # one list of seals, whatever index the server gives it
-        mandate = mandate_of(settings.site)
-        state = root / state_name(mandate.analysis.config) if mandate else root
-        identity, folder = site_identity(root), PartyFolder(seals, state / UPDATE_FILE)
+    if settings.server_urls:
+        folder = _member_folder(root, config, settings.site)
+        identity = site_identity(root)
     else:
-        given = os.environ.get(IDENTITY_VARIABLE)
-        identity, folder = IdentityKey(given.encode() if given else kept_secret(own)), PartyFolder(own, own / "update")
+        path = root / config.job_uid / f"party-{config.index}"
+        folder = PartyFolder(path, path / "update")
+        identity = _pod_identity(path)
     rule = settings.site.require.secure_aggregation
-    if rule is not None and identity.public not in rule.parties.values():
-        found = "the site's own key is not among the parties"
-        raise RefusedError(f"require.secureAggregation: {found}; add the output of `fedjob-client key` at every site")
-    if rule is not None and config.model.exclude:
-        found = "a server could spoil the personal layers of a site's peers, and so know their updates"
-        raise RefusedError(f"require.secureAggregation: {found}; remove model.exclude")
-    if rule is not None and config.traits.keeps_memory:
-        found = "a server could spoil the memory that the algorithm keeps at a site's peers, and so know their updates"
-        raise RefusedError(f"require.secureAggregation: {found}; use a strategy without memory, such as FedAvg")
+    if rule is not None:
+        _check_job(config, rule, identity)
     return Party(config.index, identity, folder, secure.min_parties, rule)
+
+
+def _member_folder(root: Path, config: ClientConfig, site: SitePolicy) -> PartyFolder:
+    """Return the files of a client at a site. It has one list of seals, whatever index the server gives it."""
+    # No job's uid leads to a folder of this form: a server can get those of jobs deleted, by sending further ones.
+    seals = root / "_seals" / f"job-{config.job_uid}"
+    mandate = mandate_of(site)
+    state = root / state_name(mandate.analysis.config) if mandate else root
+    return PartyFolder(seals, state / UPDATE_FILE)
+
+
+def _pod_identity(folder: Path) -> IdentityKey:
+    """Return the keys of a client that the operator has started: from its environment, or else from its folder."""
+    secret = os.environ.get(IDENTITY_VARIABLE)
+    return IdentityKey(secret.encode() if secret else kept_secret(folder))
+
+
+def _check_job(config: ClientConfig, rule: SecureRule, identity: IdentityKey) -> None:
+    """Raise `RefusedError` if the site's rule cannot protect it in a job."""
+    if identity.public not in rule.parties.values():
+        problem = "the site's own key is not among the parties"
+        raise RefusedError(f"require.secureAggregation: {problem}; add the output of `fedjob-client key` at every site")
+    if config.model.exclude:
+        problem = "a server could spoil the personal layers of a site's peers, and so know their updates"
+        raise RefusedError(f"require.secureAggregation: {problem}; remove model.exclude")
+    if config.traits.keeps_memory:
+        problem = (
+            "a server could spoil the memory that the algorithm keeps at a site's peers, and so know their updates"
+        )
+        raise RefusedError(f"require.secureAggregation: {problem}; use a strategy without memory, such as FedAvg")

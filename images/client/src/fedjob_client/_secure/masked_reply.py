@@ -1,4 +1,9 @@
-"""Deliver the answers to a statistic as a party's input to a secure sum."""
+"""Deliver the answers to a statistic, such as the survey or an evaluation, through a secure sum.
+
+Without secure aggregation, a process returns each client's answer when the operator polls. Here it adds the answers up
+to its *input*, and returns only a signed statement that it is ready. The input leaves later, masked, in the response to
+the operator's list of all parties (the *roster*).
+"""
 
 import json
 from collections.abc import Mapping
@@ -47,7 +52,8 @@ class MaskedReply(Replies):
 
     @override
     async def send(self, seconds: float) -> None:
-        name, total = self.task.sum_name, self._total()
+        name = self.task.sum_name
+        total = self._total()
         assert name is not None
         if isinstance(total, TrainerFailed):
             for client in self._contributions:
@@ -63,30 +69,39 @@ class MaskedReply(Replies):
         return {"answers": self._refusals, "party": self._party}
 
     def _total(self) -> Input | TrainerFailed:
-        statistic, task, parts = self._statistic, self.task, dict(sorted(self._contributions.items()))
+        """Add up the clients' contributions, or return the failure that concerns all of them."""
+        statistic = self._statistic
         if self.failures and statistic.traits.needs_all_sites:
             return next(iter(self.failures.values()))
-        state = replace(task.inquiry, schemas={client: part.get(SCHEMA) for client, part in parts.items()})
+        contributions = dict(sorted(self._contributions.items()))
+        schemas = {client: contribution.get(SCHEMA) for client, contribution in contributions.items()}
+        state = replace(self.task.inquiry, schemas=schemas)
         try:
-            context = self._handshake.job.context(task.purpose, task.round, *statistic.agreed(state))
+            context = self._handshake.job.context(self.task.purpose, self.task.round, *statistic.agreed(state))
         except AlgorithmError as error:
             return TrainerFailed(reason=Reason.TABLE_MISMATCH, message=str(error))
-        sums = added(
-            {name: part[name] for name in part.keys() - {EXAMPLES, SCHEMA} if part[name] is not None}
-            for part in parts.values()
-        )
-        if (names := statistic.announced({name for part in parts.values() for name in part})) is None:
+
+        sums = added(_summands(contribution) for contribution in contributions.values())
+        all_names = {name for contribution in contributions.values() for name in contribution}
+        announced = statistic.announced(all_names)
+        if announced is None:  # all parties know the order of the sums already
             data = wide_bytes(sums.get(name, 0) for name in statistic.layout(state))
         else:
-            # A name with None is only announced. In the input, it would break a seal of an earlier release.
             data = json.dumps(sums).encode()
         return Input(
             context=context,
             terms=self._terms,
-            examples={client: part[EXAMPLES] for client, part in parts.items()},
-            form="wide" if names is None else "metrics",
+            examples={client: contribution[EXAMPLES] for client, contribution in contributions.items()},
+            form="wide" if announced is None else "metrics",
             data=data,
-            names=names or (),
-            blank=next(iter(state.schemas.values())),
+            names=announced or (),
+            blank=next(iter(schemas.values())),
             layout=lambda roster: statistic.layout(replace(state, roster=roster)),
         )
+
+
+def _summands(contribution: Mapping[str, Any]) -> dict[str, int]:
+    """Return the integers of a contribution that go into the sum."""
+    names = contribution.keys() - {EXAMPLES, SCHEMA}
+    # A name with None is only announced. In the input, it would break a seal of an earlier release.
+    return {name: contribution[name] for name in names if contribution[name] is not None}

@@ -1,4 +1,10 @@
-"""Deliver the updates of a round as a party's input to a secure sum."""
+"""Deliver the updates of a round to the aggregator through a secure sum.
+
+The runner of the round passes each client's update to `MaskedUpload.add`; their total is the *input* of this process.
+`send` is then due twice. First it announces that the input is ready. After the operator has sent the *roster* of all
+ready parties, it uploads the input under the masks for that roster. If a party drops out, the next attempt masks the
+same input anew, so nothing is trained again.
+"""
 
 import asyncio
 import logging
@@ -37,11 +43,12 @@ class MaskedUpload(ToAggregator):
         self, task: StepTask, transfer: Transfer, recorder: MetricsRecorder, about: Outgoing, handshake: Handshake
     ) -> None:
         super().__init__(task, transfer, recorder, about)
-        self._handshake, self._job = handshake, handshake.job
+        self._handshake = handshake
+        self._job = handshake.job
         self._context = self._job.context(task.purpose, task.round, task.base, task.config, task.agreed_rule)
         self._input: Input | None = None
         self._sum: UpdateSum | None = None
-        """The input with further updates."""
+        """The running sum while updates arrive. It continues `_input`, and replaces it when it is read."""
         self._session: Session | None = None
         """Set once the attempt has a roster."""
         self._is_sent = False
@@ -49,7 +56,10 @@ class MaskedUpload(ToAggregator):
     @property
     @override
     def due_at(self) -> float:
-        return math.inf if self.missing or self._is_sent or not (self._sum or self._input) else 0.0
+        has_input = self._sum is not None or self._input is not None
+        if has_input and not self.missing and not self._is_sent:
+            return 0.0
+        return math.inf
 
     @override
     def terms(self) -> str | None:
@@ -61,29 +71,45 @@ class MaskedUpload(ToAggregator):
 
     def take_roster(self, session: Session, task: StepTask) -> None:
         """Make the masked input the next message, to the destination of a task."""
-        self.task, self._session, self._is_sent = task, session, False
+        self.task = task
+        self._session = session
+        self._is_sent = False
         self.unsettled = dict.fromkeys(session.input.examples)
 
     @override
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:
         assert task.sum_rule is not None
         kept = await self._current_input()
-        if kept is None and self._job.party.folder.may_have(self._context):
-            kept = await asyncio.to_thread(self._job.party.folder.update, self._context, self._job.terms(task.columns))
-            kept = kept and replace(kept, weights=task.sum_rule if kept.form == "array" else None)
-        # A client cannot be taken out of a sum.
-        if kept and not (kept.examples.keys() <= set(clients) and await asyncio.to_thread(fits, kept, task.sum_rule)):
+        if kept is None:
+            kept = await self._stored_input(task)
+        if kept is not None and not kept.examples.keys() <= set(clients):  # a client cannot be taken out of a sum
             kept = None
-        self._input, self._session, self._is_sent = kept, None, False
+        if kept is not None and not await asyncio.to_thread(fits, kept, task.sum_rule):
+            kept = None
+        self._input = kept
+        self._session = None
+        self._is_sent = False
         self._miss(clients)
 
+    async def _stored_input(self, task: StepTask) -> Input | None:
+        """Return the input that this party has stored for the same work, as before a restart."""
+        folder = self._job.party.folder
+        if not folder.may_have(self._context):
+            return None
+        stored = await asyncio.to_thread(folder.update, self._context, self._job.terms(task.columns))
+        if stored is not None and stored.form == "array":
+            return replace(stored, weights=task.sum_rule)
+        return stored
+
     def _miss(self, clients: Iterable[int]) -> None:
+        """Mark those clients as missing whose updates the input lacks."""
         included = self._input.examples if self._input else {}
         self._missing = dict.fromkeys(client for client in clients if client not in included)
 
     async def _current_input(self) -> Input | None:
         if self._sum is not None:
-            self._input, self._sum = await computed(self._sum.input, self._sum.size), None
+            self._input = await computed(self._sum.input, self._sum.size)
+            self._sum = None
         return self._input
 
     @override
@@ -100,7 +126,7 @@ class MaskedUpload(ToAggregator):
             self.fail(client, TrainerFailed(reason=Reason.UPDATE_REFUSED, message=message))
         except Exception:  # a part of the update may be in the sum
             self._sum = None
-            self._miss(each for each in self.task.clients if each not in self.failures)
+            self._miss(index for index in self.task.clients if index not in self.failures)
             raise
         else:
             self._sum = total
@@ -108,7 +134,8 @@ class MaskedUpload(ToAggregator):
 
     @override
     async def send(self, seconds: float) -> None:
-        if (session := self._session) is None:
+        session = self._session
+        if session is None:
             await self._announce(seconds)
         else:
             masked = await computed(session.masked, len(session.input.data) * len(session.roster))
@@ -118,11 +145,14 @@ class MaskedUpload(ToAggregator):
         self._is_sent = True
 
     async def _announce(self, seconds: float) -> None:
-        task, target, given = self.task, self._target(), await self._current_input()
-        assert given is not None
+        """Send the party's signed statement, with the reports of its trainings if the aggregator takes them."""
+        task = self.task
+        target = self._target()
+        party_input = await self._current_input()
+        assert party_input is not None
         assert task.sum_name is not None
         assert task.sum_url is not None
-        ready = await self._handshake.ready(task.sum_name, given)
+        ready = await self._handshake.ready(task.sum_name, party_input)
         report = ReadyReport(job_uid=task.job_uid, term=target.term, boot_id=target.boot_id, ready=ready)
         about = Outgoing(task="status", round=task.round)
         send = partial(self._transfer.report_ready, task.sum_url, seconds=seconds, about=about)
@@ -130,7 +160,7 @@ class MaskedUpload(ToAggregator):
             await send(report)
             return
         try:
-            await send(ReadyWithReports(**dict(report), reports=dict(given.reports)))
+            await send(ReadyWithReports(**dict(report), reports=dict(party_input.reports)))
         except TransferError as error:
             if error.code not in (ErrorCode.BAD_REQUEST, ErrorCode.TOO_LARGE):
                 raise

@@ -1,6 +1,18 @@
-"""The steps of one party in a secure sum: ready, mask, reveal. No network; use it from one thread at a time.
+"""The steps of one party in a secure sum. No network; use it from one thread at a time.
 
-Two rules keep its input hidden. A key serves one roster, so no mask is used twice. And a party reveals under one seal
+A *party* is a client's process. The server shall learn the sum of the parties' inputs, and nothing else. Each pair of
+parties agrees on a random mask, which one adds and the other subtracts. Each party also adds a *self mask*. With the
+inputs 3, 5 and 7, and modulo 100::
+
+    A sends 3 + 41 + 88      + 10 = 42        (pairs: AB 41, AC 88, BC 17; self masks: 10, 62, 35)
+    B sends 5 - 41      + 17 + 62 = 43
+    C sends 7      - 88 - 17 + 35 = 37        42 + 43 + 37 - (10 + 62 + 35) = 15
+
+1. `Party.ready` signs a fresh public key. The statements of all parties are the *roster*.
+2. `Party.accept` checks the roster, and derives the masks from its keys.
+3. `Party.reveal` stores the *seal*, a digest of the roster's parties and inputs, and releases the self mask.
+
+Two rules keep an input hidden. A key serves one roster, so no mask is used twice. And a party reveals under one seal
 per purpose and round, so two sums that can be read share no honest party.
 """
 
@@ -30,12 +42,13 @@ class Session:
     ready: Ready
     key: X25519PrivateKey
     seed: bytes = field(repr=False)
+    """The seed of the self mask."""
     roster: Roster = ()
     masks: Masks | None = None
     peers: list[str] = field(default_factory=list)
     """Names of the parties that the site's rule lists, and that are in the roster."""
     code: dict[str, list[str]] = field(default_factory=dict)
-    """The result of `compare_code`."""
+    """The listed sites, by whether they run the ``same`` code as this one, ``other`` code, or ``unknown`` code."""
 
     def masked(self) -> memoryview:
         """Return the masked input, once there is a roster."""
@@ -47,41 +60,48 @@ class Party:
     """Takes part in one sum at a time.
 
     Args:
-        index: Of its client, or of a host's first one.
+        index: The index of its client, or of a host's first one.
         identity: Its keys.
         folder: Its files for this job.
-        least: ``minParties``.
-        rule: The demand of its site.
+        least: The fewest parties with examples that a sum must have (``minParties``).
+        rule: Its site's ``require.secureAggregation``, which lists the keys of trusted peers.
     """
 
     def __init__(
         self, index: int, identity: IdentityKey, folder: PartyFolder, least: int, rule: SecureRule | None = None
     ) -> None:
-        self.identity, self.folder = identity, folder
-        self._index, self._least, self._rule = index, least, rule
+        self.identity = identity
+        self.folder = folder
+        self._index = index
+        self._min_parties = least
+        self._rule = rule
         self._session: Session | None = None
 
     def ready(self, name: SumName, given: Input) -> Ready:
         """Begin an attempt with fresh keys, unless it has begun with this input; return the signed statement."""
         session = self._session
         if session is None or session.name != name or session.input is not given:
-            key = X25519PrivateKey.generate()
-            ready = Ready(
-                context=given.context,
-                terms=given.terms,
-                attempt=name.attempt,
-                party=self._index,
-                examples=dict(given.examples),
-                names=given.names or signed_code(given.reports.values()),
-                spending=given.spending,
-                identity=self.identity.public,
-                key=key.public_key().public_bytes_raw().hex(),
-                tag=self.identity.tag(digest_of("input", given.context, given.examples), given.data),
-                signature="0" * 128,
-            )
-            signed, seed = self.identity.signed(ready), secrets.token_bytes(32)
-            session = self._session = Session(name=name, input=given, ready=signed, key=key, seed=seed)
+            session = self._new_session(name, given)
+            self._session = session
         return session.ready
+
+    def _new_session(self, name: SumName, party_input: Input) -> Session:
+        key = X25519PrivateKey.generate()
+        unsigned = Ready(
+            context=party_input.context,
+            terms=party_input.terms,
+            attempt=name.attempt,
+            party=self._index,
+            examples=dict(party_input.examples),
+            names=party_input.names or signed_code(party_input.reports.values()),
+            spending=party_input.spending,
+            identity=self.identity.public,
+            key=key.public_key().public_bytes_raw().hex(),
+            tag=self.identity.tag(digest_of("input", party_input.context, party_input.examples), party_input.data),
+            signature="0" * 128,
+        )
+        ready = self.identity.signed(unsigned)
+        return Session(name=name, input=party_input, ready=ready, key=key, seed=secrets.token_bytes(32))
 
     def accept(self, name: SumName, roster: Roster) -> Session:
         """Check a roster, and derive the masks. An update is stored before it can be sealed.
@@ -96,7 +116,7 @@ class Party:
             if session.roster != roster:
                 raise RefusedError("secureAggregation: the roster is refused: this attempt has had another")
             return session
-        if any(each.identity == self.identity.public and each.key != session.ready.key for each in roster):
+        if any(entry.identity == self.identity.public and entry.key != session.ready.key for entry in roster):
             raise Refusal(ErrorCode.NOT_FOUND, "the roster has a key of this party from before its restart")
         peers = self.check(roster, session.ready, session.input.weights)
         self.folder.check_seal(name.purpose, name.round, seal_of(roster))
@@ -104,12 +124,14 @@ class Party:
         if name.purpose is Purpose.UPDATE:
             self.folder.keep_update(session.input)
             session.code = compare_code(roster, session.ready, self._rule) if self._rule else {}
-        session.roster, session.masks, session.peers = roster, masks, peers
+        session.roster = roster
+        session.masks = masks
+        session.peers = peers
         return session
 
     def check(self, roster: Roster, own: Ready, weights: SumRule | None) -> list[str]:
         """Return the names of the site's peers in a roster; raise `RefusedError` unless it may be masked for."""
-        check_roster(roster, own, self._least)
+        check_roster(roster, own, self._min_parties)
         return check_rule(roster, own, self._rule, weights) if self._rule else []
 
     def masks(self, key: X25519PrivateKey, seed: bytes, roster: Roster) -> Masks:

@@ -1,5 +1,8 @@
 """A party's masks for the queries of one attempt. No network.
 
+*Queries* are questions that the aggregator puts to all sites within a round, each after the total of the one before.
+A *party* is a client's process. It joins with a signed fresh key, and the first query brings the *roster* of all keys.
+
 No party may drop out, so masks between pairs are enough. Three rules keep an answer hidden. A key serves one roster. A
 mask follows from the number and the content of its query, and serves one answer. And the parties of a round are sealed
 before its first answer, so no total over other parties can be read.
@@ -34,21 +37,25 @@ _log = logging.getLogger(__name__)
 
 
 class QueryMasks:
-    """Has a fresh key.
+    """Masks a party's answers with a fresh key: call `accept` once, and then `apply` for each query.
 
     Args:
         handshake: The party.
         check: Raises `Refusal` if a roster is not that of an approved analysis.
         task: The attempt.
-        has_rows: For each client, whether it hides the others.
+        has_rows: For each client, whether it has rows. Only such an answer hides those of the others.
     """
 
     def __init__(
         self, handshake: Handshake, check: Callable[[RosterTask], None], task: StepTask, has_rows: Mapping[int, bool]
     ) -> None:
         assert task.masked_attempt is not None
-        self._worker, self._check, job = handshake.worker, check, handshake.job
-        self._party, self._task, self._key = job.party, task, X25519PrivateKey.generate()
+        self._worker = handshake.worker
+        self._check = check
+        job = handshake.job
+        self._party = job.party
+        self._task = task
+        self._key = X25519PrivateKey.generate()
         ready = Ready(
             context=job.context(PURPOSE, task.round, task.base, task.config),
             terms=job.terms(task.columns),
@@ -62,7 +69,7 @@ class QueryMasks:
         )
         self.ready = job.party.identity.signed(ready)
         self.proof: Proof = {}
-        """For the audit log."""
+        """The protection of the answers, for the audit log."""
         self._roster: Roster = ()
         self._pairs: Masks | None = None
         self._last_number = 0
@@ -85,25 +92,28 @@ class QueryMasks:
         named = self._task.queries.identities if self._task.queries else None
         if self._roster not in ((), roster):
             raise _refused("this attempt has had another")
-        if not roster or {each.party: each.identity for each in roster} != named:
+        if not roster or {entry.party: entry.identity for entry in roster} != named:
             raise _refused("it has other parties or keys than the operator has named")
         self._check(RosterTask(job_uid=self._task.job_uid, sum=self._task.sum_name, roster=roster))
         peers = self._party.check(roster, self.ready, None)
         pairs = self._party.masks(self._key, b"", roster)
-        seal = digest_of("parties", *((each.identity, each.examples) for each in roster))
+        parties = [(entry.identity, entry.examples) for entry in roster]
+        seal = digest_of("parties", *parties)
         self._party.folder.keep_seal(PURPOSE, self._task.round, seal)
-        self._roster, self._pairs = roster, Masks(added=pairs.added[1:], subtracted=pairs.subtracted)
+        self._roster = roster
+        self._pairs = Masks(added=pairs.added[1:], subtracted=pairs.subtracted)  # without the self mask
         self.proof = {"masked": PURPOSE, "parties": len(roster), "seal": seal}
-        self.proof |= {"listed": [*peers]} if peers else {}
+        if peers:
+            self.proof["listed"] = [*peers]
 
     def apply(self, answer: Sums, number: int, query: bytes) -> None:
         """Mask an answer with its final zero in place. ``query`` is as it has arrived."""
         if self._pairs is None or number <= self._last_number:
             raise RefusedError(f"secureAggregation: query {number} has no roster, or has been answered")
-        self._last_number, label = number, f"query/{number}/{hashlib.sha256(query).hexdigest()}"
-        added, subtracted = (
-            tuple(derived(key, label) for key in keys) for keys in (self._pairs.added, self._pairs.subtracted)
-        )
+        self._last_number = number
+        label = f"query/{number}/{hashlib.sha256(query).hexdigest()}"
+        added = tuple(derived(key, label) for key in self._pairs.added)
+        subtracted = tuple(derived(key, label) for key in self._pairs.subtracted)
         apply_masks([answer], Masks(added=added, subtracted=subtracted))
 
 

@@ -1,4 +1,10 @@
-"""Decide whether a party may mask its input for a roster. Pure."""
+"""Decide whether a party of a secure sum may mask its input for a roster. Pure.
+
+The *roster* lists the signed statement (`Ready`) of each party, and comes from the server. An input is hidden only by
+those of honest peers, so a party checks the roster before it sends anything. `check_roster` applies to every party. It
+cannot tell whether the server has invented the peers. `check_rule` can: it applies at a site whose *rule*,
+``require.secureAggregation``, lists the keys of the other sites.
+"""
 
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
@@ -25,54 +31,77 @@ def _problem(roster: Sequence[Ready], own: Ready, least: int) -> str | None:
         return "it lacks the entry that this party has signed"
     if any(first.party >= second.party for first, second in pairwise(roster)):
         return "its parties are not in ascending order"
-    if len({each.identity for each in roster}) < len(roster) or len({each.key for each in roster}) < len(roster):
+    identities = {entry.identity for entry in roster}
+    keys = {entry.key for entry in roster}
+    if len(identities) < len(roster) or len(keys) < len(roster):
         return "two parties have the same key; each needs a state folder of its own"
     for peer in roster:
         if peer.party != own.party and not is_signed(peer):  # its own entry is compared above
             return f"the signature of party {peer.party} is not valid"
         if (peer.context, peer.attempt) != (own.context, own.attempt):
             return f"party {peer.party} has another job, model, attempt or other settings; use the same version"
-    covering = sum(each.has_examples for each in roster)
-    return f"it has {covering} parties with examples, but minParties is {least}" if covering < least else None
+    with_examples = sum(entry.has_examples for entry in roster)
+    if with_examples < least:
+        return f"it has {with_examples} parties with examples, but minParties is {least}"
+    return None
 
 
 def check_rule(roster: Sequence[Ready], own: Ready, rule: SecureRule, weights: SumRule | None) -> list[str]:
     """Return the names of the site's peers that hide its input; raise `RefusedError` if its rule needs more."""
-    by_key = {each.identity: each for each in roster}
+    by_key = {entry.identity: entry for entry in roster}
     listed = {name: by_key[key] for name, key in rule.parties.items() if key in by_key}
-    if others := [name for name, each in listed.items() if each.terms != own.terms]:
-        found = f"{shortened(others, MAX_NAMED)} have another rule, trainer, data name or data parameters"
-        raise _refused(f"{found}; all listed sites need the same `require.secureAggregation`, and the same job")
-    present = {name: each for name, each in listed.items() if each.has_examples}
+    differing = [name for name, entry in listed.items() if entry.terms != own.terms]
+    if differing:
+        problem = f"{shortened(differing, MAX_NAMED)} have another rule, trainer, data name or data parameters"
+        raise _refused(f"{problem}; all listed sites need the same `require.secureAggregation`, and the same job")
+
+    present = {name: entry for name, entry in listed.items() if entry.has_examples}
     absent = [name for name in rule.parties if name not in present]
-    if len(present) < MIN_PARTIES or (absent and Allowance.CHANGING_ROSTER not in rule.allow):
+    needs_all = Allowance.CHANGING_ROSTER not in rule.allow
+    if len(present) < MIN_PARTIES or (absent and needs_all):
         remedy = "let every round wait for all listed sites, or allow ChangingRoster, which needs three of them"
-        found = f"the sum has no examples of {shortened(absent, MAX_NAMED)}"
-        if len(listed) < min(len(roster), len(rule.parties)):
-            found += ", but a key that this site does not list"
+        problem = f"the sum has no examples of {shortened(absent, MAX_NAMED)}"
+        has_unlisted_key = len(listed) < len(roster)
+        lacks_listed_key = len(listed) < len(rule.parties)
+        if has_unlisted_key and lacks_listed_key:
+            problem += ", but a key that this site does not list"
             remedy = "if a site has a new key, get it from that site itself; else let every round wait for all sites"
-        raise _refused(f"{found}; {remedy}")
+        raise _refused(f"{problem}; {remedy}")
+
     if weights is not None and Allowance.UNEQUAL_WEIGHTS not in rule.allow:
         # The sum of a peer with weight w is a multiple of w, which the remainder of the total would reveal.
-        found_weights = {weights.weight(count) for each in present.values() for count in each.examples.values()}
-        if len(found_weights) > 1:
+        counts = [count for entry in present.values() for count in entry.examples.values()]
+        distinct_weights = {weights.weight(count) for count in counts}
+        if len(distinct_weights) > 1:
             raise _refused("the sites have different weights; set strategy.weighting: Uniform, or allow UnequalWeights")
     return sorted(present)
 
 
 def signed_code(reports: Iterable[TrainingReport]) -> tuple[str, ...]:
-    """Return `Ready.names` for an update. Parties of release 0.2.0 would refuse a new field, and other terms."""
-    return tuple(sorted({f"{part} {value}" for report in reports for part, value in report.code.items()}))
+    """Return the fingerprints of a party's code, as it signs them with an update.
+
+    They travel in `Ready.names`, because parties of release 0.2.0 would refuse a new field, and other terms.
+    """
+    fingerprints = {f"{part} {value}" for report in reports for part, value in report.code.items()}
+    return tuple(sorted(fingerprints))
 
 
 def compare_code(roster: Sequence[Ready], own: Ready, rule: SecureRule) -> dict[str, list[str]]:
     """Return the listed sites by the code that they have signed for an update: ``same``, ``other`` or ``unknown``."""
-    signed, sites = {each.identity: each.names for each in roster}, dict[str, list[str]]()
+    if not own.names:  # the job has only built-in code
+        return {}
+    code_by_key = {entry.identity: entry.names for entry in roster}
+    sites: dict[str, list[str]] = {}
     for name, key in sorted(rule.parties.items()):
-        if own.names and key in signed:
-            sites.setdefault("same" if signed[key] == own.names else "other" if signed[key] else "unknown", []).append(
-                name
-            )
+        if key not in code_by_key:
+            continue
+        if code_by_key[key] == own.names:
+            verdict = "same"
+        elif code_by_key[key]:
+            verdict = "other"
+        else:
+            verdict = "unknown"
+        sites.setdefault(verdict, []).append(name)
     return sites
 
 

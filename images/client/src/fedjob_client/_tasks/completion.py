@@ -1,4 +1,10 @@
-"""The last changes of an update before it leaves its client: rounding, and the rest of its report."""
+"""Make the last changes to an update before it leaves its client.
+
+The update is rounded to ``training.updateType``. Its report gets the client's state, the signature of its classes, the
+fingerprints of its data and code, and the settings that the trainer never read. Last, the report loses whatever the
+job's privacy forbids. This is a closure because with ``training.vectorize``, the update exists only after the client's
+trainer is gone.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -18,15 +24,19 @@ def completion(
     job: Loaded, base: LoadedModel, number: int, config: TrainingConfig, narrow: frozenset[str], meaning: Meaning | None
 ) -> Callable[[EncodedUpdate], EncodedUpdate]:
     """At the end of a client's turn, return what completes its update. That may be called after the turn."""
-    state, provenance, privacy = job.keeper.summary(), job.provenance, job.config.privacy
+    state = job.keeper.summary()
+    provenance = job.provenance
+    privacy = job.config.privacy
     unread = unread_data(job.config.data, job.context.data)
 
     def complete(update: EncodedUpdate) -> EncodedUpdate:
         # Round after any noise or clipping. The update is clipped again when it is added, so the bound still holds.
         update = narrowed(update, base.params, narrow, config)
         report = with_state(update.report, state)
-        report = report.model_copy(update={"meaning": meaning}) if meaning else report
-        report = provenance.added_to(report, number) if provenance else report
+        if meaning:
+            report = report.model_copy(update={"meaning": meaning})
+        if provenance:
+            report = provenance.added_to(report, number)
         if update.examples and unread:
             report = report.model_copy(update={"unread": (*unread, *(report.unread or ()))})
         return replace(update, report=disclosed(report, privacy))

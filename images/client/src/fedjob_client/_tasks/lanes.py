@@ -47,7 +47,8 @@ def group_of(trainer: Trainer, params: Params, config: TrainConfig) -> Group:
 
 def lane_of(group: Group, trainer: Trainer, config: TrainConfig) -> Lane | None:
     """Return the lane of the client whose turn it is; ``None`` if that fails for a lack of examples."""
-    inner, began = _vectorizable(trainer), time.perf_counter()
+    inner = _vectorizable(trainer)
+    began = time.perf_counter()
     try:
         with named("training on the GPU"), secret_noise(lambda seed: vars(config).update(seed=seed)):
             content = group.lane(inner, config)

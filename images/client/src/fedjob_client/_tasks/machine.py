@@ -1,8 +1,15 @@
 """The state machine of a client's task: events in, the next state out.
 
-The state of the task says what its next step is: to fetch the model, compute, deliver, or report the failure.
+The state of the task says what its next step is: to fetch the model, compute, deliver, or report the failure::
+
+    Fetching -> Training -> Uploading -> Reported        each of the first three may end in Failed
+
 It is the same for rounds and statistics, and for one client or many: with many, computing and delivering alternate.
 `fedjob_client._tasks.runner` takes these steps. Pure: no I/O, clock or randomness; events carry the time.
+
+The *work* of a task is all that its result depends on: job, round, base model and settings. Its *destination* is an
+aggregator's process, with the operator's *term* (which rises when another operator takes over) and *attempt* at the
+round. After a failed attempt, the operator posts the same work with a new destination, and the client only uploads.
 
 Invariants (``tests/unit/client/tasks/test_machine.py`` checks them on random histories):
 
@@ -34,7 +41,7 @@ class Task:
 
     round: int
     posted: StepTask | TrainTask | InitTask
-    """As the operator posted it last."""
+    """The operator's last request for this work."""
     deadline: float
     """When the aggregator must have accepted the result, in seconds on the events' clock."""
     clients: frozenset[int] = frozenset()
@@ -53,7 +60,9 @@ class Task:
     def gives_up_at(self) -> float:
         """Time limit of the current transfer; only a failure report may take until the deadline."""
         target = self.posted.destination
-        return self.deadline if target is None or self.state is TaskState.FAILED else last_moment(self.deadline, target)
+        if target is None or self.state is TaskState.FAILED:
+            return self.deadline
+        return last_moment(self.deadline, target)
 
     @property
     def attempt(self) -> int | None:
@@ -70,8 +79,9 @@ class Task:
     @property
     def work(self) -> tuple[object, ...]:
         """Identity of the training: everything that its result depends on."""
-        posted = self.posted
-        return self.round, posted.job_uid, posted.origin and posted.origin.digest, posted.settings
+        origin = self.posted.origin
+        model_digest = origin.digest if origin else None
+        return self.round, self.posted.job_uid, model_digest, self.posted.settings
 
 
 # Events
@@ -110,6 +120,8 @@ Event: TypeAlias = Done | TrainerFailed | TransferFailed
 """The end of a step."""
 Next: TypeAlias = tuple[Task, float | None]
 """The task, and the pause in seconds before its next step, which replaces a running one; ``None``: no new step."""
+_AT_ONCE: Final = 0.0
+_NO_NEW_STEP: Final = None
 
 
 def accept(task: Task | None, new: Task) -> Next:
@@ -132,7 +144,8 @@ def advance(task: Task, event: Event) -> Next:
         case Done():
             return _done(replace(task, failures=0), event)
         case TrainerFailed():
-            return _failed(replace(task, trainings=1, traceback=event.traceback), event.reason, event.message), 0.0
+            tried = replace(task, trainings=1, traceback=event.traceback)
+            return _failed(tried, event.reason, event.message), _AT_ONCE
         case TransferFailed():
             return _transfer_failed(task, event)
         case _:
@@ -154,27 +167,32 @@ def failure_stands(reason: Reason | None, *, is_same_attempt: bool) -> bool:
 
     Non-finite values would come again; after an exception the operator decides when to retry.
     """
-    return reason is Reason.NON_FINITE_UPDATE or (is_same_attempt and reason is not Reason.TRANSFER_FAILED)
+    if reason is Reason.NON_FINITE_UPDATE:
+        return True
+    return is_same_attempt and reason is not Reason.TRANSFER_FAILED
 
 
 def pause_seconds(failures: int, key: str) -> float:
     """Return the pause before a retry: exponential back-off with jitter from a hash of the key."""
     longest = backoff_seconds(failures, FIRST_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS)
     digest = hashlib.sha256(f"{key}/{failures}".encode()).digest()
-    return longest * (0.5 + int.from_bytes(digest[:4], "big") / 2**33)
+    jitter = int.from_bytes(digest[:4], "big") / 2**33  # from 0 to 0.5
+    return longest * (0.5 + jitter)
 
 
 def check_admission(task: Task, new: Task) -> None:
     """Refuse a task that is older than the current one."""
-    current, target = task.posted.destination, new.posted.destination
+    current = task.posted.destination
+    target = new.posted.destination
     if current is None or target is None:  # a statistic changes nothing
         return
     if target.term < current.term:
         raise Refusal(ErrorCode.STALE_TERM, f"term {target.term} is outdated: the current term is {current.term}")
-    is_same_term = target.term == current.term
-    if is_same_term and new.round < task.round:
+    if target.term > current.term:  # a new operator may go back to any round
+        return
+    if new.round < task.round:
         raise Refusal(ErrorCode.WRONG_ROUND, f"round {new.round} is over: this client works on {task.round}")
-    if not is_same_term or new.round > task.round:
+    if new.round > task.round:
         return
     if target.attempt < current.attempt:
         raise Refusal(
@@ -192,17 +210,19 @@ def _redirected(task: Task, new: Task) -> Next:
     """Accept a new destination for the current work."""
     repeats_fetch = new.posted.destination is None and task.reason is Reason.TRANSFER_FAILED
     if new.address == task.address and not repeats_fetch:
-        return task, None
-    stands = new.clients <= task.clients and failure_stands(task.reason, is_same_attempt=new.attempt == task.attempt)
+        return task, _NO_NEW_STEP
+    has_new_clients = not new.clients <= task.clients
+    is_same_attempt = new.attempt == task.attempt
     task = replace(task, posted=new.posted, deadline=new.deadline, clients=new.clients, failures=0)
     if getattr(new.posted, "queries", None) and (task.state is TaskState.TRAINING or task.has_update):
         return _fetch_or_train(task)  # a kept answer counts only after the queries of this attempt
     if task.state is TaskState.TRAINING:
-        return task, None
+        return task, _NO_NEW_STEP
     if task.has_update:
         return _begun(task, TaskState.UPLOADING)
-    if task.state is TaskState.FAILED and task.trainings and stands:
-        return task, 0.0
+    has_failed_training = task.state is TaskState.FAILED and task.trainings > 0
+    if has_failed_training and not has_new_clients and failure_stands(task.reason, is_same_attempt=is_same_attempt):
+        return task, _AT_ONCE  # report the same failure to the new destination
     return _fetch_or_train(replace(task, has_model=False))
 
 
@@ -216,9 +236,9 @@ def _done(task: Task, event: Done) -> Next:
         case TaskState.UPLOADING if event.has_more:
             return _fetch_or_train(task)
         case TaskState.UPLOADING:
-            return replace(task, state=TaskState.REPORTED, has_model=False), None
+            return replace(task, state=TaskState.REPORTED, has_model=False), _NO_NEW_STEP
         case _:
-            return task, None  # the failure was reported
+            return task, _NO_NEW_STEP  # the failure was reported
 
 
 def _transfer_failed(task: Task, event: TransferFailed) -> Next:
@@ -227,32 +247,37 @@ def _transfer_failed(task: Task, event: TransferFailed) -> Next:
     if not event.retryable:
         return _refused(task, event)
     task = replace(task, failures=task.failures + 1)
-    pause = pause_seconds(task.failures, f"{min(task.clients, default=0)}/{task.deadline}")  # differs between clients
+    jitter_key = f"{min(task.clients, default=0)}/{task.deadline}"  # differs between clients
+    pause = pause_seconds(task.failures, jitter_key)
     if event.now + pause < task.gives_up_at:
         return replace(task, transfers_repeated=task.transfers_repeated + 1), pause
     if task.state is TaskState.FAILED:
-        return task, None  # it was the failure report that failed
+        return task, _NO_NEW_STEP  # it was the failure report that failed
     what = "the model could not be fetched" if task.state is TaskState.FETCHING else "the update could not be delivered"
     message = f"{what} before the deadline after {task.failures} tries; last error: {event.message}"
-    return _failed(task, Reason.TRANSFER_FAILED, message), 0.0
+    return _failed(task, Reason.TRANSFER_FAILED, message), _AT_ONCE
 
 
 def _refused(task: Task, event: TransferFailed) -> Next:
     """Handle a refusal that a retry cannot change."""
     if task.state is TaskState.FAILED:
-        return task, None
+        return task, _NO_NEW_STEP
     reason, message = upload_failure(event.code, event.message)
     if task.state is TaskState.FETCHING:
-        return _failed(task, Reason.TRANSFER_FAILED, message), 0.0
-    return _failed(task, reason, message), None if event.code in ATTEMPT_IS_OVER else 0.0
+        return _failed(task, Reason.TRANSFER_FAILED, message), _AT_ONCE
+    if event.code in ATTEMPT_IS_OVER:  # the aggregator would refuse a report of the failure too
+        return _failed(task, reason, message), _NO_NEW_STEP
+    return _failed(task, reason, message), _AT_ONCE
 
 
 def _fetch_or_train(task: Task) -> Next:
-    return _begun(task, TaskState.TRAINING if task.posted.origin is None or task.has_model else TaskState.FETCHING)
+    if task.posted.origin is None or task.has_model:
+        return _begun(task, TaskState.TRAINING)
+    return _begun(task, TaskState.FETCHING)
 
 
 def _begun(task: Task, state: TaskState) -> Next:
-    return replace(task, state=state, reason=None, message=None, traceback=""), 0.0
+    return replace(task, state=state, reason=None, message=None, traceback=""), _AT_ONCE
 
 
 def _failed(task: Task, reason: Reason, message: str) -> Task:

@@ -1,4 +1,10 @@
-"""Answer the queries of one attempt for all clients of a process, with one message for each query."""
+"""Answer the queries of one attempt for all clients of a process, with one message for each query.
+
+Some algorithms begin a round with *queries*: questions whose answers are arrays of integers, each chosen after the
+total of the one before. The process (a *party*) joins with message 0, and the response to message n is query n + 1.
+Queries bypass the operator, since one takes less time than a write of the job's status. A restart of a party ends the
+attempt, so that an attempt has one set of keys and one reading of the rows.
+"""
 
 import secrets
 from collections.abc import Callable
@@ -58,7 +64,8 @@ class QueryFailedError(Exception):
 
     def __init__(self, client: int, failure: TrainerFailed) -> None:
         super().__init__(failure.message)
-        self.client, self.failure = client, failure
+        self.client = client
+        self.failure = failure
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,20 +85,24 @@ class QuerySession:
     def __init__(
         self, task: StepTask, work: Work, turns: Turns, transfer: Transfer, make_masking: MakeMasking | None
     ) -> None:
-        self._task, self._work, self._turns, self._transfer = task, work, turns, transfer
+        self._task = task
+        self._work = work
+        self._turns = turns
+        self._transfer = transfer
         self._make_masking = make_masking
         self._masking: Masking | None = None
         self._nonce = secrets.token_hex(32)
         self._respondents: dict[int, Respondent] = {}
         self._message: _Message | None = None
-        """The last one. It is written in the trainers' thread, so a cancelled `run` never computes an answer twice."""
+        """The last message. The trainers' thread writes it, so a cancelled `run` never computes an answer twice."""
         self._delivered = -1
         """The number of the last message that has arrived."""
         self._query: bytes | None = None
-        """The one that follows the message."""
+        """The query that has come in response to the last message."""
         self._client = task.clients[0]
         self._failed: QueryFailedError | None = None
-        self.is_cancelled = self.has_ended = False
+        self.is_cancelled = False
+        self.has_ended = False
 
     @property
     def number(self) -> int:
@@ -100,9 +111,10 @@ class QuerySession:
 
     def belongs_to(self, task: StepTask) -> bool:
         """Return whether a task is of its attempt."""
-        own, other = self._task.destination, task.destination
-        assert own is not None
-        return other is not None and (own.attempt, own.boot_id) == (other.attempt, other.boot_id)
+        current = self._task.destination
+        other = task.destination
+        assert current is not None
+        return other is not None and (current.attempt, current.boot_id) == (other.attempt, other.boot_id)
 
     async def run(self, task: StepTask, model: LoadedModel, deadline: float) -> None:
         """Answer until the queries have ended; ``task`` has the current term.
@@ -122,22 +134,28 @@ class QuerySession:
                 await self._answer(self._query)
 
     async def _join(self, model: LoadedModel) -> None:
-        task, work = self._task, self._work
-        for client in (each for each in task.clients if each not in self._respondents):
-            self._client, prepare = client, partial(work.respondent, task=task, model=model)
+        task = self._task
+        work = self._work
+        for client in task.clients:
+            if client in self._respondents:
+                continue
+            self._client = client
+            prepare = partial(work.respondent, task=task, model=model)
             # Without a step: that would undo the trainer's state of a closing answer which is kept for this attempt.
             outcome = await self._turns.call(
                 client, work.title, prepare, columns=task.columns, preparation=model.preparation
             )
             self._respondents[client] = self._succeeded(outcome)
         if self._make_masking is not None:
-            self._masking = self._make_masking(task, {at: each.has_rows for at, each in self._respondents.items()})
+            has_rows = {client: respondent.has_rows for client, respondent in self._respondents.items()}
+            self._masking = self._make_masking(task, has_rows)
         joining = Joining(clients=task.clients, ready=self._masking.ready if self._masking else None)
         about = Outgoing(task="status", round=task.round, told=joining.model_dump(mode="json", by_alias=True))
         self._message = _Message(0, encoded_bytes(memoryview(joining.model_dump_json(by_alias=True).encode())), about)
 
     async def _exchange(self, task: StepTask, deadline: float) -> None:
-        message, began = self._message, now()
+        message = self._message
+        began = now()
         assert message is not None
         if self._delivered < message.number:
             self._query = await self._transfer.send_answer(
@@ -159,7 +177,9 @@ class QuerySession:
         if posed.number != self._delivered + 1 or (query is not None and posed.number > MAX_QUERIES):
             raise TransferError(f"the aggregator sends query {posed.number} after {self._delivered}", retryable=False)
         if query is None:
-            self.has_ended, self._respondents, self._masking = True, {}, None
+            self.has_ended = True
+            self._respondents = {}
+            self._masking = None
             self._message = replace(self._message, body=encoded_bytes()) if self._message else None
             return
         if self._masking is not None and posed.number == 1:
@@ -180,10 +200,11 @@ class QuerySession:
         if self.number == number:  # a cancelled run has computed it
             return
         assert self._task.origin is not None
-        count, most = count_of(query), min(self._task.origin.max_model_bytes, self._transfer.max_model_bytes)
-        if VALUE_BYTES * count > most:
-            found = f"the answer to query {number} would have {VALUE_BYTES * count} bytes, the limit is {most}"
-            raise RefusedError(f"limits.maxModelBytes: {found}; raise it and spec.model.maxBytes, or ask for less")
+        count = count_of(query)
+        limit = min(self._task.origin.max_model_bytes, self._transfer.max_model_bytes)
+        if VALUE_BYTES * count > limit:
+            problem = f"the answer to query {number} would have {VALUE_BYTES * count} bytes, the limit is {limit}"
+            raise RefusedError(f"limits.maxModelBytes: {problem}; raise it and spec.model.maxBytes, or ask for less")
         total = self._total(query, count)
         if self._masking is not None:
             self._masking.apply(total, number, data)
@@ -195,7 +216,8 @@ class QuerySession:
     def _total(self, query: Query, count: int) -> Sums:
         """Return the sum of the clients' answers; under masks with a final zero, and in memory of its own."""
         total: Sums | None = None
-        for self._client, respondent in self._respondents.items():  # noqa: B020 - it is named if it fails
+        for client, respondent in self._respondents.items():
+            self._client = client  # it is named if it fails
             if self.is_cancelled:
                 raise Cancelled("the queries were cancelled")
             answer = respondent.answer(query).reshape(-1)
@@ -203,7 +225,8 @@ class QuerySession:
                 return answer
             if total is None:
                 total = np.empty(count + (self._masking is not None), "<i8")
-                total[:count], total[count:] = answer, 0
+                total[:count] = answer
+                total[count:] = 0
             else:
                 total[:count] += answer
         assert total is not None

@@ -1,4 +1,10 @@
-"""Run a step of an algorithm for the clients of a process, as `fedjob_client._tasks.machine` directs."""
+"""Run one task of the operator, such as a round's training, for all clients of a process.
+
+A `Runner` joins three parts. The state *machine* decides whether to fetch the model, wait for answers, send them, or
+report a failure. The *work* computes one client's answer. The *delivery* holds the answers, knows which are missing,
+and sends them. Two coroutines run side by side: one computes the missing answers, and one takes the machine's steps. If
+the operator posts the same work again with a new destination, only the second starts anew, so no training is lost.
+"""
 
 import asyncio
 import logging
@@ -7,7 +13,7 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from fedjob_client._tasks import machine
 from fedjob_client._tasks.delivery.interface import Delivery, now
@@ -15,7 +21,7 @@ from fedjob_client._tasks.machine import TrainerFailed, failure_stands
 from fedjob_client._tasks.queries import MakeMasking, QueryFailedError, QuerySession
 from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
 from fedjob_client._tasks.turns import Turns
-from fedjob_client._tasks.vectorized_round import compute_group, trains_together
+from fedjob_client._tasks.vectorized_round import Outcome, compute_group, trains_together
 from fedjob_client._tasks.work import Work
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import TrainingProgress
@@ -44,14 +50,23 @@ class Runner:
         *,
         make_masking: MakeMasking | None = None,
     ) -> None:
-        self.task, self.work, self.delivery = task, work, delivery
-        self._turns, self._transfer = turns, transfer
+        self.task = task
+        self.work = work
+        self.delivery = delivery
+        self._turns = turns
+        self._transfer = transfer
         self._make_masking = make_masking
         self._queries: QuerySession | None = None
         self._model: LoadedModel | None = None
         self._computed: set[int] = set()
-        self._attempt, self._is_directed, self._last_call = task.attempt, False, math.inf
-        self._changed, self._storing = asyncio.Event(), asyncio.Lock()
+        self._attempt = task.attempt
+        """The attempt that the delivery serves."""
+        self._is_directed = False
+        """True if the delivery knows the operator's last request."""
+        self._warn_at = math.inf
+        """The time, just before the deadline, at which a client that is still computing is named."""
+        self._changed = asyncio.Event()
+        self._storing = asyncio.Lock()
         self._stepping: asyncio.Task[None] | None = None
         self._computing: asyncio.Task[None] | None = asyncio.create_task(self._compute_all())
 
@@ -61,19 +76,22 @@ class Runner:
         assert isinstance(self.task.posted, StepTask)
         return self.task.posted
 
-    def redirect(self, following: machine.Next) -> None:
+    def redirect(self, transition: machine.Next) -> None:
         """Follow a request for this work, which may have another destination and other clients."""
-        self._is_directed &= following[0] is self.task
-        self._follow(following)
+        task, _ = transition
+        if task is not self.task:
+            self._is_directed = False
+        self._follow(transition)
 
-    def resume(self, following: machine.Next) -> None:
+    def resume(self, transition: machine.Next) -> None:
         """Follow a request for a further message, of which the caller tells the delivery."""
         self._is_directed = True
-        self._follow(following)
+        self._follow(transition)
 
-    def _follow(self, following: machine.Next) -> None:
+    def _follow(self, transition: machine.Next) -> None:
         """Store the next state of the task, and start its step if there is a new one."""
-        before, (self.task, pause) = self.task, following
+        before = self.task
+        self.task, pause = transition
         if self.task.state is TaskState.FAILED and before.state is not TaskState.FAILED:
             _log.warning("%s: %s %s", self.work.title, self.task.state, self.task.message)
             self.delivery.count_failures(len(self.delivery.unsettled))
@@ -93,7 +111,12 @@ class Runner:
 
     def view(self, metrics: Mapping[str, float]) -> StepView:
         """Return the state of the task, with the metrics of its progress that may be told."""
-        task, posted = self.task, self.posted
+        task = self.task
+        posted = self.posted
+        epochs = 0
+        if posted.config and not posted.config.local_steps:
+            epochs = posted.config.epochs
+        answers = self.delivery.response() if self._is_directed else {}
         return StepView(
             purpose=posted.purpose,
             round=task.round,
@@ -101,22 +124,24 @@ class Runner:
             term=posted.destination.term if posted.destination else 0,
             attempt=task.attempt or 0,
             epoch=self.work.progress.epoch,
-            epochs=posted.config.epochs if posted.config and not posted.config.local_steps else 0,
+            epochs=epochs,
             metrics=dict(metrics),
             reason=task.reason,
             message=task.message,
             trainings=len(self._computed),
             transfers_repeated=task.transfers_repeated,
-            **(self.delivery.response() if self._is_directed else {}),
+            **answers,
         )
 
     def cancel(self) -> list[asyncio.Task[None]]:
         """Cancel everything, and return the coroutines that end. A training stops at its next check."""
-        running = [each for each in (self._stepping, self._computing) if each]
-        for each in running:
-            each.cancel()
+        running = [coroutine for coroutine in (self._stepping, self._computing) if coroutine]
+        for coroutine in running:
+            coroutine.cancel()
+        self.work.progress.is_cancelled = True
         # A cancelled coroutine refers to this runner, so keeping it would leave the answers to the garbage collector.
-        self.work.progress.is_cancelled, self._stepping, self._computing = True, None, None
+        self._stepping = None
+        self._computing = None
         if self._queries is not None:
             self._queries.is_cancelled = True
         self._changed.set()
@@ -135,13 +160,18 @@ class Runner:
         is_ready = self._is_directed and has_model and not self._has_open_queries()
         return is_ready and bool(self.delivery.missing) and not self.delivery.is_full
 
-    async def _compute_next(self) -> Mapping[int, tuple[Any, str | None] | TrainerFailed]:
+    async def _compute_next(self) -> Mapping[int, Outcome]:
         """Make one call of the trainers; return the outcome for each client that it has served."""
-        client, task, model, work = next(iter(self.delivery.missing)), self.posted, self._model, self.work
+        client = next(iter(self.delivery.missing))
+        task = self.posted
+        model = self._model
+        work = self.work
         work.progress = TrainingProgress()
         try:
             if trains_together(task):
-                turns, clients, terms = self._turns, list(self.delivery.missing), self.delivery.terms
+                turns = self._turns
+                clients = list(self.delivery.missing)
+                terms = self.delivery.terms
                 return await turns.worker.run(lambda: compute_group(turns, work, task, model, clients, terms))
             outcome = await self._turns.call(
                 client,
@@ -155,23 +185,34 @@ class Runner:
             outcome = self._crash(error)
         return {client: outcome}
 
-    async def _store(self, outcomes: Mapping[int, tuple[Any, str | None] | TrainerFailed]) -> None:
+    async def _store(self, outcomes: Mapping[int, Outcome]) -> None:
+        """Pass the answers and failures of some clients to the delivery."""
         self._computed.update(outcomes)
         async with self._storing:
-            results = {client: each[0] for client, each in outcomes.items() if not isinstance(each, TrainerFailed)}
-            if len(results) > 1:
+            answers = {}
+            for client, outcome in outcomes.items():
+                if not isinstance(outcome, TrainerFailed):
+                    answers[client], _terms = outcome
+            if len(answers) > 1:
                 with suppress(MemoryError, ValueError):  # adding them one by one shows whose fault it is
-                    self.delivery.add_stack(results)
-            for client in filter(self.delivery.missing.__contains__, outcomes):
-                if isinstance(outcome := outcomes[client], TrainerFailed):
-                    self.delivery.fail(client, outcome)
-                    continue
-                try:
-                    await self.delivery.add(client, *outcome)
-                except Exception as error:  # noqa: BLE001 - as above
-                    self.delivery.fail(client, self._crash(error))
+                    self.delivery.add_stack(answers)
+            missing = self.delivery.missing
+            for client, outcome in outcomes.items():
+                if client in missing:
+                    await self._store_one(client, outcome)
+
+    async def _store_one(self, client: int, outcome: Outcome) -> None:
+        if isinstance(outcome, TrainerFailed):
+            self.delivery.fail(client, outcome)
+            return
+        answer, terms = outcome
+        try:
+            await self.delivery.add(client, answer, terms)
+        except Exception as error:  # noqa: BLE001 - a bug of the client must not stop the round
+            self.delivery.fail(client, self._crash(error))
 
     def _crash(self, error: Exception) -> TrainerFailed:
+        """Log an error outside the trainer, and describe it for the job's status."""
         _log.error("%s failed", self.work.title, exc_info=error)
         cause = type(error).__name__ if self._turns.worker.hides_details else one_line(error)
         if isinstance(error, MemoryError):
@@ -183,6 +224,7 @@ class Runner:
     # The machine's steps
 
     async def _step(self, pause: float) -> None:
+        """Take one step after a pause, and tell the machine how it ended."""
         event: machine.Event
         try:
             if pause:
@@ -198,8 +240,10 @@ class Runner:
             self._follow(machine.advance(self.task, event))
 
     async def _perform(self) -> machine.Event:
+        """Do what the task's state asks for."""
         await self._direct()
-        delivery, seconds = self.delivery, self.task.gives_up_at - now()
+        delivery = self.delivery
+        seconds = self.task.gives_up_at - now()
         match self.task.state:
             case TaskState.FETCHING:
                 assert self.posted.origin is not None  # otherwise there is nothing to fetch
@@ -208,8 +252,10 @@ class Runner:
                 )
                 return machine.Done()
             case TaskState.TRAINING:
-                if self._has_open_queries() and (failure := await self._answer_queries()):
-                    return failure
+                if self._has_open_queries():
+                    failure = await self._answer_queries()
+                    if failure is not None:
+                        return failure
                 await self._await_message()
             case TaskState.UPLOADING:
                 await self._send_next(seconds)
@@ -217,22 +263,27 @@ class Runner:
                 await self._give_up()
                 return machine.Done()
         if len(delivery.failures) == len(self.task.clients):
-            # A failure that another attempt would not repeat stands for all.
-            return min(delivery.failures.values(), key=lambda each: failure_stands(each.reason, is_same_attempt=False))
-        return machine.Done(has_more=bool(delivery.missing or delivery.unreported) or delivery.due_at < math.inf)
+            return _representative(list(delivery.failures.values()))
+        has_message = delivery.due_at < math.inf
+        return machine.Done(has_more=bool(delivery.missing or delivery.unreported or has_message))
 
     def _has_open_queries(self) -> bool:
-        session, posted = self._queries, self.posted
-        return posted.queries is not None and not (session and session.has_ended and session.belongs_to(posted))
+        if self.posted.queries is None:
+            return False
+        session = self._queries
+        return session is None or not session.has_ended or not session.belongs_to(self.posted)
 
     async def _answer_queries(self) -> TrainerFailed | None:
         """Answer the queries of the attempt. If a client fails, report it alone: that ends the attempt for all."""
-        session, posted, model = self._queries, self.posted, self._model
+        session = self._queries
+        posted = self.posted
+        model = self._model
         assert model is not None
         if session is None or not session.belongs_to(posted):
             if session is not None:
                 session.is_cancelled = True
-            session = self._queries = QuerySession(posted, self.work, self._turns, self._transfer, self._make_masking)
+            session = QuerySession(posted, self.work, self._turns, self._transfer, self._make_masking)
+            self._queries = session
         before = session.number
         try:
             await session.run(posted, model, self.task.gives_up_at)
@@ -252,15 +303,22 @@ class Runner:
         """Tell the delivery of the last request."""
         while not self._is_directed:
             async with self._storing:
-                task, target = self.task, self.posted.destination
+                task = self.task
+                target = self.posted.destination
                 await self.delivery.direct(self.posted, is_same_attempt=task.attempt == self._attempt)
-            self._attempt, self._is_directed = task.attempt, task is self.task
-            self._last_call = task.deadline - min(WARNING_SECONDS, target.deadline_seconds / 10) if target else math.inf
+            self._attempt = task.attempt
+            self._is_directed = task is self.task  # a newer request may have arrived meanwhile
+            if target is None:
+                self._warn_at = math.inf
+            else:
+                self._warn_at = task.deadline - min(WARNING_SECONDS, target.deadline_seconds / 10)
             self._changed.set()
 
     def _due_at(self) -> float:
-        delivery = self.delivery
-        return 0.0 if delivery.unreported or not delivery.missing else min(delivery.due_at, self._last_call)
+        """Return when the next answer, failure or warning is to be sent."""
+        if self.delivery.unreported or not self.delivery.missing:
+            return 0.0
+        return min(self.delivery.due_at, self._warn_at)
 
     async def _await_message(self) -> None:
         while (seconds := self._due_at() - now()) > 0:
@@ -275,12 +333,13 @@ class Runner:
         if self._due_at() > now():
             return
         if delivery.unreported:
-            await self._report(*next(iter(delivery.unreported.items())))
+            client, failure = next(iter(delivery.unreported.items()))
+            await self._report(client, failure)
             delivery.count_failures(1)
         elif delivery.due_at < math.inf:
             await delivery.send(seconds)
         elif delivery.missing:
-            self._last_call = math.inf
+            self._warn_at = math.inf
             await self._name_straggler()
 
     async def _report(self, client: int, failure: TrainerFailed) -> None:
@@ -296,7 +355,9 @@ class Runner:
 
     async def _name_straggler(self) -> None:
         """Log where the current call is. A host also reports its client, since all behind it will miss the deadline."""
-        turn, missing, count = self._turns.current, self.delivery.missing, len(self.task.clients)
+        turn = self._turns.current
+        missing = self.delivery.missing
+        count = len(self.task.clients)
         if turn is None:
             return
         busy = f"has been busy with client {turn.client} ({turn.what}) for {time.monotonic() - turn.began:.1f} s"
@@ -304,7 +365,7 @@ class Runner:
         _log.warning(
             "round %d: the deadline is near, and this process %s. It is here:\n%s", self.task.round, busy, stack
         )
-        if not self._turns.clients.indices[1:]:  # it may still be in time; otherwise the aggregator names it
+        if len(self._turns.clients.indices) <= 1:  # it may still be in time; otherwise the aggregator names it
             return
         message = (
             f"its host has trained {count - len(missing)} of {count} clients, and {busy}; if that is too long, "
@@ -312,4 +373,13 @@ class Runner:
         )
         traceback = "" if self._turns.worker.hides_details else stack
         failure = TrainerFailed(reason=Reason.DEADLINE_EXCEEDED, message=message, traceback=traceback)
-        await self._report(turn.client if turn.client in missing else next(iter(missing)), failure)
+        straggler = turn.client if turn.client in missing else next(iter(missing))
+        await self._report(straggler, failure)
+
+
+def _representative(failures: list[TrainerFailed]) -> TrainerFailed:
+    """Choose the failure of a task whose clients have all failed: if possible, one that lets the next attempt retry."""
+    for failure in failures:
+        if not failure_stands(failure.reason, is_same_attempt=False):
+            return failure
+    return failures[0]

@@ -1,4 +1,8 @@
-"""Call trainers in a separate thread."""
+"""Call trainers in a separate thread.
+
+A training may block for minutes, while the event loop has to answer probes and transfer models. All calls of a
+process's trainers therefore go through one `Worker`, which also turns their exceptions into failures for the status.
+"""
 
 import asyncio
 import logging

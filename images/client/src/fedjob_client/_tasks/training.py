@@ -133,7 +133,8 @@ def _train_records(
 ) -> EncodedUpdate:
     check_preparation(job.config, trainer, base.preparation)
     prepare(trainer, base.preparation)
-    budget, receipts = _budget(job, settings), list[Receipt]()
+    budget = _budget(job, settings)
+    receipts = list[Receipt]()
     noisy = NoisyTrainer(
         loop_for(job.config, job.context, trainer),
         settings,

@@ -1,4 +1,8 @@
-"""Decide when a transfer is given up, and what the coordinator is told. Pure."""
+"""Decide when a transfer is given up, and what the coordinator is told. Pure.
+
+A client retries downloads and uploads until shortly before the round's deadline. The remaining time is for reporting
+the cause to the aggregator, so that the job's status shows it instead of a missed deadline.
+"""
 
 from typing import Final
 

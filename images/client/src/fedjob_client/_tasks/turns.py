@@ -1,4 +1,8 @@
-"""Give the clients of a process their turns in one thread, and know whose turn it is if it hangs or is killed."""
+"""Give the clients of a process their turns in one thread, and know whose turn it is if it hangs or is killed.
+
+A *turn* is one call of a client's trainer. During it, the pod's termination log names the client, so that the operator
+can blame the right one of a host's many clients after a kill for lack of memory.
+"""
 
 import os
 import sys

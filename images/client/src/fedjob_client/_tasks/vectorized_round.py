@@ -1,7 +1,8 @@
 """Run a round with ``training.vectorize``: the clients of a process train in groups.
 
-Each client has its usual turn, in which it leaves a lane instead of an update. After one training of the lanes, each
-gets the update that the deliveries know, so nothing after that depends on the groups.
+A *group* trains several clients in one computation, and a *lane* is one client's input to it. The runner calls
+`compute_group`. Each client has its usual turn, in which it leaves a lane instead of an update. After one training of
+the lanes, each gets an ordinary update, so nothing after that depends on the groups.
 """
 
 import logging
@@ -44,6 +45,7 @@ MAX_LANE_BYTES: Final = 256 << 20
 """A group trains as soon as its lanes hold this much."""
 
 Outcome: TypeAlias = tuple[Any, str | None] | TrainerFailed
+"""A client's answer with the result of `Delivery.terms`, or its failure."""
 
 _log = logging.getLogger(__name__)
 
@@ -75,7 +77,9 @@ class GroupWork(Work):
         self, task: StepTask, site: SitePolicy, recorder: MetricsRecorder, observe: Callable[[Loaded], None]
     ) -> None:
         super().__init__(site, recorder)
-        self.title, self.step, self.needs_state = f"round {task.round}: training", (task.round, 0), True
+        self.title = f"round {task.round}: training"
+        self.step = (task.round, 0)
+        self.needs_state = True
         self._observe = observe
         self._groups: dict[object, Group] = {}
 
@@ -89,20 +93,20 @@ class GroupWork(Work):
         if job.context.is_member:
             check_steps(self._site, task.config.local_steps, config)
         settings = task.config.model_copy(update={"seed": task.seeds[config.index]})
-        own = None
+        client_task = None
         if config.baseline or config.traits.has_site_code:
-            own = TrainTask(**task.about_model(), config=settings, destination=task.destination)
-        if noise := config.privacy and config.privacy.differential:
-            check_settings(config, noise.unit)
+            client_task = TrainTask(**task.about_model(), config=settings, destination=task.destination)
+        if config.privacy and config.privacy.differential:
+            check_settings(config, config.privacy.differential.unit)
         prepare(job.trainer, model.preparation)
         try_group(job, settings, model.params)
         narrow = narrow_tensors(job.trainer, model.params, settings, config.traits)
-        client = _Client(job, model, task.round, own, self._leaving)
-        given = TrainConfig(**vars(settings), round=task.round, check_cancelled=self._check_cancelled)
-        _, meaning = job.meaning.observed(job.trainer, lambda: client.begin(job, given, self._group_for))
+        client = _Client(job, model, task.round, client_task, self._leaving)
+        train_config = TrainConfig(**vars(settings), round=task.round, check_cancelled=self._check_cancelled)
+        _, meaning = job.meaning.observed(job.trainer, lambda: client.begin(job, train_config, self._group_for))
         client.complete = completion(job, model, task.round, settings, narrow, meaning)
-        if own and config.baseline and client.answer is None:
-            train_alone(job, model, task.round, own, self._check_cancelled)
+        if client_task and config.baseline and client.answer is None:
+            train_alone(job, model, task.round, client_task, self._check_cancelled)
         self._recorder.trainings.labels(backend=client.backend).inc()
         self._observe(job)
         return client.result()
@@ -137,8 +141,11 @@ class _Client:
         task: TrainTask | None,
         leaving: Callable[[EncodedUpdate], EncodedUpdate],
     ) -> None:
-        self._base, self._number, self._leaving = base, number, leaving
-        self._index, self._noise = job.config.index, job.config.privacy and job.config.privacy.differential
+        self._base = base
+        self._number = number
+        self._leaving = leaving
+        self._index = job.config.index
+        self._noise = job.config.privacy.differential if job.config.privacy else None
         self.backend = trainer_backend(job.trainer)
         self._contribute = None
         if task is not None and job.config.traits.has_site_code:
@@ -163,7 +170,8 @@ class _Client:
             try:
                 self.answer = self._contribute(train_once=pause)
             except _Paused:
-                config, self._is_corrected = config.model_copy(update=asked), asked["correction"] is not None
+                config = config.model_copy(update=asked)
+                self._is_corrected = asked["correction"] is not None
             else:
                 return
         self._group = group_for(job, self._base.params, config)
@@ -192,7 +200,9 @@ class _Client:
             # A failure would tell the server something about the data.
             _log.warning("round %d: the update counts as zero: %s", self._number, error)
             update = zero_update(self._base.params, stack.examples(lane), stack.blank_report())
-        return self._leaving(self.complete(clipped(update, self._noise.clip_norm) if self._noise else update))
+        if self._noise:
+            update = clipped(update, self._noise.clip_norm)
+        return self._leaving(self.complete(update))
 
     def _update(self, stack: CheckedStack, lane: int) -> EncodedUpdate:
         report: TrainingReport = stack.report(lane, has_secret_noise=privacy_source() is not None)
@@ -211,7 +221,9 @@ def compute_group(
     terms: Callable[[], str | None] = lambda: None,
 ) -> dict[int, Outcome]:
     """In the trainers' thread: return the outcomes of as many of the first clients as fill a group."""
-    outcomes, groups, held = dict[int, Outcome](), dict[int, list[tuple[Waiting, str | None]]](), 0
+    outcomes: dict[int, Outcome] = {}
+    groups: dict[int, list[tuple[Waiting, str | None]]] = {}
+    lane_bytes = 0
     preparation = model.preparation if model else None
     call = partial(turns.clients.call, step=work.step, columns=task.columns, preparation=preparation)
     for client in clients:
@@ -225,9 +237,10 @@ def compute_group(
             if not groups:  # nothing keeps it from being sent
                 break
             continue
-        (members := groups.setdefault(id(waiting.group), [])).append(outcome)
-        held += getattr(waiting.lane.content, "nbytes", 0)
-        if len(members) >= waiting.group.width or held >= MAX_LANE_BYTES:
+        members = groups.setdefault(id(waiting.group), [])
+        members.append(outcome)
+        lane_bytes += getattr(waiting.lane.content, "nbytes", 0)
+        if len(members) >= waiting.group.width or lane_bytes >= MAX_LANE_BYTES:
             break
     for members in groups.values():
         outcomes.update(_trained(turns, work.title, members))
@@ -236,7 +249,8 @@ def compute_group(
 
 def _trained(turns: Turns, title: str, members: Sequence[tuple[Waiting, str | None]]) -> Iterator[tuple[int, Outcome]]:
     """Yield the outcomes of some lanes. If their training fails, each trains alone, to show whose fault it is."""
-    first, lanes = members[0][0], [waiting.lane for waiting, _ in members]
+    first = members[0][0]
+    lanes = [waiting.lane for waiting, _ in members]
 
     def run() -> CheckedStack | None:
         began = time.perf_counter()
@@ -249,9 +263,10 @@ def _trained(turns: Turns, title: str, members: Sequence[tuple[Waiting, str | No
                 raise
             _log.debug("a group failed, so its clients train one by one", exc_info=True)
             return None
-        return first.check(stack, (time.perf_counter() - began + sum(lane.seconds for lane in lanes)) / len(lanes))
+        seconds = time.perf_counter() - began + sum(lane.seconds for lane in lanes)
+        return first.check(stack, seconds / len(lanes))
 
-    stack = turns.take(first.client, f"{title}, in a group of {len(lanes)}" if lanes[1:] else title, run)
+    stack = turns.take(first.client, f"{title}, in a group of {len(lanes)}" if len(lanes) > 1 else title, run)
     for position, (waiting, terms) in enumerate(members):
         if stack is None:
             yield from _trained(turns, title, [(waiting, terms)])

@@ -57,7 +57,8 @@ class Work(ABC):
     """True if the arrays of the algorithm's state have to be fetched with the model."""
 
     def __init__(self, site: SitePolicy, recorder: MetricsRecorder) -> None:
-        self._site, self._recorder = site, recorder
+        self._site = site
+        self._recorder = recorder
         self.progress = TrainingProgress()
 
     @abstractmethod
@@ -80,14 +81,17 @@ class RoundWork(Work):
         observe: Callable[[Loaded, EncodedUpdate], None],
     ) -> None:
         super().__init__(site, recorder)
-        self.title, self.step, self.needs_state = f"round {task.round}: training", (task.round, 0), task.round > 0
+        self.title = f"round {task.round}: training"
+        self.step = (task.round, 0)
+        self.needs_state = task.round > 0
         self._observe = observe
         self._queried: dict[int, Rows] = {}
         """The rows from which each client has answered queries."""
 
     @override
     def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:
-        trainer, context = job.trainer, job.context
+        trainer = job.trainer
+        context = job.context
         prepare(trainer, model.preparation)
         self._check_rows(job, task)
         site = ClientSite(
@@ -116,7 +120,8 @@ class RoundWork(Work):
 
     @override
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
-        progress, recorder = self.progress, self._recorder
+        progress = self.progress
+        recorder = self._recorder
         try:
             with recorder.training_seconds.time():
                 update = self._train(job, task, model) if task.round else _initial(job, task, model)
@@ -179,7 +184,8 @@ class StatisticWork(Work):
 
     @override
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Mapping[str, Any]:
-        state, site = task.inquiry, AnsweringSite(job, self._site, task, model, self._recorder)
+        state = task.inquiry
+        site = AnsweringSite(job, self._site, task, model, self._recorder)
         try:
             self._statistic.check_disclosure(state, site)
             return self._statistic.contribute(state, site)

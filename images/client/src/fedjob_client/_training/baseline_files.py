@@ -41,7 +41,8 @@ class LoneModels:
     """
 
     def __init__(self, state_folder: Path, job_digest: str | None = None) -> None:
-        self.folder, self._job_digest = state_folder / ALONE, job_digest
+        self.folder = state_folder / ALONE
+        self._job_digest = job_digest
 
     def latest(self, before: int | None = None) -> LoneModel | None:
         """Return the last result, or the last one before a round. Its arrays are read-only."""
@@ -55,7 +56,8 @@ class LoneModels:
                 model = LoneModel(problem=problem)
             else:
                 params, metadata = decode(data)
-                digest, model = metadata.get("job", ""), LoneModel(params=params, rounds=int(metadata["rounds"]))
+                digest = metadata.get("job", "")
+                model = LoneModel(params=params, rounds=int(metadata["rounds"]))
         except (OSError, Refusal, KeyError, ValueError) as error:
             raise DataError(
                 f"cannot read the model trained alone from {files[-1]}: {error}; restore it, or delete its folder"
@@ -64,7 +66,8 @@ class LoneModels:
 
     def store(self, number: int, model: LoneModel) -> None:
         """Store the result of a round, and keep the one before it, so that the round can be repeated."""
-        files, digest = self._files(), self._job_digest or ""
+        files = self._files()
+        digest = self._job_digest or ""
         previous = [file for other, file in files if other < number][-1:]
         try:
             for _, file in files:  # first, to make room
@@ -102,10 +105,11 @@ def read_alone(folder: Path, index: int, last_round: int | None = None) -> Param
     """
     models = LoneModels(folder / f"client-{index}")
     before = None if last_round is None else last_round + 1
-    if (model := models.latest(before)) is None:
+    model = models.latest(before)
+    if model is None:
         if models.latest() is not None:
-            found = f"the models in {models.folder} are of a later round than the job's model of round {last_round}"
-            raise DataError(f"{found}; a client keeps only those of its last two trainings, so use the final model")
+            problem = f"the models in {models.folder} are of a later round than the job's model of round {last_round}"
+            raise DataError(f"{problem}; a client keeps only those of its last two trainings, so use the final model")
         return None
     if model.problem is not None:
         raise DataError(f"client {index} has no model of its own: {model.problem}")

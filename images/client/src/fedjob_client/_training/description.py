@@ -1,4 +1,9 @@
-"""Describe the initial model of any trainer: its statistics, and the tensors that may be undeclared variances."""
+"""Describe the initial model of any trainer: its statistics, and the tensors that may be undeclared variances.
+
+*Statistics* are tensors that are measured and not learned, such as the running variance of BatchNorm. The aggregator
+takes their plain mean, since a server's optimizer could make a variance negative. The client that creates the initial
+model sends this description with it.
+"""
 
 from collections import Counter
 from fnmatch import fnmatchcase
@@ -12,16 +17,19 @@ from fedjob_protocol._numerics.tensor_description import MAX_POSSIBLE_VARIANCES,
 
 def described(trainer: Trainer, params: Params) -> ModelDescription | None:
     """Return the description, if there is anything to tell; raise `TrainerError` for a wrong ``statistic_tensors``."""
-    own: ModelDescription | None = getattr(trainer, "describe_tensors", lambda: None)()
-    statistics, variances = statistics_among(params, own), []
-    if (patterns := getattr(trainer, "statistic_tensors", None)) is not None:
+    description: ModelDescription | None = getattr(trainer, "describe_tensors", lambda: None)()
+    statistics = statistics_among(params, description)
+    variances = []
+    patterns = getattr(trainer, "statistic_tensors", None)
+    if patterns is not None:
         statistics |= _declared(patterns, params)
-    elif not (
-        variances := _possible_variances(params, statistics.union(getattr(trainer, "_fedjob_learned_tensors", ())))
-    ):
-        return own
+    else:
+        learned = getattr(trainer, "_fedjob_learned_tensors", ())
+        variances = _possible_variances(params, statistics.union(learned))
+        if not variances:
+            return description
     fields = {"statistics": tuple(sorted(statistics)), "possible_variances": tuple(variances) or None}
-    return (own or ModelDescription()).model_copy(update=fields)
+    return (description or ModelDescription()).model_copy(update=fields)
 
 
 def _declared(patterns: Any, params: Params) -> set[str]:
@@ -29,7 +37,8 @@ def _declared(patterns: Any, params: Params) -> set[str]:
         raise TrainerError(f"statistic_tensors is {patterns!r}; write a list of tensor names or patterns, as strings")
     names: set[str] = set()
     for pattern in patterns:
-        if not (matches := [name for name in params if name == pattern or fnmatchcase(name, pattern)]):
+        matches = [name for name in params if name == pattern or fnmatchcase(name, pattern)]
+        if not matches:
             raise TrainerError(
                 f"statistic_tensors: {pattern!r} matches none of the shared tensors {shortened(list(params), 10)}"
             )

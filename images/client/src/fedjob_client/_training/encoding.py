@@ -1,4 +1,8 @@
-"""Encode an update for its upload, and read it again without copying it."""
+"""Encode an update for its upload, and read it again without copying it.
+
+An update is a safetensors file. It is held as a list of memory blocks, the header and then views of the arrays, so a
+large model is not in memory twice. A process that adds updates up before sending them reads them back from there.
+"""
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
@@ -109,7 +113,8 @@ def arrays_of(update: EncodedUpdate, dtype: DType) -> Params:
         rest = np.frombuffer(b"".join(read_range(update)(begin, begin + sum(at.nbytes for at in specs))), dtype.numpy)
     arrays = {}
     for spec in specs:
-        arrays[spec.name], rest = rest[: spec.elements].reshape(spec.shape), rest[spec.elements :]
+        arrays[spec.name] = rest[: spec.elements].reshape(spec.shape)
+        rest = rest[spec.elements :]
     return arrays
 
 
@@ -118,5 +123,6 @@ Item = TypeVar("Item")
 
 def evenly_spaced(items: Sequence[Item], most: int) -> tuple[Item, ...]:
     """Return at most ``most`` items, evenly spaced: always the last one and, if there are several, the first."""
-    count, last = min(most, len(items)), len(items) - 1
+    count = min(most, len(items))
+    last = len(items) - 1
     return tuple(items[last - round(step * last / max(count - 1, 1))] for step in reversed(range(count)))

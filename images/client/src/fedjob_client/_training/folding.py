@@ -1,4 +1,9 @@
-"""Add an update to exact sums at a host or a party, with the aggregator's own arithmetic."""
+"""Add an update to exact sums at a host or a party, with the aggregator's own arithmetic.
+
+A *host* sums the updates of its many clients, and a *party* of secure aggregation sums before it masks. To *fold* an
+update is to clip it, round it to integers, and add it with its weight: with 30 scale bits, 0.25 at weight 40 adds ``40
+* rint(0.25 * 2**30)``. Small updates are folded together, as the rows of a matrix of shape (clients, values).
+"""
 
 from collections.abc import Sequence
 from functools import partial
@@ -52,7 +57,8 @@ def stacked(updates: Sequence[EncodedUpdate]) -> Values | None:
 
 def clip_rows(rows: Values, rule: SumRule) -> list[float | None]:
     """Scale finite rows in place as `fold_update` would, and return the norms that were above the rule's."""
-    if (limit := rule.clip_norm) is None:
+    limit = rule.clip_norm
+    if limit is None:
         return [None] * len(rows)
     norms = np.sqrt(np.square(rows, dtype=np.float64).sum(axis=1))
     above = norms > limit
@@ -62,7 +68,8 @@ def clip_rows(rows: Values, rule: SumRule) -> list[float | None]:
 
 def sum_of_rows(rows: Values, weights: Sequence[int], rule: SumRule) -> Sums:
     """Return the integers that `fold_update` would add for all rows, which have to fit into the sums."""
-    total, factors = np.zeros(rows.shape[1], np.int64), np.array(weights, np.int64)
+    total = np.zeros(rows.shape[1], np.int64)
+    factors = np.array(weights, np.int64)
     count = max(BLOCK_ELEMENTS // rows.shape[1], 1)
     for at in range(0, len(rows), count):
         scaled = rows[at : at + count] * np.float64(scale(rule.scale_bits))

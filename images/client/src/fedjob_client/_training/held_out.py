@@ -11,7 +11,8 @@ def held_out_examples(trainer: Trainer) -> int | None:
     Without ``num_test_examples``, it is that of the test loader or of the one data set that the trainer has read.
     """
     for name in ("num_test_examples", "_fedjob_test_loader_examples"):
-        if (count := getattr(trainer, name, None)) is not None:
+        count = getattr(trainer, name, None)
+        if count is not None:
             return int(count)
     inner = inner_trainer(trainer)
     splits = (value.loaded_test for value in getattr(inner, "__dict__", {}).values() if isinstance(value, Dataset))

@@ -61,7 +61,8 @@ def decoded(data: Block, digest: str, round_number: int | None, *, is_checkpoint
             raise Refusal(refusal.code, f"it is {detail}") from None
         if is_checkpoint or refusal.code is not ErrorCode.WRONG_DTYPE:
             raise
-        params, metadata = decode_saved(data), {}
+        params = decode_saved(data)
+        metadata = {}
     number = metadata.get(ROUND_KEY, "")
     if round_number is None and number.isascii() and number.isdigit() and len(number) <= 9:
         round_number = int(number)

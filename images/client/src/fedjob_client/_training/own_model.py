@@ -1,4 +1,8 @@
-"""Put a client's own model together from a checkpoint and its state folder. No code of the job runs."""
+"""Put a client's own model together from a checkpoint and its state folder. No code of the job runs.
+
+A client's own model is either the job's model with the personal layers of ``model.exclude``, or the one that it has
+trained alone for ``training.localBaseline``. The commands that export a client's model call `own_model_file`.
+"""
 
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
@@ -64,14 +68,14 @@ def _layers(own: OwnModel, folder: Path, number: int, trained_round: int | None)
             f"the personal layers in {folder} are of round {rounds[-1]}, later than the model of round {number}; a "
             "client keeps only those of its last two trainings, so use the final model"
         )
-    found = max(each for each in rounds if each <= number)
-    if found < (trained_round or 0):
+    latest = max(each for each in rounds if each <= number)
+    if latest < (trained_round or 0):
         raise DataError(
-            f"the personal layers in {folder} are of round {found}, but {own.client} has trained in round "
+            f"the personal layers in {folder} are of round {latest}, but {own.client} has trained in round "
             f"{trained_round}; use its current state folder"
         )
     try:
-        return store[found]
+        return store[latest]
     except DataError as error:  # whose remedy is for a job that goes on
         raise DataError(f"the personal layers in {folder} cannot be read: {error.__cause__}; restore them") from error
 
@@ -85,5 +89,5 @@ def _check_fit(params: Params, shared: Params, exclude: Sequence[str], folder: P
         raise _foreign(folder, f"it differs from this job's model in {shortened(unfit, 3)}")
 
 
-def _foreign(folder: Path, found: str) -> DataError:
-    return DataError(f"{folder} has the state of another job: {found}; use the folder that this job has written")
+def _foreign(folder: Path, problem: str) -> DataError:
+    return DataError(f"{folder} has the state of another job: {problem}; use the folder that this job has written")

@@ -1,4 +1,8 @@
-"""Round an update to ``training.updateType``, as a function of the update, its base and the training's seed."""
+"""Round an update to ``training.updateType``, as a function of the update, its base and the training's seed.
+
+A *narrow* tensor is sent in 16 or 8 bits, with a scale for each block of values. Each client rounds its own update
+right after its training, so single uploads, a host's partial sums and masked sums all add the same numbers.
+"""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -56,7 +60,8 @@ def narrowed(update: Update, base: Params, names: frozenset[str], config: Traini
     """Round the tensors ``names`` in each channel that has the model's shape."""
     if config.update_type is None:
         return update
-    header, dtype = header_of(update), DTYPES[config.update_type]
+    header = header_of(update)
+    dtype = DTYPES[config.update_type]
     is_plain = {spec.name for spec in header.schema.tensors} == base.keys()
 
     def as_sent(spec: TensorSpec) -> TensorSpec:
@@ -66,9 +71,11 @@ def narrowed(update: Update, base: Params, names: frozenset[str], config: Traini
     specs = [as_sent(spec) for spec in header.schema.tensors]
     if not any(map(is_narrow, specs)):
         raise SettingsError("training.updateType: has no effect, since the strategy asks for no update of the model")
-    read, at = read_range(update), header.data_begin
+    read = read_range(update)
+    at = header.data_begin
     data = {place.spec.name: [*read(at + place.begin, at + place.end)] for place in header.placements}
-    data[SCALES], bits = [], np.random.PCG64([config.seed, _STREAM])
+    data[SCALES] = []
+    bits = np.random.PCG64([config.seed, _STREAM])
     for spec in filter(is_narrow, specs):
         parts = [rounded(np.frombuffer(block, "<f4"), dtype, bits) for block in data[spec.name]]
         data[spec.name] = [values.view(np.uint8).data for values, _ in parts]

@@ -1,4 +1,9 @@
-"""Find the tensors of an update, and the channels of an algorithm, that are too small for sums or the model's type."""
+"""Find the tensors of an update, and the channels of an algorithm, that are too small for sums or the model's type.
+
+The aggregator rounds each change to a multiple of 2**-30, and adds it to a float32. So a step of 1e-10 vanishes, and so
+does one of 1e-5 on a value of 1000. A client checks its answer after each training, and its report then has a notice,
+from which the job warns. A *channel* is one named part of the answer that an algorithm asks for.
+"""
 
 from typing import Final
 
@@ -28,14 +33,16 @@ def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
     """Return the tensors that lose a real part of their change."""
     suspects = [name for name in delta if _may_lose(_sample(delta[name]), _sample(base[name]))]
     largest = max(map(_largest, delta.values())) if suspects else 0.0
-    found = []
+    names = []
     for name in suspects:
-        steps, values = delta[name], base[name]
-        error, step = max(map(_error, _blocks(steps), _blocks(values))), _largest(steps)
+        steps = delta[name]
+        values = base[name]
+        error = max(map(_error, _blocks(steps), _blocks(values)))
+        step = _largest(steps)
         is_real = step > NOISE * float(np.finfo(values.dtype).eps) * largest
         if is_real and error > TOLERANCE * step and (round_number == 1 or error > CONVERGED * _largest(values)):
-            found.append(name)
-    return found
+            names.append(name)
+    return names
 
 
 def rounded_channels(layout: Layout, tensors: Params, update: Params, base: Params, round_number: int) -> list[str]:

@@ -1,4 +1,8 @@
-"""The rounds of an algorithm in one process, with the steps and the arithmetic of a job."""
+"""The rounds of an algorithm in one process, with the steps and the arithmetic of a job.
+
+`fedjob_client.testing` and the checks before a job use this to run an algorithm on several trainers, without an
+operator, an aggregator or a network.
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -63,7 +67,8 @@ def run_rounds(
     on_query: Callable[[Query], object] = lambda _: None,
 ) -> Simulation:
     """Run until the algorithm ends or ``rounds`` are over. The seed in ``training`` is the job's."""
-    traits, first = algorithm.traits, trainers[0]
+    traits = algorithm.traits
+    first = trainers[0]
     initial = checked_params(first.init(init_seed(seed=training.seed)))
     dtype = None if traits.trains or traits.grows_model else np.float64
     params = {name: np.array(array, dtype) for name, array in initial.items()}
@@ -77,9 +82,12 @@ def run_rounds(
             for at, trainer in enumerate(trainers)
         ]
         for number in range(1, rounds + 1):
-            model, arrays = Tensors.of(base.params), Tensors.of(base.arrays or {})
+            model = Tensors.of(base.params)
+            arrays = Tensors.of(base.arrays or {})
             state, counted = restored(traits, number, model, arrays, base.metadata, preparation)
-            step, answers, weights = RoundStep(algorithm, state.replace(statistics=statistics), counted), {}, {}
+            step = RoundStep(algorithm, state.replace(statistics=statistics), counted)
+            answers = {}
+            weights = {}
             if traits.has_queries:
                 _run_queries(step, [site(base, None).respondent(algorithm, number) for site in sites], on_query)
             for index in sorted(participants(number)) if participants else range(len(trainers)):
@@ -141,8 +149,10 @@ def _totals(
         raise AlgorithmError("no site of this round has examples")
     if layout.keeps_updates:
         return {UPDATE: _UpdatesInMemory(layout, answers, weights)}
-    sums, exact = Accumulator(layout.weighted), ExactSums(layout.exact, layout.per_site)
-    bits, begins = SCALE_BITS, flat_begins(layout.weighted)
+    sums = Accumulator(layout.weighted)
+    exact = ExactSums(layout.exact, layout.per_site)
+    bits = SCALE_BITS
+    begins = flat_begins(layout.weighted)
     for index, tensors in answers.items():
         exact.add(index, tensors)
         if not all(np.isfinite(tensors[name]).all() for name in begins):
@@ -163,7 +173,9 @@ class _UpdatesInMemory:
     block_elements = BLOCK_ELEMENTS
 
     def __init__(self, layout: Layout, answers: Mapping[int, Params], weights: Mapping[int, int]) -> None:
-        self.clients, self.examples, self.findings = [*answers], [*weights.values()], dict[int, Finding]()
+        self.clients = [*answers]
+        self.examples = [*weights.values()]
+        self.findings = dict[int, Finding]()
         specs = layout.weighted.tensors
         self._rows = np.stack([np.concatenate([each[at.name].ravel() for at in specs]) for each in answers.values()])
 

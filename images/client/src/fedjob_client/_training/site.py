@@ -76,11 +76,16 @@ class ClientSite:
         cache: SiteCache | None = None,
         threads: int = 1,
     ) -> None:
-        self._trainer, self._base, self._train, self._index, self._folder = trainer, base, train, index, folder
+        self._trainer = trainer
+        self._base = base
+        self._train = train
+        self._index = index
+        self._folder = folder
         self._table = table_of(trainer)
         self._limits = limits if self._table is None else self._table.limits
         self._trained: tuple[Training, TrainingReport] | None = None
-        self._cache, self.threads = cache or SiteCache(), threads
+        self._cache = cache or SiteCache()
+        self.threads = threads
         self._is_querying = False
 
     def respondent(self, algorithm: Algorithm, number: int) -> Callable[[Query], Sums]:
@@ -135,8 +140,10 @@ class ClientSite:
         return report.model_copy(update={"notices": (*notices, Notice.ROUNDED)})
 
     def _step(self, algorithm: Algorithm, number: int) -> RoundStep:
-        base, self._traits = self._base, algorithm.traits
-        model, arrays = Tensors.of(base.params), Tensors.of(base.arrays or {})
+        base = self._base
+        self._traits = algorithm.traits
+        model = Tensors.of(base.params)
+        arrays = Tensors.of(base.arrays or {})
         state, counted = restored(self._traits, number, model, arrays, base.metadata, base.preparation)
         self._counted = counted.get(self._index, 0)
         return RoundStep(algorithm, state, counted)
@@ -187,7 +194,8 @@ class ClientSite:
             raise AlgorithmError("site.train: proximal_mu must be a finite number of at least 0")
         arrays = {}
         for name, value in (correction or {}).items():
-            array, tensor = as_floats(value, f"the correction of {name!r}"), self._base.params.get(name)
+            array = as_floats(value, f"the correction of {name!r}")
+            tensor = self._base.params.get(name)
             if tensor is None or tensor.shape != array.shape:
                 raise AlgorithmError(f"the correction {name!r} of shape {array.shape} fits no tensor of the model")
             arrays[name] = array.astype(tensor.dtype)

@@ -1,4 +1,8 @@
-"""An algorithm's cache at a client."""
+"""An algorithm's cache at a client.
+
+An algorithm sees it as ``site.cache``, and keeps there what it can compute again from the rows, such as binned columns.
+It is emptied when the *preparation* changes: the rules by which rows become the model's inputs.
+"""
 
 from collections.abc import MutableMapping
 from typing import Any
@@ -19,5 +23,6 @@ class SiteCache:
         """Return the entries that were made under a preparation."""
         if preparation is not self._preparation and preparation != self._preparation:
             self._values = {}
-        self._preparation, self.is_used = preparation, True
+        self._preparation = preparation
+        self.is_used = True
         return self._values

@@ -1,4 +1,8 @@
-"""Check the stacked updates of a group at once, and give each client the result that a single training would."""
+"""Check the stacked updates of a group at once, and give each client the result that a single training would.
+
+With ``training.vectorize``, a *group* of clients trains in one computation. Each tensor of its result has the clients
+as its first axis, and a *lane* is one client's position on that axis.
+"""
 
 import logging
 from typing import Final
@@ -40,7 +44,11 @@ class CheckedStack:
     """
 
     def __init__(self, stack: StackedUpdates, base: Params, number: int, *, seconds: float, machine: str) -> None:
-        self._stack, self._base, self._number, self._seconds, self._machine = stack, base, number, seconds, machine
+        self._stack = stack
+        self._base = base
+        self._number = number
+        self._seconds = seconds
+        self._machine = machine
         lanes = len(stack.examples)
         first = {name: array[0] for name, array in stack.deltas.items()}
         check_shapes(first, base, "train returned other arrays than the model has")
@@ -69,7 +77,8 @@ class CheckedStack:
 
     def report(self, lane: int, *, has_secret_noise: bool) -> TrainingReport:
         """Return a client's report; raise `ClientError` if its update is not valid."""
-        stack, number = self._stack, self._number
+        stack = self._stack
+        number = self._number
         check_examples(examples := stack.examples[lane])
         if not np.isfinite(self._largest[lane]):
             for name, array in self.delta(lane).items():
@@ -98,14 +107,17 @@ class CheckedStack:
 
     def encoded(self, lane: int, report: TrainingReport) -> EncodedUpdate:
         """Return a client's plain update, with the bytes of `encode_update`."""
-        header, data = memoryview(self._schema.plain_header), self._rows[lane].view(np.uint8).data.toreadonly()
+        header = memoryview(self._schema.plain_header)
+        data = self._rows[lane].view(np.uint8).data.toreadonly()
         blocks = (header, *(data[at : at + BLOCK_BYTES] for at in range(0, len(data), BLOCK_BYTES)))
-        size, examples = len(header) + len(data), int(self._stack.examples[lane])
+        size = len(header) + len(data)
+        examples = int(self._stack.examples[lane])
         return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=examples, report=report)
 
     def training(self, lane: int, report: TrainingReport, *, is_corrected: bool) -> Training:
         """Return a client's training for an algorithm with code at the sites."""
-        stack, delta = self._stack, self.delta(lane)
+        stack = self._stack
+        delta = self.delta(lane)
         sizes = {}
         if is_corrected and stack.examples[lane]:
             if stack.step_sizes is None:

@@ -215,7 +215,9 @@ def _train_once(
 ) -> tuple[Training, TrainingReport]:
     began = time.perf_counter()
     config = task.config.model_copy(update={"proximal_mu": proximal_mu}) if proximal_mu else task.config
-    progress.round, progress.epochs, progress.steps = round_number, config.epochs, config.local_steps
+    progress.round = round_number
+    progress.epochs = config.epochs
+    progress.steps = config.local_steps
     length = f"{config.local_steps} steps" if config.local_steps else f"{config.epochs} epochs"
     settings = f"{length}, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
     _log.info("round %d: training begins: %s", round_number, settings)
@@ -488,7 +490,8 @@ def _subtract_in_place(array: Array, base: Array | None, name: str) -> None:
     if base is None:
         check_finite(array, name, "train")
         return
-    values, start = array.reshape(-1), base.reshape(-1)
+    values = array.reshape(-1)
+    start = base.reshape(-1)
     for begin in range(0, values.size, SMALL_ELEMENTS):
         block = slice(begin, begin + SMALL_ELEMENTS)
         values[block] = _delta(values[block], start[block], name, whole=array)

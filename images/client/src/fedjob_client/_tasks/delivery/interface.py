@@ -1,4 +1,10 @@
-"""The part of a step that holds its answers, and sends them."""
+"""The base class of deliveries, which hold the answers of a process's clients to one task, and send them.
+
+The task's runner calls `Delivery.direct` for each request of the operator. It then computes the *missing* clients,
+passes each result to `add` or `fail`, and calls `send` or `report` when a message is due. A client is *settled* once
+the recipient, the aggregator or the operator, has its answer or its failure. Dicts without values serve as ordered
+sets.
+"""
 
 import asyncio
 from abc import ABC, abstractmethod
@@ -21,6 +27,7 @@ class Delivery(ABC):
         self.task = task
         self.failures: dict[int, TrainerFailed] = {}
         self.unreported: dict[int, TrainerFailed] = {}
+        """The failures that the recipient does not have yet."""
         self.unsettled: dict[int, None] = {}
         """The clients for which the recipient has neither an answer nor a failure."""
         self._missing: dict[int, None] = {}
@@ -43,9 +50,13 @@ class Delivery(ABC):
     async def direct(self, task: StepTask, *, is_same_attempt: bool) -> None:
         """Begin to deliver for a request, with the answers and failures that still count."""
         # By seed, so that no client is always the last: it would lose every race of overSelect.
-        await self._reuse(task, sorted(task.clients, key=lambda client: task.seeds.get(client, 0)))
+        clients = sorted(task.clients, key=lambda client: task.seeds.get(client, 0))
+        await self._reuse(task, clients)
         earlier = self.failures
-        self.task, self.failures, self.unreported, self.unsettled = task, {}, {}, dict.fromkeys(task.clients)
+        self.task = task
+        self.failures = {}
+        self.unreported = {}
+        self.unsettled = dict.fromkeys(task.clients)
         for client, failure in earlier.items():
             if client in self.missing and failure_stands(failure.reason, is_same_attempt=is_same_attempt):
                 self.fail(client, failure)
@@ -53,7 +64,8 @@ class Delivery(ABC):
     def fail(self, client: int, failure: TrainerFailed) -> None:
         """Record that a client has no answer."""
         self.missing.pop(client, None)
-        self.failures[client] = self.unreported[client] = failure
+        self.failures[client] = failure
+        self.unreported[client] = failure
 
     def settle(self, client: int) -> None:
         """Record that the recipient has a client's answer or failure."""
@@ -67,11 +79,11 @@ class Delivery(ABC):
         """Take those of a group's answers that need no `add` of their own. An error leaves all of them missing."""
 
     def terms(self) -> str | None:
-        """Return the digest of the terms under which an answer was just computed, in the trainers' thread."""
+        """Return the digest of the settings that a secure sum signs. Call it right after an answer, in its thread."""
         return None
 
     def response(self) -> dict[str, Any]:
-        """Return its fields of `StepView`."""
+        """Return the fields that this delivery adds to the response to the operator's poll."""
         return {}
 
     @abstractmethod

@@ -1,5 +1,8 @@
 """The results of some clients in one round: which are missing, which wait for their upload, which are delivered.
 
+The delivery of a round keeps its books here. An update goes to the aggregator as a *single*, or within the *partial
+sum* of several clients. A sum is *open* while it takes updates, and *sealed* once its upload has begun.
+
 No I/O and no clock. Delivered results are kept for another attempt: all partial sums as one, and single updates within
 a budget. A client whose result is gone, or cannot be taken out of a sum, trains again and gets the same bits.
 """
@@ -45,18 +48,30 @@ class Outbox:
 
     def direct(self, clients: Collection[int], rule: SumRule | None) -> None:
         """Begin a delivery for some clients, in this order, with the results that are there, except failures."""
-        sums, wanted = (self._delivered_sum, self.sealed, self.open), set(clients)
-        self._rule, self._delivered_sum, self.sealed, self.open = rule, None, None, None
+        sums = (self._delivered_sum, self.sealed, self.open)
+        wanted = set(clients)
+        self._rule = rule
+        self._delivered_sum = None
+        self.sealed = None
+        self.open = None
         for kept in sums:
             if kept is not None and kept.rule == rule and kept.entries.keys() <= wanted:
                 self.sealed = kept.merge(self.sealed)
-        results, self._delivered = {**self._delivered, **self.singles}.items(), {}
-        self.singles = {index: item for index, item in results if index in wanted and isinstance(item, EncodedUpdate)}
-        held = {*self.singles, *(self.sealed.entries if self.sealed else ())}
+
+        results = {**self._delivered, **self.singles}
+        self._delivered = {}
+        self.singles = {}
+        for client, result in results.items():
+            if client in wanted and isinstance(result, EncodedUpdate):
+                self.singles[client] = result
+
+        held = set(self.singles)
+        if self.sealed is not None:
+            held.update(self.sealed.entries)
         self.missing = dict.fromkeys(index for index in clients if index not in held)
 
     def add(self, client: int, result: EncodedUpdate | TrainerFailed, tensors: TensorSchema | None) -> None:
-        """Take the result of a training of a model with these tensors, unless it is not needed any more."""
+        """Take a client's result, if it is still missing. Without ``tensors``, an update stays out of the sum."""
         if client not in self.missing:
             return
         if self._rule is not None and tensors is not None and isinstance(result, EncodedUpdate):
@@ -64,7 +79,8 @@ class Outbox:
             try:
                 is_added = target.add(client, result)
             except MemoryError:  # a part of the update may be in the sum
-                self.open, self.missing = None, self.missing | dict.fromkeys(target.entries)
+                self.open = None
+                self.missing = self.missing | dict.fromkeys(target.entries)
                 raise
             if is_added:
                 self.open = target
@@ -78,7 +94,8 @@ class Outbox:
         needed = {client: update for client, update in updates.items() if client in self.missing}
         if self._rule is None or not needed:
             return
-        target = self.open or PartialSum(schema_of(next(iter(needed.values()))), self._rule)
+        first = next(iter(needed.values()))
+        target = self.open or PartialSum(schema_of(first), self._rule)
         for client in target.add_stack(needed):
             self.open = target
             del self.missing[client]
@@ -86,18 +103,21 @@ class Outbox:
     def seal(self) -> PartialSum | None:
         """Return the sum to upload, which no longer changes."""
         if self.sealed is None:
-            self.sealed, self.open = self.open, None
+            self.sealed = self.open
+            self.open = None
         return self.sealed
 
     def sum_answered(self, settled: Collection[int]) -> None:
         """Record the receipt of the sealed sum. Another process of this host may have settled some of its clients."""
         assert self.sealed is not None
-        sent, self.sealed = self.sealed, None
+        sent = self.sealed
+        self.sealed = None
         unsettled = [index for index in sent.entries if index not in settled]
         if not unsettled:
             self._delivered_sum = sent.merge(self._delivered_sum)
         if self.open is not None and any(index in settled for index in self.open.entries):
-            unsettled, self.open = [*unsettled, *self.open.entries], None
+            unsettled += self.open.entries  # a client cannot be taken out of a sum, so the others train again
+            self.open = None
         self.missing = dict.fromkeys(index for index in (*self.missing, *unsettled) if index not in settled)
 
     def sum_refused(self, failure: TrainerFailed) -> None:
@@ -109,8 +129,11 @@ class Outbox:
     def single_answered(self, client: int) -> None:
         """Record that the aggregator has settled a client by its own request."""
         result = self.singles.pop(client)
-        kept = len(self._delivered)  # one is kept whatever its size, so a single client never trains again
-        if isinstance(result, EncodedUpdate) and (not kept or (kept + 1) * result.size <= SINGLES_BYTES):
+        if not isinstance(result, EncodedUpdate):
+            return
+        is_first = not self._delivered  # one is kept whatever its size, so a single client never trains again
+        has_room = (len(self._delivered) + 1) * result.size <= SINGLES_BYTES
+        if is_first or has_room:
             self._delivered[client] = result
 
     def drop_delivered(self) -> None:

@@ -1,4 +1,9 @@
-"""Fold the updates of a host's clients as the aggregator would, and encode their sum."""
+"""Add up the updates of a host's clients as the aggregator would, so that one upload replaces many.
+
+A *host* is a process with many clients. Each update is clipped, rounded to integers and multiplied by its weight, as
+the aggregator's `SumRule` says. Sums of integers do not depend on their grouping, so the model is the same as with
+single uploads. The upload has the sums as 64-bit integers, followed by JSON with an *entry* for each client.
+"""
 
 from collections.abc import Mapping
 from itertools import compress
@@ -34,11 +39,14 @@ class PartialSum:
 
     def add_stack(self, updates: Mapping[int, EncodedUpdate]) -> list[int]:
         """Do as `add` for small updates at once, and return the clients that it has added. An error adds none."""
-        if (rows := stacked(list(updates.values()))) is None:
+        rows = stacked(list(updates.values()))  # shape (clients, values)
+        if rows is None:
             return []
         largest = np.maximum(rows.max(axis=1), -rows.min(axis=1)).tolist()
         fits = [self._fits(update.examples, value) for update, value in zip(updates.values(), largest, strict=True)]
-        clients, rows = list(compress(updates, fits)), rows if all(fits) else rows[fits]
+        clients = list(compress(updates, fits))
+        if not all(fits):  # selecting copies the rows
+            rows = rows[fits]
         norms = zip(clients, clip_rows(rows, self.rule), strict=True)
         entries = self.entries | {client: _entry(client, updates[client], norm) for client, norm in norms}
         weights = [self.rule.weight(updates[client].examples) for client in clients]
@@ -47,9 +55,10 @@ class PartialSum:
         return clients
 
     def _fits(self, examples: int, largest: float) -> bool:
+        """Return whether an update's largest value stays within one participant's share of the integers."""
         rule = self.rule
-        most = min(fitting(rule.weight(examples), rule.participants, rule.scale_bits), LARGEST)
-        return examples <= MAX_EXAMPLES and largest <= most  # false for NaN
+        share = fitting(rule.weight(examples), rule.participants, rule.scale_bits)
+        return examples <= MAX_EXAMPLES and largest <= min(share, LARGEST)  # false for NaN
 
     def merge(self, other: "PartialSum | None") -> "PartialSum":
         """Add a sum of other clients under the same rule; return this one."""

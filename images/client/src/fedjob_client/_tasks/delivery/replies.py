@@ -1,4 +1,8 @@
-"""Deliver the answers to a statistic in the responses to the operator's polls."""
+"""Deliver the answers to a statistic in the responses to the operator's polls.
+
+A *statistic* is a question between rounds, such as the survey of tables or an evaluation. Its answers are small, and
+the operator decides on them, so nothing is uploaded: `send` and `report` only keep them ready for `response`.
+"""
 
 import math
 from collections.abc import Mapping
@@ -16,23 +20,27 @@ from fedjob_protocol.wire import MAX_MESSAGE
 
 
 class Replies(Delivery):
-    """Work continues after a poll has timed out; the next poll collects it."""
+    """Holds the answers to one statistic. Work continues after a poll has timed out; the next poll collects it."""
 
     def __init__(self, task: StepTask, recorder: MetricsRecorder) -> None:
         super().__init__(task)
-        self._statistic, self._recorder = STATISTICS[task.purpose], recorder
+        self._statistic = STATISTICS[task.purpose]
+        self._recorder = recorder
         self._contributions: dict[int, Mapping[str, Any]] = {}
         self._refusals: dict[int, ClientAnswer] = {}
 
     @property
     @override
     def due_at(self) -> float:
-        return 0.0 if self.unsettled and not self.missing else math.inf
+        if self.unsettled and not self.missing:
+            return 0.0
+        return math.inf
 
     @override
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:
         kept = self._contributions
-        self._contributions, self._refusals = {client: kept[client] for client in clients if client in kept}, {}
+        self._contributions = {client: kept[client] for client in clients if client in kept}
+        self._refusals = {}
         self._missing = dict.fromkeys(client for client in clients if client not in kept)
 
     @override
@@ -57,5 +65,5 @@ class Replies(Delivery):
     @override
     def response(self) -> dict[str, Any]:
         channel = self._statistic.answer_channel
-        values = {client: ClientAnswer(value=each[channel]) for client, each in self._contributions.items()}
+        values = {client: ClientAnswer(value=answer[channel]) for client, answer in self._contributions.items()}
         return {"answers": self._refusals | values}

@@ -1,4 +1,9 @@
-"""Deliver the updates of a round to the aggregator: one by one, or as partial sums."""
+"""Deliver the updates of a round to the aggregator: one by one, or as partial sums.
+
+The runner of the round passes each client's update to ``add``, and calls ``send`` at the time ``due_at``.
+`SingleUploads` makes a request for each update. A *host*, which trains many clients in one process, uses `PartialSums`:
+it adds updates up exactly, and uploads their sum every few seconds.
+"""
 
 import math
 from collections.abc import Collection, Iterable, Mapping
@@ -34,11 +39,14 @@ class ToAggregator(Delivery):
 
     def __init__(self, task: StepTask, transfer: Transfer, recorder: MetricsRecorder, about: Outgoing) -> None:
         super().__init__(task)
-        self._transfer, self._recorder, self._about = transfer, recorder, about
+        self._transfer = transfer
+        self._recorder = recorder
+        self._about = about
 
     @override
     async def report(self, client: int, failure: TrainerFailed, seconds: float) -> None:
-        target, message = self._target(client), failure.message[:MAX_MESSAGE]
+        target = self._target(client)
+        message = failure.message[:MAX_MESSAGE]
         await self._transfer.report_failure(
             target, failure.reason, message, traceback=failure.traceback, seconds=seconds, about=self._about
         )
@@ -48,12 +56,14 @@ class ToAggregator(Delivery):
         self._recorder.tasks.labels(outcome=TaskState.FAILED.value).inc(count)
 
     def _target(self, client: int | None = None) -> Destination:
+        """Return the round's destination, with the URLs of one client if that is given."""
         target = self.task.destination
         assert target is not None  # a round
         if client is None:
             return target
-        urls = {"upload_url": target.upload_url, "failure_url": target.failure_url}
-        return target.model_copy(update={name: url.replace(EACH_CLIENT, str(client)) for name, url in urls.items()})
+        upload_url = target.upload_url.replace(EACH_CLIENT, str(client))
+        failure_url = target.failure_url.replace(EACH_CLIENT, str(client))
+        return target.model_copy(update={"upload_url": upload_url, "failure_url": failure_url})
 
     def _accepted(self, clients: Collection[int]) -> None:
         self._recorder.tasks.labels(outcome=TaskState.REPORTED.value).inc(len(clients))
@@ -132,21 +142,27 @@ class PartialSums(SingleUploads):
         self, task: StepTask, transfer: Transfer, recorder: MetricsRecorder, about: Outgoing, pace: SumPace
     ) -> None:
         super().__init__(task, transfer, recorder, about)
-        self._pace, self._sent_at = pace, now()
+        self._pace = pace
+        self._sent_at = now()
 
     @property
     @override
     def due_at(self) -> float:
         outbox = self._outbox
-        if outbox.singles or outbox.sealed or (outbox.open and not outbox.missing):
+        if outbox.singles or outbox.sealed:
             return 0.0
-        return self._sent_at + self._pace.seconds if outbox.open else math.inf
+        if outbox.open is None:
+            return math.inf
+        if outbox.missing:  # the sum may still grow
+            return self._sent_at + self._pace.seconds
+        return 0.0
 
     @override
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:
-        kind = task.config.update_type if task.config else None
-        are_singles_smaller = kind is not None and len(clients) * DTYPES[kind].bytes <= SUM_BYTES
-        self._outbox.direct(clients, task.sum_rule if task.sum_url and not are_singles_smaller else None)
+        update_type = task.config.update_type if task.config else None
+        are_singles_smaller = update_type is not None and len(clients) * DTYPES[update_type].bytes <= SUM_BYTES
+        uses_sums = bool(task.sum_url) and not are_singles_smaller
+        self._outbox.direct(clients, task.sum_rule if uses_sums else None)
 
     @override
     async def add(self, client: int, result: EncodedUpdate, terms: str | None) -> None:
@@ -161,7 +177,9 @@ class PartialSums(SingleUploads):
         if self._outbox.singles:
             await super().send(seconds)
             return
-        total, url, began = self._outbox.seal(), self.task.sum_url, now()
+        total = self._outbox.seal()
+        url = self.task.sum_url
+        began = now()
         assert total is not None
         assert url is not None
         try:

@@ -78,7 +78,9 @@ class Transfer(Connection):
         Raises:
             TransferError: It cannot be fetched or decoded.
         """
-        model, job_uid, clock = self.model, self.job_uid, asyncio.get_running_loop().time
+        model = self.model
+        job_uid = self.job_uid
+        clock = asyncio.get_running_loop().time
         deadline = clock() + seconds
         if model is None or model.digest != source.digest:
             model = await self._decoded(source, seconds)
@@ -140,14 +142,17 @@ class Transfer(Connection):
         headers = {"Accept-Encoding": "identity", **self._authority()}
         if model.token is not None:
             headers[routes.TOKEN_HEADER] = model.token  # instead of the client's own
-        url, other_job = self._url(model.model_url), model if model.token and model.digest and not self._roots else None
+        url = self._url(model.model_url)
+        other_job = model if model.token and model.digest and not self._roots else None
         clock = asyncio.get_running_loop().time
         download = Download(model, min(model.max_model_bytes, self.max_model_bytes))
         if self._broken is not None and self._broken.model == model:
             download = self._broken
-        self._broken, deadline = None, clock() + seconds
+        self._broken = None
+        deadline = clock() + seconds
         while True:
-            before, asked = download.kept_bytes, headers | download.headers()
+            before = download.kept_bytes
+            asked = headers | download.headers()
             try:
                 async with self._request(
                     "GET", url, asked, seconds=deadline - clock(), other_job=other_job
@@ -203,7 +208,8 @@ class Transfer(Connection):
         url, headers = self._about_query(task, session, number)
         media_type = ANSWER_MEDIA_TYPE if number else "application/json"
         headers |= {"Content-Type": media_type, routes.DIGEST_HEADER: body.digest, routes.EXAMPLES_HEADER: "0"}
-        query, seconds = None, max(seconds, 0) + 2 * HOLD_SECONDS  # a party that waits does not miss the deadline
+        query = None
+        seconds = max(seconds, 0) + 2 * HOLD_SECONDS  # a party that waits does not miss the deadline
         if self.piece_bytes is not None and body.size > self.piece_bytes:
             await self._put(url, headers, body, seconds=seconds, about=about)
         else:
@@ -285,7 +291,8 @@ async def _query_in(response: aiohttp.ClientResponse) -> bytes | None:
 
 def training_header(report: TrainingReport) -> str:
     """Return a report as JSON in ASCII. If it is too long, leave out epochs, then metrics."""
-    epochs, most = report.epochs, len(report.epochs)
+    epochs = report.epochs
+    most = len(report.epochs)
     while len(text := report.model_dump_json(by_alias=True, ensure_ascii=True)) > routes.MAX_REPORT_BYTES:
         if most:
             most //= 2

@@ -21,16 +21,19 @@ GRACE_SECONDS: Final = 1.0
 
 def split(update: EncodedUpdate, piece_bytes: int) -> Iterator[EncodedUpdate]:
     """Yield the pieces of an update, without copies."""
-    blocks, size = [], 0
+    blocks = []
+    size = 0
     for block in update.blocks:
         rest = memoryview(block)
         while rest:
-            part, rest = rest[: piece_bytes - size], rest[piece_bytes - size :]
+            part = rest[: piece_bytes - size]
+            rest = rest[piece_bytes - size :]
             blocks.append(part)
             size += len(part)
             if size == piece_bytes:
                 yield replace(update, blocks=tuple(blocks), size=size)
-                blocks, size = [], 0
+                blocks = []
+                size = 0
     if size:
         yield replace(update, blocks=tuple(blocks), size=size)
 
@@ -59,10 +62,12 @@ class PieceSender:
     """Sends those pieces of an update that the aggregator lacks."""
 
     def __init__(self, update: EncodedUpdate, piece_bytes: int, requests: PieceRequests) -> None:
-        self._pieces, self._requests = list(split(update, piece_bytes)), requests
+        self._pieces = list(split(update, piece_bytes))
+        self._requests = requests
         self._delivered: set[int] = set()
         self._window = 2
-        self._round_trip_seconds, self._piece_seconds = math.inf, 0.0
+        self._round_trip_seconds = math.inf
+        self._piece_seconds = 0.0
 
     async def run(self, seconds: float) -> None:
         """Deliver the update. Resume at once after a try that made progress; otherwise raise `TransferError`."""
@@ -95,7 +100,8 @@ class PieceSender:
         """Wait until the aggregator needs pieces, and return their numbers; none once it has accepted the update."""
         while True:
             began = time.perf_counter()
-            if (view := await self._requests.ask()) is None:
+            view = await self._requests.ask()
+            if view is None:
                 return deque()
             self._round_trip_seconds = min(self._round_trip_seconds, time.perf_counter() - began)
             missing = deque(sorted(set(range(view.received, len(self._pieces))) - set(view.ahead)))
@@ -121,7 +127,8 @@ class PieceSender:
             await cancel_all(flying)
 
     async def _send(self, number: int) -> TransferError | None:
-        began, in_flight = time.perf_counter(), self._window
+        began = time.perf_counter()
+        in_flight = self._window
         try:
             await self._requests.send(number, self._pieces[number])
         except TransferError as error:

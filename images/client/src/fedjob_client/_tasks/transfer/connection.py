@@ -57,7 +57,8 @@ class Connection:
 
         ``requires_tls`` repeats the rule of the session, whose middlewares are replaced by those of a request.
         """
-        self._write_line, self._checks = write_line, (only_https,) if requires_tls else ()
+        self._write_line = write_line
+        self._checks = (only_https,) if requires_tls else ()
 
     @property
     def server_url(self) -> str:
@@ -104,7 +105,8 @@ class Connection:
         self, url: str, headers: Mapping[str, str], body: EncodedUpdate, about: Outgoing
     ) -> PieceRequests:
         """Return the steps of an upload in pieces. One line covers a try, as its requests hold only that message."""
-        headers, server = {**headers, LENGTH_HEADER: str(body.size)}, self.server_url
+        headers = {**headers, LENGTH_HEADER: str(body.size)}
+        server = self.server_url
         short = {name: value for name, value in headers.items() if name != routes.TRAINING_HEADER}
 
         async def audit() -> None:
@@ -177,11 +179,13 @@ class Connection:
 
     def _audited(self, about: Outgoing, body: EncodedUpdate | bytes) -> dict[str, object]:
         """Return the options of a request that write its line. A middleware also sees aiohttp's own second try."""
-        if (write_line := self._write_line) is None:
+        write_line = self._write_line
+        if write_line is None:
             return {}
         if isinstance(body, EncodedUpdate):
             about = about.with_body(body.size)
-        server, sent = self.server_url, encoded_bytes(memoryview(body)) if isinstance(body, bytes) else body
+        server = self.server_url
+        sent = encoded_bytes(memoryview(body)) if isinstance(body, bytes) else body
 
         async def write(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
             await asyncio.to_thread(write_line, about, server, sent.size, sent.digest)

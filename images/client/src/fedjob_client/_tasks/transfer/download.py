@@ -17,8 +17,11 @@ class Download:
     """The file of a model with at most so many bytes, as far as it has arrived."""
 
     def __init__(self, model: ModelOrigin, most: int) -> None:
-        self.model, self._most = model, most
-        self._data, self._received, self._hasher = memoryview(b""), 0, Digest()
+        self.model = model
+        self._most = most
+        self._data = memoryview(b"")
+        self._received = 0
+        self._hasher = Digest()
         self._tag = ""
 
     @property
@@ -32,7 +35,8 @@ class Download:
 
     async def read(self, response: aiohttp.ClientResponse) -> tuple[memoryview, str]:
         """Read the file or its rest; return the file and its digest."""
-        url, declared = self.model.model_url, response.headers.get("Content-Length", "").strip()
+        url = self.model.model_url
+        declared = response.headers.get("Content-Length", "").strip()
         if not re.fullmatch("[0-9]{1,20}", declared):
             raise TransferError(f"{url} answers without a valid Content-Length", retryable=False)
         if response.status != HTTPStatus.PARTIAL_CONTENT:
@@ -49,7 +53,8 @@ class Download:
         return self._data, self._hasher.digest()
 
     def _is_rest(self, response: aiohttp.ClientResponse, length: int) -> bool:
-        start, total = self._received, len(self._data)
+        start = self._received
+        total = len(self._data)
         found = (response.headers.get("Content-Range"), response.headers.get("ETag"), length)
         return found == (f"bytes {start}-{total - 1}/{total}", self._tag, total - start)
 
@@ -64,4 +69,6 @@ class Download:
             raise TransferError(
                 f"{has}, more than fit into memory", retryable=False, code=ErrorCode.TOO_LARGE
             ) from None
-        self._received, self._hasher, self._tag = 0, Digest(), tag
+        self._received = 0
+        self._hasher = Digest()
+        self._tag = tag
