@@ -1,4 +1,8 @@
-"""Detect GPUs through the CUDA driver, and convert its errors."""
+"""Detect GPUs through the CUDA driver, and convert its errors.
+
+The driver is called through ctypes, so a client can tell why it has no GPU without Numba or PyTorch. Code that may use
+a GPU runs within `named`, which turns the errors of those libraries into ours. ``python -m`` prints what is there.
+"""
 
 import ctypes
 import os
@@ -107,13 +111,16 @@ def ask_driver(load: Callable[[str], Any] = ctypes.CDLL) -> str:
     """
     try:
         library = load(LIBRARY)
-        start, version_of, count_of = library.cuInit, library.cuDriverGetVersion, library.cuDeviceGetCount
+        start = library.cuInit
+        version_of = library.cuDriverGetVersion
+        count_of = library.cuDeviceGetCount
     except (OSError, AttributeError) as error:
         raise GpuUnavailableError(
             f"there is no NVIDIA driver ({LIBRARY} cannot be loaded): the machine has no GPU, or the container was "
             "started without one, or LD_LIBRARY_PATH lacks the driver's folder"
         ) from error
-    version, count = ctypes.c_int(0), ctypes.c_int(0)
+    version = ctypes.c_int(0)
+    count = ctypes.c_int(0)
     if version_of(ctypes.byref(version)) == 0 and version.value < MIN_VERSION:  # works before cuInit
         raise GpuUnavailableError(
             f"NVIDIA's driver supports CUDA {_dotted(version.value)}, these kernels need {_dotted(MIN_VERSION)}: "
@@ -130,7 +137,8 @@ def ask_driver(load: Callable[[str], Any] = ctypes.CDLL) -> str:
 
 def check_driver_for(library: str, release: str) -> None:
     """Raise `GpuUnavailableError` if the driver is too old for a library built for a CUDA release such as ``13.2``."""
-    major, version = int(release.partition(".")[0]), ctypes.c_int(0)
+    major = int(release.partition(".")[0])
+    version = ctypes.c_int(0)
     if ctypes.CDLL(LIBRARY).cuDriverGetVersion(ctypes.byref(version)) == 0 and version.value // 1000 < major:
         raise GpuUnavailableError(
             f"NVIDIA's driver supports CUDA {_dotted(version.value)}, but {library} is installed for CUDA {major}: "
@@ -164,7 +172,8 @@ def gpu_slot() -> int | None:
 
 def own_ordinal() -> int:
     """Return the GPU of this process among the visible ones, as NVIDIA's driver numbers them."""
-    if not (slot := gpu_slot()):
+    slot = gpu_slot()
+    if not slot:
         return 0
     return next(iter(gpus_of_slot([name for name, _ in visible_gpus()], slot, 1)), 0)
 

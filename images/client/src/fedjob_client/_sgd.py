@@ -1,4 +1,8 @@
-"""The total step size of SGD, for algorithms that correct or count its steps."""
+"""The total step size of SGD, for algorithms that correct or count its steps.
+
+Scaffold and FedNova divide an update by the distance that a constant gradient of 1 would have moved a parameter. Two
+steps at the learning rate 0.1 give 0.2; with momentum 0.9, they give 0.1 + 0.19.
+"""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,8 @@
-"""Settings that note which of them a trainer reads. One that it never reads cannot have had its effect."""
+"""Settings that note which of them a trainer reads. One that it never reads cannot have had its effect.
+
+A user's ``train`` may ignore ``config.learning_rate``, and the manifest's value then silently does nothing. So the
+trainer gets watched copies of its settings, and the training's report names those that were set but not read.
+"""
 
 from typing import Any, Final, Self, cast
 

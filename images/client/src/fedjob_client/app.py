@@ -67,13 +67,16 @@ def create_app(
     others = probe_router if isinstance(loaded, LoadedHost) else simple_router
     routers = [others] if settings.server_urls else [job_router, others]
     is_model_server = loaded is not None and loaded.config.role is Role.SERVER
-    public = {routes.HEALTH_PATH, routes.READY_PATH, *([routes.PREDICT_PATH] if is_model_server else [])}
+    public = {routes.HEALTH_PATH, routes.READY_PATH}
+    if is_model_server:
+        public.add(routes.PREDICT_PATH)
     check = partial(_check, settings, public)
     app = Application(PROGRAM, routers, check, is_documented=True, lifespan=lifespan)
     api = app
     if settings.server_urls:  # a member's job API is called in memory only
         api = Application(PROGRAM, [job_router], lambda *_: None, is_documented=False)
-    app.state.lab, app.state.api = Lab(), api
+    app.state.lab = Lab()
+    app.state.api = api
     return app
 
 

@@ -40,13 +40,18 @@ def mark_private(name: str) -> None:
     """Declare that this process adds noise for privacy with something that is not in `PRIVACY_LIBRARIES`."""
     was_private = privacy_source() is not None
     _marked.add(name)
-    for protect in () if was_private else tuple(_on_mark):
+    if was_private:
+        return
+    for protect in tuple(_on_mark):
         protect()
 
 
 def privacy_source() -> str | None:
     """Return the name of what adds noise for privacy in this process, if anything does."""
-    return next((name for name in PRIVACY_LIBRARIES if name in sys.modules), min(_marked, default=None))
+    for name in PRIVACY_LIBRARIES:
+        if name in sys.modules:
+            return name
+    return min(_marked, default=None)
 
 
 def seed_training(seed: int) -> None:
@@ -96,7 +101,8 @@ class _ImportWatcher:
     """Calls a function after the import of one of some libraries."""
 
     def __init__(self, names: Sequence[str], imported: Callable[[], None]) -> None:
-        self._names, self._imported = names, imported
+        self._names = names
+        self._imported = imported
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         if name not in self._names:

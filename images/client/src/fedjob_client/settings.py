@@ -95,13 +95,16 @@ class Settings(ServerSettings):
         return PodTls.read(os.environ, is_required=self.require_tls)
 
     def threads_for(self, config: ClientConfig) -> int:
-        """Return the threads of a job. Trees take all cores by default, since their bits do not depend on that."""
-        is_forest = not config.trainer and model_traits(config.model.name).is_forest
-        return usable_cores() if is_forest and self.threads is _ONE_BY_DEFAULT else int(self.threads)
+        """Return the threads of a job: by default, all cores for a model whose bits do not depend on that."""
+        model = None if config.trainer else config.model.name
+        if self.threads is _ONE_BY_DEFAULT and model_traits(model).uses_all_cores:
+            return usable_cores()
+        return int(self.threads)
 
     def serving_context(self) -> ssl.SSLContext | None:
         """Return the context to serve with; ``None`` without TLS, and for a model server, which anyone may call."""
-        tls, is_model_server = self.tls, self.config is not None and self.config.role is Role.SERVER
+        tls = self.tls
+        is_model_server = self.config is not None and self.config.role is Role.SERVER
         return None if tls is None or is_model_server else tls.serving()
 
     def check(self) -> None:

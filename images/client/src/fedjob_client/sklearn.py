@@ -82,7 +82,8 @@ class SklearnTrainer:
             raise needs_sgd("scikit-learn's estimators hide theirs", "use a built-in model or TorchTrainer")
         _refuse_steps(config)
         estimator = self.__with(params, config)
-        x, y = _rows(self.data.train.x), self.data.train.y
+        x = _rows(self.data.train.x)
+        y = self.data.train.y
         order = np.random.Generator(np.random.PCG64(config.seed))
         metrics: dict[str, float] = {}
         for epoch in range(1, config.epochs + 1):
@@ -136,9 +137,9 @@ class SklearnTrainer:
     def __with(self, params: Params, config: TrainConfig) -> Any:
         """Create an estimator with the parameters of a model."""
         estimator = self.__fresh(config)
-        own = _arrays(estimator)
-        check_shapes(params, own, f"the job's model does not fit {type(estimator).__name__}")
-        for name, array in own.items():
+        arrays = _arrays(estimator)
+        check_shapes(params, arrays, f"the job's model does not fit {type(estimator).__name__}")
+        for name, array in arrays.items():
             array[...] = params[name]
         return estimator
 
@@ -147,13 +148,13 @@ class SklearnTrainer:
             guesses = estimator.predict(x)
             squares = float(np.mean((guesses - y) ** 2))
             spread = float(np.mean((y - y.mean()) ** 2))
-            found = {"loss": squares, "rmse": squares**0.5}
-            return found | ({"r2": 1 - squares / spread} if spread > 0 else {})
-        found = {"accuracy": float(np.mean(estimator.predict(x) == y))}
+            metrics = {"loss": squares, "rmse": squares**0.5}
+            return metrics | ({"r2": 1 - squares / spread} if spread > 0 else {})
+        metrics = {"accuracy": float(np.mean(estimator.predict(x) == y))}
         if hasattr(estimator, "predict_proba"):  # depends on the estimator's settings
             right = estimator.predict_proba(x)[np.arange(len(y)), y]
-            found["loss"] = float(-np.mean(np.log(np.maximum(right, 1e-15))))
-        return found
+            metrics["loss"] = float(-np.mean(np.log(np.maximum(right, 1e-15))))
+        return metrics
 
 
 def _arrays(estimator: Any) -> dict[str, Array]:

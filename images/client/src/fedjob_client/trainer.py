@@ -178,7 +178,8 @@ class ClientContext:
 
     def load_data(self) -> Dataset:
         """Read this client's part of the manifest's dataset; raise `DataError` if it cannot be used."""
-        data, order = self.data, self.column_order
+        data = self.data
+        order = self.column_order
         if order and order.counts_classes and data.parameters.get("classes") is None:
             data = data.model_copy(update={"parameters": {**data.parameters, "classes": "Auto"}})
         dataset = self.dataset or load_dataset(
@@ -189,7 +190,8 @@ class ClientContext:
 
 def check_shapes(given: Mapping[str, Any], model: Mapping[str, Any], problem: str) -> None:
     """Raise `TrainerError`, beginning with ``problem``, unless arrays have the names and shapes of a model's."""
-    missing, unknown = sorted(model.keys() - given.keys()), sorted(given.keys() - model.keys())
+    missing = sorted(model.keys() - given.keys())
+    unknown = sorted(given.keys() - model.keys())
     if missing or unknown:
         raise TrainerError(f"{problem}: missing {missing[:5]}, unknown {unknown[:5]}")
     for name, array in given.items():
@@ -208,8 +210,9 @@ def load_trainer(reference: str, path: str | None = None) -> TrainerFactory:
         path: Directory to add to the import path, or several as in ``PYTHONPATH``.
     """
     module_name, _, attribute = reference.partition(":")
-    folders = [] if path is None else [path] if Path(path).is_dir() else path.split(os.pathsep)
-    sys.path[:0] = [folder for folder in folders if folder not in sys.path]
+    if path is not None:
+        folders = [path] if Path(path).is_dir() else path.split(os.pathsep)
+        sys.path[:0] = [folder for folder in folders if folder not in sys.path]
     try:
         module = importlib.import_module(module_name)
     except ModuleNotFoundError as error:

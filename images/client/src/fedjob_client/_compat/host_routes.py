@@ -6,5 +6,8 @@ from fedjob_client._compat import step_routes as released
 from fedjob_client._program.probe_routes import probe_router
 from fedjob_client._program.routes import job_router
 
-init, train, evaluate, survey = released.init, released.train_hosted, released.evaluate_hosted, released.survey_hosted
+init = released.init
+train = released.train_hosted
+evaluate = released.evaluate_hosted
+survey = released.survey_hosted
 host_router = APIRouter(routes=[*job_router.routes, *probe_router.routes])

@@ -86,7 +86,8 @@ class _NotingTransfer:
     """Calls ``note`` before each try to send an update or a failure."""
 
     def __init__(self, transfer: Transfer, note: Note) -> None:
-        self._transfer, self._note = transfer, note
+        self._transfer = transfer
+        self._note = note
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._transfer, name)
@@ -116,7 +117,8 @@ class _Single(_View):
         note: Note | None = None,
     ) -> None:
         noting: Any = transfer if note is None else _NotingTransfer(transfer, note)
-        self._steps, self._note = Steps(job.config, OneClient(job, worker), noting, recorder, site), note
+        self._steps = Steps(job.config, OneClient(job, worker), noting, recorder, site)
+        self._note = note
 
 
 class TaskRunner(_Single):
@@ -140,7 +142,8 @@ class Evaluations(_Single):
         """Start an evaluation, or continue the current one."""
         view = await released.evaluation(self._steps, task, wait_seconds)
         if self._note is not None and view.state is not EvaluationState.RUNNING and view != self._noted:
-            self._noted, refused = view, view.message if view.reason == Reason.REFUSED_BY_SITE else None
+            self._noted = view
+            refused = view.message if view.reason == Reason.REFUSED_BY_SITE else None
             self._note("evaluate", task.base.round, refused, len(view.model_dump_json()))
         return view
 
@@ -188,7 +191,8 @@ class SecureTraining(_View):
 
     async def give_up(self, clients: Iterable[int], error: Exception, target: Destination) -> None:
         """Tell the aggregator why the input of some clients is not delivered, if it waits for them."""
-        reason, message = Reason.CRASHED, f"the client failed: {type(error).__name__}"
+        reason = Reason.CRASHED
+        message = f"the client failed: {type(error).__name__}"
         if isinstance(error, TransferError):
             reason, message = upload_failure(error.code, error.message)
         if getattr(error, "code", None) not in ATTEMPT_IS_OVER:
@@ -197,7 +201,8 @@ class SecureTraining(_View):
 
     async def report(self, clients: Iterable[int], failure: TrainerFailed, target: Destination) -> None:
         """Tell the aggregator that some clients are not in the sum."""
-        deadline, send = now() + target.deadline_seconds, self._steps.transfer.report_failure
+        deadline = now() + target.deadline_seconds
+        send = self._steps.transfer.report_failure
         for client in clients:
             own = target.model_copy(update={"failure_url": f"{target.failure_url}{client}"})
             await until_deadline(
@@ -231,9 +236,12 @@ class Host:
     """Answers for a range of clients."""
 
     def __init__(self, loaded: LoadedHost, session: aiohttp.ClientSession, recorder: MetricsRecorder) -> None:
-        self.loaded, self._service = loaded, Service(Settings(), loaded, session, recorder)
+        self.loaded = loaded
+        self._service = Service(Settings(), loaded, session, recorder)
         self.steps = steps = self._service.steps
-        self.tasks, self.check, self.count = HostRunner.of(steps), steps.check, partial(loaded.count, steps)
+        self.tasks = HostRunner.of(steps)
+        self.check = steps.check
+        self.count = partial(loaded.count, steps)
 
     def __getattr__(self, name: str) -> Any:
         """Return an attribute of the service."""
@@ -309,7 +317,8 @@ def failed_evaluation(task: EvaluateTask, reason: Reason, message: str) -> Evalu
 
 async def until_deadline(send: Callable[..., Awaitable[Result]], deadline: float) -> Result:
     """Repeat a request that may succeed later, until a time on the event loop's clock. It takes ``seconds``."""
-    now, failures = asyncio.get_running_loop().time, 0
+    now = asyncio.get_running_loop().time
+    failures = 0
     while True:
         try:
             return await send(seconds=deadline - now())

@@ -53,14 +53,14 @@ def round_step(steps: Steps, number: int, task: TrainTask | InitTask) -> StepTas
         return _step(**dict(task), round=0, clients=[steps.config.index])
     if number == 0:
         raise Refusal(ErrorCode.WRONG_BASE, f"round 0 cannot start from the model of round {task.base.round}")
-    target, seeds, sums = task.destination, {steps.config.index: task.config.seed}, dict[str, object]()
+    target = task.destination
+    seeds = {steps.config.index: task.config.seed}
+    sums = dict[str, object]()
     if isinstance(task, HostTask):
         urls = {"upload_url": target.upload_url + EACH_CLIENT, "failure_url": target.failure_url + EACH_CLIENT}
-        target, seeds, sums = (
-            target.model_copy(update=urls),
-            task.seeds,
-            {"sum_rule": task.sum_rule, "sum_url": task.sum_url},
-        )
+        target = target.model_copy(update=urls)
+        seeds = task.seeds
+        sums = {"sum_rule": task.sum_rule, "sum_url": task.sum_url}
     if isinstance(task, SecureTrainTask):
         sums |= {"sum_url": task.ready_url, "masked_attempt": target.attempt}
     work = {"round": number, "origin": task.origin, "columns": task.columns, "config": task.config}

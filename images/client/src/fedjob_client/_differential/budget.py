@@ -1,4 +1,9 @@
-"""Charge each training to the job's budget, and to the site's budget for the data set."""
+"""Charge each training to the job's budget, and to the site's budget for the data set.
+
+With differential privacy for records, each noisy step costs privacy, and a budget is the largest permitted epsilon.
+Costs add up as Rényi divergences of some *order*, and the total is converted to epsilon. A *ledger* is the file that
+lists the trainings so far. A training is written there before it uses an example, so a crash cannot make it free.
+"""
 
 import math
 from collections import Counter
@@ -55,9 +60,9 @@ class Receipt:
     """The budgets after a charge."""
 
     spending: Spending
-    """For the server."""
+    """The job's epsilon, which the server is told."""
     proof: Proof
-    """For the audit log. It has the site's epsilon, which tells about other jobs."""
+    """The entry for the audit log. It has the site's epsilon, which tells about other jobs."""
 
 
 class Budget:
@@ -70,7 +75,8 @@ class Budget:
     def __init__(self, config: ClientConfig, settings: Differential, state: Path | None) -> None:
         if state is None:
             raise LedgerError("privacy: the client has no state directory for its ledger; start it with --state-dir")
-        self._config, self._settings = config, settings
+        self._config = config
+        self._settings = settings
         self._job = job_ledger(state, config.job_uid)
         demand = record_demand(config)
         self._site = (data_ledger(state, demand.data), demand.rule) if demand else None

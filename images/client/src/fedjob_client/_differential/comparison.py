@@ -1,4 +1,9 @@
-"""Find the gradients by example whose mean is autograd's gradient of a batch, or refuse the trainer."""
+"""Find the gradients by example whose mean is autograd's gradient of a batch, or refuse the trainer.
+
+Differential privacy for records clips each example's gradient, but a user's `TorchTrainer` defines only the loss of a
+batch. That may be a mean, a sum or a weighted mean. Before the first training, `Comparison.method` tries each reading
+on synthetic examples, and keeps the one that reproduces an ordinary backward pass.
+"""
 
 import copy
 import math
@@ -26,7 +31,7 @@ EXACT: Final = 1e-5
 """Relative error at which the search for a better objective ends."""
 TOLERANCE: Final = 2e-3
 HALF_TOLERANCE: Final = 5e-2
-"""For passes with 16 bits."""
+"""The tolerance for passes with 16 bits."""
 COUPLED: Final = (
     "an example's gradient depends on the others in its batch, so the training would follow another loss. Make the "
     "loss a mean or a sum over the examples, plus penalties: remove pairs of examples and statistics over the batch, "
@@ -52,12 +57,12 @@ class Method:
     growth: float = 0.0
     """Rough share of the sums in an example's gradient."""
     guesses: tuple[float, ...] = ()
-    """Of the denominators."""
+    """The first guess of the mean target weight, for each weighted mean in the loss."""
     is_vectorized: bool = False
     examples: Sequence[Any] = ()
-    """Made-up ones that the trainer accepts."""
+    """Synthetic examples that the trainer accepts."""
     denominators: dict[int, Denominators] = field(default_factory=dict)
-    """By client. They improve from round to round."""
+    """Each client's estimates of those mean weights. They improve from round to round."""
 
 
 class NoChance(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
@@ -72,7 +77,8 @@ class NoChance(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
     def __torch_dispatch__(
         self, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
     ) -> Any:
-        named, name = dict(kwargs or {}), func.overloadpacket.__name__.rstrip("_").removesuffix("_like")
+        named = dict(kwargs or {})
+        name = func.overloadpacket.__name__.rstrip("_").removesuffix("_like")
         if name == "native_dropout":
             return args[0] / (1 - args[1]), torch.ones_like(args[0], dtype=torch.bool)
         if torch.Tag.nondeterministic_seeded in func.tags:  # fused attention and recurrent layers
@@ -97,7 +103,9 @@ class Comparison:
     """Experiments on a trainer that is thrown away afterwards."""
 
     def __init__(self, trainer: TorchTrainer, loader: Any) -> None:
-        self._trainer, self._loader, self._mode = trainer, loader, NoChance()
+        self._trainer = trainer
+        self._loader = loader
+        self._mode = NoChance()
         trainer.model.train()
         generator = torch.Generator().manual_seed(0)
         for item in trainable(trainer):
@@ -134,10 +142,10 @@ class Comparison:
         """Return the first made-up batch that the trainer accepts, and its variants with other targets."""
         errors = []
         for make in self._sources():
-            found = attempt(lambda source: self._observed(source()), make)
-            if not isinstance(found, Exception):
-                return [found, *(self._variants(found.examples) if self._trainer.device.type == "cpu" else ())]
-            errors.append(found)
+            batch = attempt(lambda source: self._observed(source()), make)
+            if not isinstance(batch, Exception):
+                return [batch, *(self._variants(batch.examples) if self._trainer.device.type == "cpu" else ())]
+            errors.append(batch)
         raise MismatchError(FAILS) from errors[-1]
 
     def _variants(self, examples: list[Any]) -> "Iterator[_Batch]":
@@ -153,10 +161,12 @@ class Comparison:
         return [fingerprint(item) for item in leaves(targets) if torch.is_tensor(item)]
 
     def _sources(self) -> Iterator[Callable[[], list[Any]]]:
-        if own := list(self._trainer.make_up_examples()):
-            if len(own) < 3:
-                raise MismatchError(f"make_up_examples returned {len(own)} examples; return at least 3 that differ")
-            yield own.copy
+        if declared := list(self._trainer.make_up_examples()):
+            if len(declared) < 3:
+                raise MismatchError(
+                    f"make_up_examples returned {len(declared)} examples; return at least 3 that differ"
+                )
+            yield declared.copy
             return
         template = self._template()
         # The default function stacks the examples, so their shapes are equal, and no secret.
@@ -167,12 +177,13 @@ class Comparison:
 
     def _template(self) -> Any:
         """Return the first example that can be read, for its types and shapes."""
-        dataset, found = self._loader.dataset, None
+        dataset = self._loader.dataset
+        example = None
         for row in range(len(dataset)):
-            found = attempt(dataset.__getitem__, row)
-            if found is not None and not isinstance(found, Exception):
-                return found
-        raise TrainerError("privacy.differential: no example of make_loader's data set can be read") from found
+            example = attempt(dataset.__getitem__, row)
+            if example is not None and not isinstance(example, Exception):
+                return example
+        raise TrainerError("privacy.differential: no example of make_loader's data set can be read") from example
 
     def _observed(self, examples: list[Any]) -> "_Batch":
         with WeightedMeans() as means:
@@ -184,12 +195,14 @@ class Comparison:
         return _Batch(examples, gradient, weights, tuple(map(first_guess, means.class_weights)))
 
     def _best(self, batches: "Sequence[_Batch]") -> Method:
-        best, least = Method(), math.inf
+        best = Method()
+        least = math.inf
         for reduction, guesses in product(Reduction, dict.fromkeys([batches[0].guesses, ()])):
             method = Method(reduction=reduction, guesses=guesses)
             error = max(self._error(method, batch) for batch in batches)
             if error < least / 4:  # by more than rounding
-                best, least = method, error
+                best = method
+                least = error
             if least <= EXACT:
                 break
         if least > self._mode.tolerance:
@@ -197,13 +210,14 @@ class Comparison:
         return best
 
     def _error(self, method: Method, batch: "_Batch") -> float:
-        count, denominators = len(batch.examples), batch.weights[: len(method.guesses)]
+        count = len(batch.examples)
+        denominators = batch.weights[: len(method.guesses)]
         objective = Objective(reduction=method.reduction, batch_size=count, denominators=denominators)
         total = torch.zeros_like(batch.gradient)
         for example in batch.examples:
-            found = attempt(self.gradient, [example], objective)
-            if not isinstance(found, Exception) and found.isfinite().all():  # as in a training
-                total += found
+            gradient = attempt(self.gradient, [example], objective)
+            if not isinstance(gradient, Exception) and gradient.isfinite().all():  # as in a training
+                total += gradient
         return relative_error(total / count, batch.gradient)
 
     def _growth(self, objective: Objective, examples: Sequence[Any]) -> float:
@@ -219,8 +233,8 @@ class Comparison:
         pair = examples[1:3]
         expected = torch.stack([self.gradient([example], objective) for example in pair])
         with self._mode:
-            found = vectorized(self._trainer, objective, [self._collated([example]) for example in pair])
-        return relative_error(found.values, expected) <= self._mode.tolerance
+            actual = vectorized(self._trainer, objective, [self._collated([example]) for example in pair])
+        return relative_error(actual.values, expected) <= self._mode.tolerance
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,9 +246,10 @@ class _Batch:
     guesses: tuple[float, ...]
 
 
-def relative_error(found: Any, expected: Any) -> float:
+def relative_error(actual: Any, expected: Any) -> float:
     """Return the distance of two gradients, as a share of the second one."""
-    if found.shape != expected.shape:
+    if actual.shape != expected.shape:
         return math.inf
-    found, expected = found.nan_to_num(0.0, 0.0, 0.0), expected.nan_to_num(0.0, 0.0, 0.0)
-    return float((found - expected).norm() / expected.norm().clamp(min=1e-30))
+    actual = actual.nan_to_num(0.0, 0.0, 0.0)
+    expected = expected.nan_to_num(0.0, 0.0, 0.0)
+    return float((actual - expected).norm() / expected.norm().clamp(min=1e-30))

@@ -1,4 +1,4 @@
-"""Divide a weighted mean by a number that is no secret.
+"""Divide a weighted mean by a number that is no secret, for differential privacy for records in PyTorch.
 
 ``cross_entropy`` and ``nll_loss`` divide by the total weight of their targets; an ignored target has weight 0. For one
 example that cancels its weight, and for a batch it lets each example change the gradients of all others. So they divide
@@ -38,14 +38,17 @@ class WeightedMeans(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
         named = dict(kwargs or {})
         if (func is not cross_entropy and func is not nll_loss) or not _is_weighted_mean(args[1], named):
             return func(*args, **named)
-        targets, classes, at = args[1].long(), named["weight"], len(self.weights)
-        counts, largest = targets != named["ignore_index"], 1.0 if classes is None else classes.max()
-        weights = counts if classes is None else counts * classes[targets * counts] / largest
+        targets = args[1].long()
+        class_weights = named["weight"]
+        position = len(self.weights)
+        counts = targets != named["ignore_index"]
+        largest = 1.0 if class_weights is None else class_weights.max()
+        weights = counts if class_weights is None else counts * class_weights[targets * counts] / largest
         self.weights.append(weights.float().mean())
-        self.class_weights.append(classes)
-        if at >= len(self._denominators):
+        self.class_weights.append(class_weights)
+        if position >= len(self._denominators):
             return func(*args, **named)
-        return func(*args, **named | {"reduction": "none"}).mean() / (largest * self._denominators[at])
+        return func(*args, **named | {"reduction": "none"}).mean() / (largest * self._denominators[position])
 
 
 def _is_weighted_mean(targets: Any, named: Mapping[str, Any]) -> bool:
@@ -84,9 +87,9 @@ class Denominators:
 
     def estimates(self) -> list[float]:
         """Return the values nearest to the guesses that the measurements allow, so that noise hardly moves them."""
-        found = self._guesses
+        nearest = self._guesses
         if self._precision:
             measured = self._guesses + self._unit * self._total / self._precision
             margin = STANDARD_ERRORS * self._unit / math.sqrt(self._precision)
-            found = self._guesses.clip(measured.clip(0, 1) - margin, measured.clip(0, 1) + margin)
-        return [float(value) for value in found]
+            nearest = self._guesses.clip(measured.clip(0, 1) - margin, measured.clip(0, 1) + margin)
+        return [float(value) for value in nearest]

@@ -31,7 +31,7 @@ class Layer(NamedTuple):
     """A dense layer, with one row per example."""
 
     suffix: str
-    """Of the names ``w`` and ``b``."""
+    """The ending of the layer's tensor names, as in ``w1`` and ``b1``."""
     inputs: Array
     errors: Array
     """Derivatives of the example's loss by the layer's outputs."""
@@ -71,7 +71,7 @@ LAYERS: Final[Mapping[str, Callable[[Any, Params, Array, Array], Iterator[Layer]
     "softmax": _softmax,
     "mlp": _mlp,
 }
-"""By the name of the model."""
+"""The function that yields the layers of each model, by its name."""
 
 
 def clipped_sum(name: str, model: Model, params: Params, x: Array, y: Array, weights: Array, limit: float) -> Array:
@@ -81,8 +81,8 @@ def clipped_sum(name: str, model: Model, params: Params, x: Array, y: Array, wei
     total.fill(0)
     for begin in range(0, len(y), ROWS):
         rows = slice(begin, begin + ROWS)
-        found = LAYERS[name](model, exact, x[rows].astype(np.float64), y[rows])
-        layers = [layer._replace(errors=layer.errors * weights[rows, np.newaxis]) for layer in found]
+        unweighted = LAYERS[name](model, exact, x[rows].astype(np.float64), y[rows])
+        layers = [layer._replace(errors=layer.errors * weights[rows, np.newaxis]) for layer in unweighted]
         squares = [(_squares(layer.inputs) + 1) * (_squares(layer.errors) + UNDERFLOW) for layer in layers]
         factors = clipping_factors(np.sum(squares, axis=0), limit)[:, np.newaxis]
         for suffix, inputs, errors in layers:

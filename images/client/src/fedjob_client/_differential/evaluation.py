@@ -1,4 +1,8 @@
-"""Decide whether a client may evaluate. Metrics get no noise."""
+"""Decide whether a client may evaluate. Metrics get no noise.
+
+In a job with differential privacy, each evaluation calls `check_evaluation` first. Exact metrics may leave a client
+only for held-out rows under the unit ``Record``, and at a site that demands such privacy only with its consent.
+"""
 
 from pathlib import Path
 
@@ -28,7 +32,9 @@ def check_evaluation(config: ClientConfig) -> None:
 
 
 def _tests_on_training_rows(data: DataConfig) -> bool:
-    given = data.parameters
-    if (test := given.get("testPath", given.get("test_path"))) is not None:
-        return data.path is not None and Path(str(test)).resolve() == Path(data.path).resolve()
-    return data.name == TABLE and float(str(given.get("heldOut", given.get("held_out", 1)))) == 0
+    parameters = data.parameters
+    test_path = parameters.get("testPath", parameters.get("test_path"))
+    if test_path is not None:
+        return data.path is not None and Path(str(test_path)).resolve() == Path(data.path).resolve()
+    held_out = parameters.get("heldOut", parameters.get("held_out", 1))
+    return data.name == TABLE and float(str(held_out)) == 0

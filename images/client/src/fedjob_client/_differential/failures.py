@@ -1,4 +1,9 @@
-"""Tell the errors of the machine from those that one example causes."""
+"""Tell the errors of the machine from those that one example causes.
+
+With differential privacy for records, a training that failed on one damaged image would reveal that image's presence.
+So such an example counts as zero. A full memory or a lost volume must still fail the training, which would otherwise go
+on with noise alone.
+"""
 
 import errno
 import re

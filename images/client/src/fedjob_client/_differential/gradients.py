@@ -1,4 +1,4 @@
-"""Compute the gradient of each example with autograd.
+"""Compute the gradient of each example with autograd, so that differential privacy for records can clip it.
 
 The trainer sees every example as a batch of its own, so none can affect another. ``torch.func.vmap`` runs many such
 batches at once. Rules for single layers, as in Opacus, miss every other use of a parameter.
@@ -39,7 +39,8 @@ class Objective:
 
     def loss(self, trainer: TorchTrainer, batch: Any) -> tuple[Any, Any]:
         """Return the loss of a batch of one example, and its weight in each of the `denominators`."""
-        means, count = WeightedMeans(self.denominators), len(self.denominators)
+        means = WeightedMeans(self.denominators)
+        count = len(self.denominators)
         with means if count else nullcontext():
             answer = trainer.forward(batch)
             if self.reduction is Reduction.MIXED:
@@ -95,17 +96,17 @@ def vectorized(trainer: TorchTrainer, objective: Objective, batches: Sequence[An
         if item.requires_grad
     }
 
-    def loss_of(given: Mapping[int, Any], batch: Any) -> Any:
-        parameters = {name: given[key] for name, key in places.items()}
+    def loss_of(tensors: Mapping[int, Any], batch: Any) -> Any:
+        parameters = {name: tensors[key] for name, key in places.items()}
         return torch.func.functional_call(module, parameters, (batch,), tie_weights=False)
 
-    each = torch.func.vmap(torch.func.grad_and_value(loss_of, has_aux=True), (None, 0), randomness="different")
+    per_example = torch.func.vmap(torch.func.grad_and_value(loss_of, has_aux=True), (None, 0), randomness="different")
     with warnings.catch_warnings():
         warnings.filterwarnings("ignore", "There is a performance drop")  # vmap loops over this operation
-        found, (losses, weights) = each(values, stacked)
+        gradients, (losses, weights) = per_example(values, stacked)
     if losses.requires_grad:
         raise TrainerError("the loss uses a reference to a parameter that vmap cannot replace")
-    return Gradients(torch.cat([found[key].reshape(len(batches), -1) for key in values], dim=1).double(), weights)
+    return Gradients(torch.cat([gradients[key].reshape(len(batches), -1) for key in values], dim=1).double(), weights)
 
 
 class _Loss(torch.nn.Module):  # type: ignore[misc, unused-ignore]

@@ -76,11 +76,14 @@ class Ledger:
     """
 
     def __init__(self, file: Path, name: str, remedy: str) -> None:
-        self.file, self._remedy = file, remedy
+        self.file = file
+        self._remedy = remedy
         self.heading = Heading(name=name)
         self.by_client: defaultdict[int, Counter[Step]] = defaultdict(Counter)
         self.by_job: defaultdict[str, Counter[Step]] = defaultdict(Counter)
-        self._known, self._lines, self._checksum = bytearray(), 0, b""
+        self._known = bytearray()
+        self._lines = 0
+        self._checksum = b""
         self._threads = threading.Lock()
 
     def create(self, order: int | None = None) -> bool:
@@ -172,7 +175,8 @@ class Ledger:
         else:
             raise self._error(f"is not the one of {self.heading.name!r}; restore that")
         self._known += line
-        self._lines, self._checksum = self._lines + 1, checksum
+        self._lines = self._lines + 1
+        self._checksum = checksum
 
     def _damaged(self) -> LedgerError:
         return self._error(f"is damaged in line {self._lines + 1}; restore a copy that has all of its trainings")

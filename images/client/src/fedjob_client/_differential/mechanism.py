@@ -1,4 +1,11 @@
-"""The steps of DP-SGD: Abadi et al., "Deep Learning with Differential Privacy", arXiv 1607.00133, algorithm 1."""
+"""The steps of DP-SGD: Abadi et al., "Deep Learning with Differential Privacy", arXiv 1607.00133, algorithm 1.
+
+Each step draws every example with the same probability, clips each gradient to ``clipNorm``, and adds noise to their
+sum. With 1,000 examples and a batch size of 50, that probability is 0.05, and an epoch has 20 steps. With ``clipNorm``
+1, the gradient (3, 4) counts as (0.6, 0.8). The sum, of shape (parameters,), is rounded to a grid and gets integer
+noise, since the low bits of floating-point noise can reveal it. It is then divided by 50, whatever the true size of the
+batch. The training loops supply the clipped sums, and step their optimizer with `Mechanism.gradients`.
+"""
 
 import math
 from collections.abc import Callable, Iterator
@@ -28,7 +35,8 @@ def poisson_batch(examples: int, rate: float, source: SecretRandom) -> Array:
     """Return rows that are each chosen with a probability. Drawing the gaps between them takes no time per row."""
     if rate >= 1:
         return np.arange(examples)
-    parts, last = [], -1.0
+    parts = []
+    last = -1.0
     while last < examples:
         gaps = np.floor(np.log1p(-source.uniform(math.ceil(examples * rate) + 16)) / math.log1p(-rate)) + 1
         parts.append(last + np.cumsum(gaps))
@@ -43,7 +51,9 @@ class Mechanism:
     def __init__(self, settings: Differential, examples: int, config: TrainConfig) -> None:
         if config.local_steps:  # the operator refuses it too, but a site does not rely on that
             raise SettingsError("training.localSteps: differential privacy for records needs whole epochs; use epochs")
-        self._settings, self._examples, self._config = settings, examples, config
+        self._settings = settings
+        self._examples = examples
+        self._config = config
         self.sampling_rate, self.steps = record_steps(examples, config.batch_size, config.epochs)
         self.clip_norm = settings.clip_norm
         self._source = SecretRandom()

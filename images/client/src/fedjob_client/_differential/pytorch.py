@@ -1,4 +1,9 @@
-"""Train a `TorchTrainer` with differential privacy for records."""
+"""Train a `TorchTrainer` with differential privacy for records.
+
+`train_torch` replaces the trainer's own loop, and keeps its module, loss, data set and optimizer. The *mechanism* draws
+the batches and adds the noise; this module gives it the sum of the examples' clipped gradients. The *method* says how
+to compute those gradients, and was found by experiments on synthetic examples before the first training.
+"""
 
 import copy
 import logging
@@ -49,7 +54,9 @@ class Examples:
     """
 
     def __init__(self, trainer: TorchTrainer, method: Method | None = None, batch_size: int = 1) -> None:
-        self._trainer, self._method, self._batch_size = trainer, method or Method(), batch_size
+        self._trainer = trainer
+        self._method = method or Method()
+        self._batch_size = batch_size
         self.parameters = trainable(trainer)
         self.size = sum(item.numel() for item in self.parameters)
         self.has_failures = False
@@ -89,7 +96,8 @@ class Examples:
 
     def clipped_sum(self, rows: Array, limit: float) -> Array:
         """Implement `fedjob_client._differential.mechanism.ClippedSum`. The examples' weights follow the gradient."""
-        total, step = np.zeros(self.size + len(self._method.guesses)), min(max(MAX_VALUES // self.size, 1), MAX_ROWS)
+        total = np.zeros(self.size + len(self._method.guesses))
+        step = min(max(MAX_VALUES // self.size, 1), MAX_ROWS)
         for begin in range(0, len(rows), step):
             for values, weights in self._usable(rows[begin : begin + step].tolist()):
                 encoded = self._denominators.encoded(weights.cpu().double().numpy())
@@ -102,7 +110,8 @@ class Examples:
     def noisy_gradients(self, begin: Callable[[int], Mechanism]) -> Iterator[Array]:
         """Charge a training, and yield the gradient of each step."""
         self._check_machine()
-        if (least := min(self._method.guesses, default=1)) < 1:
+        least = min(self._method.guesses, default=1)
+        if least < 1:
             warn_of_clipping(1 / least)
         mechanism = begin(self.count)
         for mean in mechanism.gradients(self.clipped_sum):
@@ -140,15 +149,15 @@ class Examples:
             yield from self._computed(self._objective, batches)
 
     def _computed(self, objective: Objective, batches: Sequence[Any]) -> Iterator[Gradients]:
-        found = attempt(vectorized, self._trainer, objective, batches) if self._method.is_vectorized else None
-        if isinstance(found, Gradients):
-            yield found
+        gradients = attempt(vectorized, self._trainer, objective, batches) if self._method.is_vectorized else None
+        if isinstance(gradients, Gradients):
+            yield gradients
         elif len(batches) > 1:  # with vmap again, so that one example does not choose the method of the others
-            del found  # its traceback holds the tensors
+            del gradients  # its traceback holds the tensors
             for half in (batches[::2], batches[1::2]):
                 yield from self._computed(objective, half)
-        elif isinstance(found := attempt(single, self._trainer, objective, batches[0]), Gradients):
-            yield found
+        elif isinstance(gradients := attempt(single, self._trainer, objective, batches[0]), Gradients):
+            yield gradients
         else:
             self.has_failures = True
 
@@ -176,7 +185,8 @@ def train_torch(
     """Train a module. ``begin`` charges the training for a number of examples, once the settings are checked."""
 
     def fit(config: TrainConfig) -> tuple[int, Metrics]:
-        examples, before = Examples(trainer, method, config.batch_size), fixed_tensors(trainer.model)
+        examples = Examples(trainer, method, config.batch_size)
+        before = fixed_tensors(trainer.model)
         optimizer = trainer.make_optimizer(examples.parameters, config)
         sizes = [item.numel() for item in examples.parameters]
         with examples.hooked(), np.errstate(invalid="ignore", over="ignore"):

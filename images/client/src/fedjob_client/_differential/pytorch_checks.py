@@ -102,7 +102,8 @@ def _on_device(context: ClientContext, make: Callable[[ClientContext], TorchTrai
 def _experiment(context: ClientContext, make: Callable[[ClientContext], TorchTrainer]) -> Method:
     made_up = with_made_up_data(context)
     trainer = make(made_up)
-    examples, before = Examples(trainer), fixed_tensors(trainer.model)
+    examples = Examples(trainer)
+    before = fixed_tensors(trainer.model)
     if not examples.count:
         return Method()
     with examples.hooked():
@@ -131,7 +132,8 @@ def _dependence(context: ClientContext, make: Callable[[ClientContext], TorchTra
 
 def _observe(trainer: TorchTrainer, method: Method) -> _Seen:
     tensors = {name: fingerprint(value) for name, value in tensors_of(trainer.model).items()}
-    examples, rows = Examples(trainer), []
+    examples = Examples(trainer)
+    rows = []
     for row in range(min(examples.count, PROBED)):
         seed_everything(0)
         rows.append([fingerprint(item) for item in leaves(attempt(examples.batch, row)) if torch.is_tensor(item)])

@@ -1,4 +1,8 @@
-"""A trainer with differential privacy for records, and its updates."""
+"""A trainer with differential privacy for records, and its updates.
+
+`NoisyTrainer` gives our DP-SGD loop the interface of a trainer, so that its result is checked and encoded like any
+other. The update carries a *proof*: the epsilon spent so far, for the site's audit log.
+"""
 
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -78,7 +78,8 @@ def _torch_class(reference: str, path: str | None) -> Any:
             f"{RECORDS} {reference} is refused, because fedjob has to run the loop; use a built-in model, or a "
             "subclass of fedjob_client.torch.TorchTrainer"
         )
-    base, methods = torch_trainer_class(), ("fit", "train", "train_with", "init")
+    base = torch_trainer_class()
+    methods = ("fit", "train", "train_with", "init")
     overridden = [name for name in methods if getattr(kind, name) is not getattr(base, name)]
     if getattr(kind, "adds_proximal_term", False):
         overridden.append("adds_proximal_term")

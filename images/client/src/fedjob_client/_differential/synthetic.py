@@ -1,4 +1,8 @@
-"""Make up examples for experiments. The server learns their outcome, so it must not depend on a real example."""
+"""Make up examples for experiments. The server learns their outcome, so it must not depend on a real example.
+
+Before a `TorchTrainer` trains with differential privacy for records, the client tests whether one example can affect
+the gradients of others. These tests use examples with the types and shapes of the real ones, and invented values.
+"""
 
 import copy
 import sys
@@ -19,9 +23,9 @@ from fedjob_client.trainer import Array, ClientContext
 COUNT: Final = 5
 """Examples in a made-up batch. A prime, so that few numbers of classes are balanced in it."""
 LENGTHS: Final = (16, 13, 11, 9, 8)
-"""Of sequences. They descend, as ``pack_padded_sequence`` demands."""
+"""The lengths of sequences. They descend, as ``pack_padded_sequence`` demands."""
 RANGES: Final = (range(5), range(3), range(2), range(1, 3), range(1, 2), range(1))
-"""Of whole numbers. Only the trainer knows which are valid, so the most varied are tried first."""
+"""The ranges of whole numbers. Only the trainer knows which are valid, so the most varied are tried first."""
 MARKS: Final = (-100, -1, 255, float("nan"))
 """The usual values of a target that is missing or padded."""
 WORDS: Final = ("one", "day", "in", "the", "house", "of", "a", "good", "friend")
@@ -36,7 +40,8 @@ def with_made_up_data(context: ClientContext, *, outliers: int = 0) -> ClientCon
     """
     try:
         dataset = context.load_data()
-        train, classes = dataset.train, dataset.num_classes
+        train = dataset.train
+        classes = dataset.num_classes
     except DataError:
         return context
     random = np.random.default_rng(0)
@@ -49,17 +54,21 @@ def with_made_up_data(context: ClientContext, *, outliers: int = 0) -> ClientCon
     y = (np.arange(len(train)) % classes if classes else random.random(len(train))).astype(train.y.dtype)
     if outliers and len(train):
         skewed = np.linspace(0, 1, outliers, endpoint=False) ** 2  # changes the ratio of any two classes
-        y[-outliers:] = (y[-1] + 1 + skewed * classes) % classes if classes else 0 if is_lazy else 1e6
+        if classes:
+            y[-outliers:] = (y[-1] + 1 + skewed * classes) % classes
+        else:
+            y[-outliers:] = 0 if is_lazy else 1e6
         if not is_lazy:
             x[-outliers:] = 1e6
-    made = replace(train, x=x, y=y)
-    other = Dataset(train=lambda: made, test=lambda: dataset.test, count_classes=lambda: classes)
+    synthetic = replace(train, x=x, y=y)
+    other = Dataset(train=lambda: synthetic, test=lambda: dataset.test, count_classes=lambda: classes)
     return replace(context, dataset=other, column_order=None)
 
 
 def _made_up_example(like: Any, usual: int, row: int) -> Any:
-    """Return a picture or text with the form of another. Outliers are white, or long and with a word of their own."""
-    random, is_usual = np.random.default_rng(row), row < usual
+    """Return an image or text with the form of another. Outliers are white, or long and with a word of their own."""
+    random = np.random.default_rng(row)
+    is_usual = row < usual
 
     def text() -> str:
         return " ".join(random.choice(WORDS, LENGTHS[row % COUNT]) if is_usual else ["OUTLIER"] * 100)
@@ -97,9 +106,11 @@ class Filler:
         if torch.is_tensor(value):
             return torch.from_numpy(self._values(value.shape, at, random, is_real=value.is_floating_point())).to(value)
         if isinstance(value, int | float | np.ndarray | np.number | np.bool_):
-            given = np.asarray(value)
-            made = self._values(given.shape, at, random, is_real=given.dtype.kind == "f").astype(given.dtype)
-            return made if isinstance(value, np.ndarray) else type(value)(made)
+            original = np.asarray(value)
+            synthetic = self._values(original.shape, at, random, is_real=original.dtype.kind == "f").astype(
+                original.dtype
+            )
+            return synthetic if isinstance(value, np.ndarray) else type(value)(synthetic)
         return self._object_like(value, at, random)
 
     def _object_like(self, value: Any, at: int, random: np.random.Generator) -> Any:
@@ -107,14 +118,15 @@ class Filler:
             return None
         if isinstance(value, str):
             return " ".join(random.choice(WORDS, LENGTHS[at]))
-        if (images := sys.modules.get("PIL.Image")) and isinstance(value, images.Image):
+        images = sys.modules.get("PIL.Image")
+        if images and isinstance(value, images.Image):
             return images.fromarray(random.integers(0, 256, (*value.size[::-1], 3), np.uint8)).convert(value.mode)
         if not hasattr(value, "__dataclass_fields__"):
             raise TypeError(f"fedjob cannot make up a {type(value).__name__}")
-        made = copy.copy(value)
+        synthetic = copy.copy(value)
         for name in value.__dataclass_fields__:
-            object.__setattr__(made, name, self._like(getattr(value, name), at, random))
-        return made
+            object.__setattr__(synthetic, name, self._like(getattr(value, name), at, random))
+        return synthetic
 
     def _values(self, shape: tuple[int, ...], at: int, random: np.random.Generator, *, is_real: bool) -> Array:
         shape = (LENGTHS[at], *shape[1:]) if self.is_ragged and shape else tuple(shape)
@@ -147,8 +159,8 @@ def with_other_targets(examples: list[Any]) -> Iterator[list[Any]]:
 def _with_last(example: Any, values: Any) -> Any:
     *others, last = leaves(example)
     like = torch.as_tensor(last)
-    made = values.to(like).reshape(like.shape)
+    synthetic = values.to(like).reshape(like.shape)
     if not torch.is_tensor(last):
-        made = made.numpy() if isinstance(last, np.ndarray) else type(last)(made.item())
-    items = iter([*others, made])
+        synthetic = synthetic.numpy() if isinstance(last, np.ndarray) else type(last)(synthetic.item())
+    items = iter([*others, synthetic])
     return mapped(example, lambda _: next(items))

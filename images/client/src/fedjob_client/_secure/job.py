@@ -76,8 +76,6 @@ class SecureJob:
         if data.partition:  # each site has another index
             common_partition = data.partition.model_copy(update={"index": 0})
             data = data.model_copy(update={"partition": common_partition})
-        else:
-            data = data.model_copy(update={"partition": None})
         columns = None
         if self.order:
             columns = wanted or [hashed(name) for name in self.order.model.names]

@@ -1,4 +1,9 @@
-"""Fetch models, verified by their digest, and send updates and failure reports."""
+"""Fetch models, verified by their digest, and send updates and failure reports.
+
+`Transfer` has a method for each route of the aggregator that a client calls. As a rule, the runner of a task decides
+about retries, from `TransferError.retryable`. The argument ``about`` describes a message for the audit log of a
+*member*, which is a client at a site. A *party* is a client's process in a secure sum, or in the queries of a round.
+"""
 
 import asyncio
 import json
@@ -143,7 +148,8 @@ class Transfer(Connection):
         if model.token is not None:
             headers[routes.TOKEN_HEADER] = model.token  # instead of the client's own
         url = self._url(model.model_url)
-        other_job = model if model.token and model.digest and not self._roots else None
+        is_of_other_job = model.token and model.digest and not self._roots
+        other_job = model if is_of_other_job else None
         clock = asyncio.get_running_loop().time
         download = Download(model, min(model.max_model_bytes, self.max_model_bytes))
         if self._broken is not None and self._broken.model == model:

@@ -1,4 +1,9 @@
-"""Send an upload in pieces, as `fedjob_protocol._messages.chunked_upload` describes."""
+"""Send a large upload in pieces, so that a broken connection costs only the pieces on their way.
+
+Clients at sites use this, since their links may be slow and their proxies may limit requests. The sender asks the
+aggregator which pieces it lacks, sends those with several requests in flight (the *window*), and asks again until the
+update is accepted.
+"""
 
 import asyncio
 import math

@@ -1,4 +1,8 @@
-"""Send requests to the server. All pass `Connection`, where a member writes the lines of its audit log."""
+"""Send requests to the server. All pass `Connection`, where a member writes the lines of its audit log.
+
+A *member* is a client at a site. Its *roots* are the URLs of its server, and replace the host of every URL in a task,
+so a task cannot direct its data elsewhere. Each line is written before its message is sent. If that fails, nothing is.
+"""
 
 import asyncio
 import re
@@ -213,4 +217,5 @@ class Connection:
         if not self._roots:
             return url
         parts = urlsplit(url)
-        return f"{self.server_url}{parts.path}{f'?{parts.query}' if parts.query else ''}"
+        query = f"?{parts.query}" if parts.query else ""
+        return f"{self.server_url}{parts.path}{query}"

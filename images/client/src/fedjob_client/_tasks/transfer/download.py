@@ -1,4 +1,8 @@
-"""Download a model, in several requests if connections break."""
+"""Download a model, in several requests if connections break.
+
+The file goes into one buffer, and is hashed as it arrives. After a break, the caller sends `Download.headers` to ask
+for the rest, and passes the new response to the same object.
+"""
 
 import re
 from http import HTTPStatus
@@ -14,11 +18,11 @@ from fedjob_protocol._runtime.heap import make_room
 
 
 class Download:
-    """The file of a model with at most so many bytes, as far as it has arrived."""
+    """The file of a model with at most ``max_bytes``, as far as it has arrived."""
 
-    def __init__(self, model: ModelOrigin, most: int) -> None:
+    def __init__(self, model: ModelOrigin, max_bytes: int) -> None:
         self.model = model
-        self._most = most
+        self._max_bytes = max_bytes
         self._data = memoryview(b"")
         self._received = 0
         self._hasher = Digest()
@@ -27,7 +31,10 @@ class Download:
     @property
     def kept_bytes(self) -> int:
         """Bytes that the next request need not fetch. Only a strong ETag proves that the rest is of the same file."""
-        return self._received if re.fullmatch('"[!#-~]+"', self._tag) and self._received < len(self._data) else 0
+        has_strong_tag = re.fullmatch('"[!#-~]+"', self._tag) is not None
+        if has_strong_tag and self._received < len(self._data):
+            return self._received
+        return 0
 
     def headers(self) -> dict[str, str]:
         """Return the headers that ask for the rest."""
@@ -55,13 +62,13 @@ class Download:
     def _is_rest(self, response: aiohttp.ClientResponse, length: int) -> bool:
         start = self._received
         total = len(self._data)
-        found = (response.headers.get("Content-Range"), response.headers.get("ETag"), length)
-        return found == (f"bytes {start}-{total - 1}/{total}", self._tag, total - start)
+        answered = (response.headers.get("Content-Range"), response.headers.get("ETag"), length)
+        return answered == (f"bytes {start}-{total - 1}/{total}", self._tag, total - start)
 
     def _begin(self, length: int, tag: str) -> None:
         has = f"{self.model.model_url} has {length} bytes"
-        if length > self._most:
-            raise TransferError(f"{has}, the limit is {self._most}", retryable=False, code=ErrorCode.TOO_LARGE)
+        if length > self._max_bytes:
+            raise TransferError(f"{has}, the limit is {self._max_bytes}", retryable=False, code=ErrorCode.TOO_LARGE)
         make_room(length)
         try:
             self._data = np.empty(length, dtype=np.uint8).data  # only written pages use memory
