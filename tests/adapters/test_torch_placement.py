@@ -9,7 +9,9 @@ import pytest
 import torch
 
 from fedjob_client.errors import SettingsError
+from fedjob_client.torch import TorchTrainer
 from fedjob_client.torch import _device as device
+from fedjob_client.torch._placement import _source_of
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol._runtime.gpus import GPUS_VARIABLE, SLOT_VARIABLE
 from fedjob_protocol.config import Device, Role
@@ -126,3 +128,8 @@ def test_a_variable_that_is_no_number_is_refused(own, monkeypatch):
     monkeypatch.setenv(SLOT_VARIABLE, "-1")
     with pytest.raises(SettingsError, match="FEDJOB_GPU_SLOT is '-1'; set it to a whole number"):
         own()
+
+
+def test_the_trainer_of_a_workload_leaves_the_choice_of_a_gpu_to_the_client():
+    kind = type("BuiltIn", (TorchTrainer,), {"__module__": "fedjob_workloads._any.trainer"})
+    assert _source_of(kind) == ""

@@ -81,7 +81,7 @@ class Comparison(Answer):
         return f"{self.verdict} ({self.metric or self.problem}) after round {self.round}{fewer}"
 
 
-class Table(NamedTuple):
+class TextTable(NamedTuple):
     """Figures as text."""
 
     title: str
@@ -89,7 +89,7 @@ class Table(NamedTuple):
     """The first one is the head."""
 
 
-def figure_tables(comparison: Comparison) -> Iterator[Table]:
+def figure_tables(comparison: Comparison) -> Iterator[TextTable]:
     """Yield the metrics and the confusion matrices."""
     if comparison.metrics:
         rows = [
@@ -101,7 +101,7 @@ def figure_tables(comparison: Comparison) -> Iterator[Table]:
             ]
             for name, item in comparison.metrics.items()
         ]
-        yield Table("Metrics, with 95 % intervals", [["metric", *MODELS, "federated - alone"], *rows])
+        yield TextTable("Metrics, with 95 % intervals", [["metric", *MODELS, "federated - alone"], *rows])
     if both := comparison.confusion:
         note = f" (- is below {both.min_cell}; the others are rounded to its multiples)" if both.min_cell > 1 else ""
         for model in MODELS:
@@ -109,18 +109,18 @@ def figure_tables(comparison: Comparison) -> Iterator[Table]:
                 [name, *("-" if count is None else str(count) for count in row)]
                 for name, row in zip(comparison.classes, getattr(both, model), strict=True)
             ]
-            yield Table(f"Confusion matrix, {model}{note}", [["true \\ predicted", *comparison.classes], *rows])
+            yield TextTable(f"Confusion matrix, {model}{note}", [["true \\ predicted", *comparison.classes], *rows])
 
 
-def curve_tables(comparison: Comparison) -> Iterator[Table]:
+def curve_tables(comparison: Comparison) -> Iterator[TextTable]:
     """Yield the curves, for a place that cannot draw them."""
     if len(comparison.history) > 1:
         points = comparison.history[:: len(comparison.history) // -MAX_SHOWN_ROUNDS][::-1]
         rows = [[str(each.round), f"{each.federated:.4g}", f"{each.alone:.4g}"] for each in points]
-        yield Table(f"Learning curves: {comparison.metric}", [["round", *MODELS], *rows])
+        yield TextTable(f"Learning curves: {comparison.metric}", [["round", *MODELS], *rows])
     for model in MODELS if comparison.roc else ():
         rows = [[f"{false:.3f}", f"{true:.3f}"] for false, true in getattr(comparison.roc, model)]
-        yield Table(f"ROC curve, {model}", [["1 - specificity", "sensitivity"], *rows])
+        yield TextTable(f"ROC curve, {model}", [["1 - specificity", "sensitivity"], *rows])
 
 
 def as_lines(comparison: Comparison) -> Iterator[str]:

@@ -1,8 +1,8 @@
 """Find the gradients by example whose mean is autograd's gradient of a batch, or refuse the trainer.
 
 Differential privacy for records clips each example's gradient, but a user's `TorchTrainer` defines only the loss of a
-batch. That may be a mean, a sum or a weighted mean. Before the first training, `Comparison.method` tries each reading
-on synthetic examples, and keeps the one that reproduces an ordinary backward pass.
+batch. That may be a mean, a sum or a weighted mean. Before the first training, `GradientCheck.method` tries each
+reading on synthetic examples, and keeps the one that reproduces an ordinary backward pass.
 """
 
 import copy
@@ -99,7 +99,7 @@ class NoChance(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
         return result
 
 
-class Comparison:
+class GradientCheck:
     """Experiments on a trainer that is thrown away afterwards."""
 
     def __init__(self, trainer: TorchTrainer, loader: Any) -> None:
@@ -138,7 +138,7 @@ class Comparison:
         seed_everything(0)
         return self._loader.collate_fn(copy.deepcopy(list(examples)))
 
-    def _batches(self) -> "list[_Batch]":
+    def _batches(self) -> "list[_ObservedBatch]":
         """Return the first made-up batch that the trainer accepts, and its variants with other targets."""
         errors = []
         for make in self._sources():
@@ -148,12 +148,12 @@ class Comparison:
             errors.append(batch)
         raise MismatchError(FAILS) from errors[-1]
 
-    def _variants(self, examples: list[Any]) -> "Iterator[_Batch]":
+    def _variants(self, examples: list[Any]) -> "Iterator[_ObservedBatch]":
         usual = self._targets(examples)
         for others in with_other_targets(examples):
             if attempt(self._targets, others) == usual:  # the last value is no target, but a length or a mask
                 return
-            if isinstance(batch := attempt(self._observed, others), _Batch):
+            if isinstance(batch := attempt(self._observed, others), _ObservedBatch):
                 yield batch
 
     def _targets(self, examples: list[Any]) -> list[Fingerprint]:
@@ -185,16 +185,16 @@ class Comparison:
                 return example
         raise TrainerError("privacy.differential: no example of make_loader's data set can be read") from example
 
-    def _observed(self, examples: list[Any]) -> "_Batch":
+    def _observed(self, examples: list[Any]) -> "_ObservedBatch":
         with WeightedMeans() as means:
             gradient = self.gradient(examples)
         if not gradient.isfinite().all():
             raise FloatingPointError("the gradient is not finite")
         self.gradient(examples[:1])
         weights = [float(weight) or 1.0 for weight in means.weights]
-        return _Batch(examples, gradient, weights, tuple(map(first_guess, means.class_weights)))
+        return _ObservedBatch(examples, gradient, weights, tuple(map(first_guess, means.class_weights)))
 
-    def _best(self, batches: "Sequence[_Batch]") -> Method:
+    def _best(self, batches: "Sequence[_ObservedBatch]") -> Method:
         best = Method()
         least = math.inf
         for reduction, guesses in product(Reduction, dict.fromkeys([batches[0].guesses, ()])):
@@ -209,7 +209,7 @@ class Comparison:
             raise MismatchError(COUPLED)
         return best
 
-    def _error(self, method: Method, batch: "_Batch") -> float:
+    def _error(self, method: Method, batch: "_ObservedBatch") -> float:
         count = len(batch.examples)
         denominators = batch.weights[: len(method.guesses)]
         objective = Objective(reduction=method.reduction, batch_size=count, denominators=denominators)
@@ -238,7 +238,7 @@ class Comparison:
 
 
 @dataclass(frozen=True, slots=True)
-class _Batch:
+class _ObservedBatch:
     examples: list[Any]
     gradient: Any
     weights: list[float]

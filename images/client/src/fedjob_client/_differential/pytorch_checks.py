@@ -12,7 +12,7 @@ from typing import Any, Final
 import torch
 from torch.nn.modules.batchnorm import _BatchNorm
 
-from fedjob_client._differential.comparison import Comparison, Method, MismatchError, relative_error
+from fedjob_client._differential.comparison import GradientCheck, Method, MismatchError, relative_error
 from fedjob_client._differential.errors import UnsupportedError
 from fedjob_client._differential.failures import attempt
 from fedjob_client._differential.gradients import leaves
@@ -108,7 +108,7 @@ def _experiment(context: ClientContext, make: Callable[[ClientContext], TorchTra
         return Method()
     with examples.hooked():
         try:
-            method = Comparison(trainer, examples.loader).method()
+            method = GradientCheck(trainer, examples.loader).method()
         except MismatchError as error:
             check_unchanged(trainer, before)
             raise refusal(trainer, str(error)) from error.__cause__
@@ -137,4 +137,4 @@ def _observe(trainer: TorchTrainer, method: Method) -> _Seen:
     for row in range(min(examples.count, PROBED)):
         seed_everything(0)
         rows.append([fingerprint(item) for item in leaves(attempt(examples.batch, row)) if torch.is_tensor(item)])
-    return _Seen(tensors=tensors, rows=rows, gradient=Comparison(trainer, examples.loader).gradient(method.examples))
+    return _Seen(tensors=tensors, rows=rows, gradient=GradientCheck(trainer, examples.loader).gradient(method.examples))

@@ -22,7 +22,7 @@ from typing import Any, Final
 
 from fedjob_client._lifecycle.attributes import keeps_nothing, seeds_each_training, stores_itself
 from fedjob_client._lifecycle.generators import States, current_states, set_states
-from fedjob_client._lifecycle.pickling import NotStorableError, TooLargeError
+from fedjob_client._lifecycle.pickling import NotStorableError, StateTooLargeError
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.state_files import (
     INITIAL_STEP,
@@ -239,7 +239,7 @@ class StateKeeper:
         """Describe the state. Within a step, the trainer must have done its work."""
         self._capture()
         problem = self.problem
-        if isinstance(problem, TooLargeError) and not self._missed_rollback:
+        if isinstance(problem, StateTooLargeError) and not self._missed_rollback:
             problem = None  # a folder would keep this state, and `is_durable` already says that there is none
         return StateSummary(
             since=self._current.since,

@@ -38,13 +38,13 @@ from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import state_name
 from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._tables.workload import built_in_factory
 from fedjob_client._training.algorithm import import_algorithm
 from fedjob_client._training.baseline_files import ALONE
 from fedjob_client._training.model_files import read_model_file
 from fedjob_client._training.personal import Folder, Personal, Store
 from fedjob_client._training.training import announced_examples
 from fedjob_client._watched import watched_data
-from fedjob_client.builtin import built_in_factory
 from fedjob_client.errors import RefusedError, TrainerError
 from fedjob_client.settings import Settings, set_identity
 from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory, load_trainer, make_trainer

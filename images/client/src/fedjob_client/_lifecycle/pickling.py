@@ -41,16 +41,16 @@ class NotStorableError(Exception):
     """An attribute cannot be stored. The message names it and says why."""
 
 
-class TooLargeError(NotStorableError):
+class StateTooLargeError(NotStorableError):
     """A state is too large to be copied in memory, and needs a folder."""
 
 
 def dumps(state: dict[str, Any], max_bytes: int | None) -> bytes:
-    """Pickle the result of ``state_dict``; raise `TrainerError` or `TooLargeError`."""
+    """Pickle the result of ``state_dict``; raise `TrainerError` or `StateTooLargeError`."""
     stream = _Stream(max_bytes)
     try:
-        _Pickler(stream, {}).dump(state)
-    except (TooLargeError, MemoryError):
+        _StatePickler(stream, {}).dump(state)
+    except (StateTooLargeError, MemoryError):
         raise
     except Exception as error:
         remedy = "return only numbers, arrays, tensors and other plain data"
@@ -88,12 +88,12 @@ def pickled(
         NotStorableError: A new trainer would not get the same attributes back.
     """
     stream = _Stream(max_bytes)
-    pickler = _Pickler(stream, _references(fresh, now, changed, unstable))
+    pickler = _StatePickler(stream, _references(fresh, now, changed, unstable))
     arrays: list[tuple[str, Any]] = []
     for name in changed:
         try:
             pickler.dump(now.attributes.values[name])
-        except TooLargeError:
+        except StateTooLargeError:
             raise
         except Exception as error:
             raise NotStorableError(f"{name} cannot be pickled ({one_line(error)})") from error
@@ -115,7 +115,7 @@ def unpickled(
 
     ``renamed`` has the current names of attributes to which the data refer by those of an earlier release.
     """
-    unpickler = _Unpickler(io.BytesIO(data), fresh, renamed)
+    unpickler = _StateUnpickler(io.BytesIO(data), fresh, renamed)
     values = {name: unpickler.load() for name in names}
     upgrade_objects(_created_by(unpickler))
     return values
@@ -233,7 +233,7 @@ def _without_secret(item: Any) -> Any:
 
 
 class _Stream(io.BytesIO):
-    """A buffer that raises `TooLargeError` before it would exceed a limit."""
+    """A buffer that raises `StateTooLargeError` before it would exceed a limit."""
 
     def __init__(self, max_bytes: int | None) -> None:
         super().__init__()
@@ -243,11 +243,13 @@ class _Stream(io.BytesIO):
     def write(self, data: Any, /) -> int:
         view = pickle.PickleBuffer(data).raw()  # a large array arrives as it is, perhaps in Fortran's order
         if self._max_bytes is not None and self.tell() + len(view) > self._max_bytes:
-            raise TooLargeError(f"it has more than {self._max_bytes >> 20} MiB, and there is no lasting state folder")
+            raise StateTooLargeError(
+                f"it has more than {self._max_bytes >> 20} MiB, and there is no lasting state folder"
+            )
         return super().write(view)
 
 
-class _Pickler(pickle.Pickler):
+class _StatePickler(pickle.Pickler):
     """Writes references in place of some objects, and collects the `arrays` that it stores."""
 
     def __init__(self, stream: io.BytesIO, references: dict[int, Reference]) -> None:
@@ -292,7 +294,7 @@ class _Pickler(pickle.Pickler):
         return NotImplemented
 
 
-class _Unpickler(pickle.Unpickler):
+class _StateUnpickler(pickle.Unpickler):
     """Resolves references to the objects of a new trainer."""
 
     def __init__(self, stream: io.BytesIO, fresh: Snapshot, renamed: Mapping[str, str]) -> None:

@@ -130,7 +130,7 @@ class Personal:
         personal = self._values(config.round)
         copies = {name: np.array(array) for name, array in personal.items()}
         update: Any = self._trainer.train({**params, **copies}, config)
-        del copies
+        del copies  # frees them before the results are copied
         if not isinstance(update, Update):
             return cast("Update", update)  # the caller refuses it
         arrays = update.params if update.params is not None else update.delta
