@@ -41,10 +41,14 @@ class HubIdentity(Answer):
     def followed(self, history: Iterable["HubIdentity"]) -> "HubIdentity":
         """Return the newest identity that an unbroken chain of signatures leads to."""
         known = self
-        for each in history:
-            is_next = (each.federation, each.id, each.number) == (known.federation, known.id, known.number + 1)
-            if is_next and is_signed_by(known.key, each.statement, each.signature or ""):
-                known = each
+        for identity in history:
+            is_next = (identity.federation, identity.id, identity.number) == (
+                known.federation,
+                known.id,
+                known.number + 1,
+            )
+            if is_next and is_signed_by(known.key, identity.statement, identity.signature or ""):
+                known = identity
         return known
 
 
@@ -74,9 +78,9 @@ class SiteKey(Answer):
 
     def descends_from(self, key: Identity, hub: Identity) -> bool:
         """Return whether this is that key, or follows from it by signed changes."""
-        for each in self.successions:
-            if each.old == key and each.is_valid(hub, self.name):
-                key = each.new
+        for change in self.successions:
+            if change.old == key and change.is_valid(hub, self.name):
+                key = change.new
         return key == self.key
 
 

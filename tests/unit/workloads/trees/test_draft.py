@@ -10,7 +10,7 @@ from tests.integration.steering import invoke
 from tests.support.cohorts import cohort, cohorts, write_table
 from tests.unit.cli.federation.test_catalogue import OFFERS, drafted, offer, words
 
-FOR_TREES = {"trainers": ["builtin:trees"], "algorithms": ["Boosting"]}
+FOR_TREES = {"trainers": ["builtin:trees"], "algorithms": ["Boosting"], "consents": ["allowQuantiles"]}
 
 
 def init(folder, sites, *options):
@@ -103,14 +103,16 @@ def test_the_catalogue_decides_between_classes_and_a_number(given, stated):
 
 
 def test_sites_that_do_not_list_trees_are_named():
-    with pytest.raises(fedjob.ManifestError, match="north, south, east: builtin:trees is not allowed") as found:
+    with pytest.raises(
+        fedjob.ManifestError, match="north, south, east: trainers: 'builtin:trees' is not allowed"
+    ) as found:
         drafted(model="trees", label="ill")
     assert "Boosting" not in str(found.value)
 
 
 def test_trees_without_secure_sums_need_the_consent_of_each_site():
     plain = FOR_TREES | {"requires_secure_aggregation": False}
-    offers = {"north": offer(**plain, consents=["allowSmallGroups"]), "south": offer(**plain)}
-    with pytest.raises(fedjob.ManifestError, match=r"external: south: histograms .* statistics\.allowSmallGroups"):
+    offers = {"north": offer(**plain | {"consents": ["allowQuantiles", "allowSmallGroups"]}), "south": offer(**plain)}
+    with pytest.raises(fedjob.ManifestError, match=r"external: south: statistics\.allowSmallGroups: .* histograms"):
         drafted(offers, model="trees", label="ill")
     assert "privacy" not in drafted({"north": offers["north"]}, model="trees", label="ill").document["spec"]

@@ -1,4 +1,8 @@
-"""Change a site's key, and leave the federation. Both can be repeated after a crash."""
+"""Replace a site's key, and leave the federation: the work of ``fedjob-client rotate`` and ``leave``.
+
+The old key signs the new one, so the other sites need not confirm it again. Both commands store their intent before
+they tell the hub, and can be repeated after a crash.
+"""
 
 from contextlib import suppress
 
@@ -19,18 +23,18 @@ async def rotate_key(folder: AgentFolder, *, is_forced: bool = False) -> str:
     check_membership(folder)
     if not is_forced:
         _check_unused(folder)
-    own = OwnKey(folder)
+    site_key = OwnKey(folder)
     async with open_link(folder) as link:
         await link.connect()  # finishes an earlier change that has reached the hub
         with folder.locked():
-            old = next(iter(own.candidates().values()))
-            new = own.successor()
+            old = next(iter(site_key.candidates().values()))
+            new = site_key.successor()
         statement = succession_statement(folder.hub.id, folder.site, old.public, new.public)
         change = Succession(old=old.public, new=new.public, signature=old.sign(statement), proof=new.sign(statement))
         folder.audit("federation", told={"event": "rotate", "old": old.public, "new": new.public})
         await link.send("PUT", routes.KEY_PATH, change)
         with folder.locked():
-            own.settle(new.public)
+            site_key.settle(new.public)
         with suppress(HubError):  # the agent fetches it too
             await fetch_keys(link)
     return new.public
@@ -40,12 +44,13 @@ def _check_unused(folder: AgentFolder) -> None:
     if folder.policy().require.secure_aggregation is not None:
         remedy = "add --force, and then list the new key in the policies of all parties"
         raise SettingsError(f"{folder.policy_file} lists this key in require.secureAggregation.parties; {remedy}")
-    own = {*OwnKey(folder).candidates()}
+    public_keys = {*OwnKey(folder).candidates()}
     for file in sorted(folder.jobs.glob(f"*/{MANDATE_FILE}")):
-        if (mandate := read_record(file, Mandate)) and mandate.rule and mandate.rule.parties.get(folder.site) in own:
-            found = f"job {file.parent.name[:8]} has not ended, and its secure aggregation needs the current key"
+        mandate = read_record(file, Mandate)
+        if mandate and mandate.rule and mandate.rule.parties.get(folder.site) in public_keys:
+            problem = f"job {file.parent.name[:8]} has not ended, and its secure aggregation needs the current key"
             raise SettingsError(
-                f"{found}; wait for its end (`{folder.command('jobs')}`), or give up a paused one with --force"
+                f"{problem}; wait for its end (`{folder.command('jobs')}`), or give up a paused one with --force"
             )
 
 

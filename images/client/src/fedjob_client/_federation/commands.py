@@ -1,4 +1,8 @@
-"""The commands of a site in a federation. Each imports what it needs, since every client starts with this module."""
+"""The commands of ``fedjob-client`` for a site in a federation: joining, keys, results, and leaving.
+
+They work on the site's state folder, which is all that they share with the running agent. Every start of the client
+imports this module, so each command imports its work only when it runs.
+"""
 
 import asyncio
 import os
@@ -87,7 +91,8 @@ def keys(
     from fedjob_client._federation.key_lists import newest_keys, show_keys
 
     with _reporting():
-        _, report = newest_keys(folder := where.open())
+        folder = where.open()
+        _, report = newest_keys(folder)
         if output == "json":
             say(*report.model_dump_json(indent=2).splitlines())
         else:
@@ -194,11 +199,11 @@ def compare(
     from fedjob_client._federation.comparison import comparison_of
 
     with _reporting():
-        found = comparison_of(where.find(), job)
+        comparison = comparison_of(where.find(), job)
         if output == "text":
-            say(*as_lines(found))
+            say(*as_lines(comparison))
         else:
-            text = as_html(found) if output == "html" else found.model_dump_json(by_alias=True, indent=2)
+            text = as_html(comparison) if output == "html" else comparison.model_dump_json(by_alias=True, indent=2)
             sys.stdout.write(f"{text}\n")
 
 
@@ -249,7 +254,7 @@ def service(*, where: FolderOptions = FolderOptions()) -> None:
 
 
 def _owner(file: Path) -> str:
-    """Under sudo, the current user would be root."""
+    """Return the user who owns a file. Under sudo, the current user would be root."""
     try:
         return file.owner()
     except (KeyError, NotImplementedError):

@@ -1,4 +1,8 @@
-"""Find the comparison with its own model that a site has kept to itself. Functions raise `ClientError`."""
+"""Find a site's comparison of a job's model with the one that it has trained alone, for ``fedjob-client compare``.
+
+Under secure aggregation, the comparison stays in the site's state folder instead of going into the job's report.
+The functions raise `ClientError`.
+"""
 
 from contextlib import suppress
 
@@ -10,12 +14,12 @@ from fedjob_client.errors import RefusedError, SettingsError
 
 
 def comparison_of(folder: AgentFolder, job: str) -> Comparison:
-    """Return that of the job with a name, or with an id that begins so; with an agent or without."""
+    """Return the comparison of the job with a name, or with an id that begins so; in a federation or not."""
     if not folder.enrolment_file.exists():
         return Comparison.of(find(folder.state_dir, job).read())
     record = JobStore(folder).find(job)
-    if found := kept_comparison(folder, record):
-        return found
+    if comparison := kept_comparison(folder, record):
+        return comparison
     needs = "a job with training.localBaseline and secure aggregation leaves one after its first evaluation"
     raise SettingsError(
         f"this site has no comparison of job {record.notice.name}; {needs}, and otherwise it is in the report"
@@ -23,7 +27,7 @@ def comparison_of(folder: AgentFolder, job: str) -> Comparison:
 
 
 def kept_comparison(folder: AgentFolder, record: JobRecord) -> Comparison | None:
-    """Return that of a federation's job, which may continue one with another id."""
+    """Return the comparison of a federation's job, which may continue a job with another id."""
     analysis = None
     with suppress(RefusedError):  # this version cannot read it, and so has not run it
         analysis = JobStore(folder).analysis(record.notice.uid, record.notice.analysis)

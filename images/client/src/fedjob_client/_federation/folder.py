@@ -1,4 +1,8 @@
-"""The files of a site in a federation. Commands and the running agent share nothing else."""
+"""The state folder of a site in a federation: where each file is, and how it is read, written and locked.
+
+The site's commands and its running agent are separate processes, and share nothing but these files. The *enrolment*
+has the site's name and its hub's identity. A *record* is any of the folder's JSON files.
+"""
 
 import json
 import os
@@ -28,7 +32,7 @@ from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.config import Device
 from fedjob_protocol.wire import WORD_PATTERN, Answer
 
-__all__ = ["AgentFolder", "Enrolment", "KeyTrust", "read_record", "write_record"]
+__all__ = ["AgentFolder", "Enrolment", "KeyTrust", "read_record", "reporting_write_errors", "write_record"]
 
 FORMAT: Final = 1
 LOCK_SECONDS: Final = 30.0
@@ -45,7 +49,7 @@ class Enrolment(Answer):
     site: Label
     hub: HubIdentity
     invitations: tuple[str, ...] = ()
-    """Digests of those that the site has used."""
+    """Digests of the invitations that the site has used."""
     adopted_key: str | None = None
     """The public key that the folder had before it joined. Other partners may know it."""
     has_left: bool = False
@@ -71,8 +75,8 @@ class AgentFolder:
 
     def enrolment(self) -> Enrolment:
         """Return the site's place in its federation."""
-        if found := read_record(self.enrolment_file, Enrolment):
-            return found
+        if enrolment := read_record(self.enrolment_file, Enrolment):
+            return enrolment
         if self.joining_file.exists():
             raise SettingsError(f"this site has not finished joining; run `{self.command('join')}`")
         remedy = "run `fedjob-client join INVITATION`, or name the site's folder with --state-dir"
@@ -139,7 +143,7 @@ class AgentFolder:
         """Write a line of the audit log, with further fields of an `Entry`."""
         fields = {"job": "-", "server": fields.get("server") or self.hub.url} | fields
         file = self.state_dir / "audit.jsonl"
-        with _writing(file):
+        with reporting_write_errors(file):
             AuditLog(file).write(Entry(at=utc_now(), task=task, **fields))
 
     def command(self, words: str) -> str:
@@ -159,19 +163,19 @@ class AgentFolder:
 
     def lock(self, name: str) -> FileLock:
         """Return a lock that ends with its process."""
-        with _writing(self.path):
+        with reporting_write_errors(self.path):
             self.state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
             self.path.mkdir(mode=0o700, exist_ok=True)
         if IS_UNIX and "SUDO_USER" in os.environ and (owner := self.path.stat().st_uid) != os.geteuid():
-            found = f"{self.path} belongs to another user, whose agent could not read the changes"
-            raise SettingsError(f"{found}; run this with `sudo -u '#{owner}'`")
+            problem = f"{self.path} belongs to another user, whose agent could not read the changes"
+            raise SettingsError(f"{problem}; run this with `sudo -u '#{owner}'`")
         return FileLock(self.path / f"{name}.lock")
 
     @contextmanager
     def locked(self, name: str = "files") -> Iterator[None]:
         """Keep other processes from changing the files. It cannot be nested."""
         lock = self.lock(name)
-        with _writing(self.path):
+        with reporting_write_errors(self.path):
             try:
                 lock.acquire(LOCK_SECONDS)
             except Timeout:
@@ -186,8 +190,10 @@ def read_record(file: Path, kind: type[Record]) -> Record | None:
     """Read a file of the folder; return ``None`` if there is none."""
     try:
         content = retry_while_busy(file.read_bytes)
-        if (found := json.loads(content).get("format", FORMAT)) != FORMAT:
-            raise SettingsError(f"{file} has format {quote(found)}, but this version reads {FORMAT}; upgrade fedjob")
+        if (stored_format := json.loads(content).get("format", FORMAT)) != FORMAT:
+            raise SettingsError(
+                f"{file} has format {quote(stored_format)}, but this version reads {FORMAT}; upgrade fedjob"
+            )
         return kind.model_validate_json(content)
     except FileNotFoundError:
         return None
@@ -199,12 +205,13 @@ def read_record(file: Path, kind: type[Record]) -> Record | None:
 
 def write_record(file: Path, record: BaseModel) -> None:
     """Replace a file of the folder."""
-    with _writing(file):
+    with reporting_write_errors(file):
         write_durably(file, [record.model_dump_json(by_alias=True).encode(), b"\n"])
 
 
 @contextmanager
-def _writing(path: Path) -> Iterator[None]:
+def reporting_write_errors(path: Path) -> Iterator[None]:
+    """Turn an `OSError` of the block into a `SettingsError` that names the path."""
     try:
         yield
     except OSError as error:

@@ -1,4 +1,7 @@
-"""Read an invitation, also after mail or an editor has changed its encoding and line ends."""
+"""Read the invitation with which a site joins a federation: a JSON file with the hub's identity and a secret.
+
+It usually arrives by mail, so a changed encoding and added line breaks are tolerated.
+"""
 
 import codecs
 import json
@@ -27,8 +30,8 @@ def read_invitation(file: Path) -> Invitation:
         raise SettingsError(f"the invitation {file} cannot be read: {error.strerror}; {remedy}") from error
     try:
         document = json.loads(_text(content))
-        if isinstance(document, dict) and (found := document.get("format", 1)) != 1:
-            raise SettingsError(f"the invitation {file} has format {quote(found)}, not 1; upgrade fedjob")
+        if isinstance(document, dict) and (stated_format := document.get("format", 1)) != 1:
+            raise SettingsError(f"the invitation {file} has format {quote(stated_format)}, not 1; upgrade fedjob")
         return Invitation.model_validate(document)
     except ValidationError as error:
         problem = first_error(error.errors())
@@ -43,6 +46,6 @@ def fingerprint(invitation: Invitation) -> str:
 
 
 def _text(content: bytes) -> str:
-    """No value has a raw line break or a no-break space, so those come from a mail program."""
+    """Decode an invitation, and undo the line breaks and no-break spaces of a mail program. No value has them."""
     is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     return re.sub("[\r\n]", "", content.decode("utf-16" if is_wide else "utf-8-sig")).replace("\xa0", " ")

@@ -1,6 +1,7 @@
-"""Join a federation: verify the hub, ask for consent, and use the invitation.
+"""The work of ``fedjob-client join``: verify the hub, ask for the owner's consent, and use the invitation.
 
-The key and the consent are stored before the hub hears of them, so a second try sends the same request.
+The result is the site's *enrolment*: its name, the hub's identity, and the options that later starts keep. The key and
+the consent are stored before the hub hears of them, so a second try sends the same request.
 """
 
 import asyncio
@@ -107,12 +108,13 @@ def _begin(
     *,
     has_consent: bool,
 ) -> _Joining:
+    """Check an invitation and its hub, ask for consent, and choose the site's key. The hub learns nothing yet."""
     known = read_record(folder.enrolment_file, Enrolment)
-    own = OwnKey(folder)
+    site_key = OwnKey(folder)
     _check_invitation(folder, invitation, known or (unfinished.enrolment if unfinished else None))
-    adopted = None if known else own.secret()
-    if known is None and adopted is None and own.file.exists():
-        raise SettingsError(f"{own.file} is damaged; restore it, or delete it to join with a new key")
+    adopted = None if known else site_key.secret()
+    if known is None and adopted is None and site_key.file.exists():
+        raise SettingsError(f"{site_key.file} is damaged; restore it, or delete it to join with a new key")
     public = identity_of(adopted).public if adopted else None
     base = known or Enrolment(site=invitation.site, hub=invitation.hub, adopted_key=public)
     fields = {"hub": invitation.hub, "invitations": (*base.invitations, fingerprint(invitation)), "has_left": False}
@@ -126,7 +128,12 @@ def _begin(
     if known and (known.hub.id, known.hub.key) != (hub.id, hub.key):
         say("The hub has another key than before. Go on only if your coordinator has told you so, as by phone.")
     _agree(folder, enrolment, draft, "Join on these terms?", has_consent=has_consent)
-    key = unfinished.key if unfinished else adopted or new_secret()
+    if unfinished:
+        key = unfinished.key
+    elif adopted:
+        key = adopted
+    else:
+        key = new_secret()
     return _Joining(enrolment=enrolment, secret=invitation.secret, key=key)
 
 
@@ -159,7 +166,8 @@ def _agree(folder: AgentFolder, enrolment: Enrolment, draft: DraftOptions, quest
         is_in_use = folder.enrolment_file.exists() and file == folder.policy_file
         if not is_in_use:
             read_site(file)  # refuses a mistyped path
-        check_options(draft, policy := folder.policy(enrolment), file)
+        policy = folder.policy(enrolment)
+        check_options(draft, policy, file)
         lines = consent_lines(policy, folder.state_dir)
     else:
         new = drafted(draft, enrolment.hub.federation, file)
@@ -174,6 +182,7 @@ def _agree(folder: AgentFolder, enrolment: Enrolment, draft: DraftOptions, quest
 
 
 async def _finish(folder: AgentFolder, joining: _Joining) -> None:
+    """Send the invitation's secret and the public key to the hub, and store the enrolment."""
     key = identity_of(joining.key)
     async with open_session() as session:
         enrolment, _ = await greet(session, joining.enrolment)
@@ -209,6 +218,7 @@ def _enrol(folder: AgentFolder, enrolment: Enrolment, key: str) -> None:
 
 
 async def _introduce(folder: AgentFolder, offer: SiteOffer) -> bool:
+    """Publish the site's offer and fetch the list of keys; return false if the agent has to do that later."""
     try:
         async with open_link(folder) as link:
             await publish_offer(link, offer)

@@ -1,4 +1,8 @@
-"""Fetch the hub's list of keys, show it, and confirm it."""
+"""Fetch, show and confirm a federation's list of public keys: the work of ``fedjob-client keys`` and ``confirm``.
+
+Secure aggregation is safe only if all sites have the same list, and the hub that sends it is not trusted. So the sites'
+people compare its *code*, a short digest, by another way. A list that an honest hub cannot have sent raises an *alarm*.
+"""
 
 import asyncio
 import logging
@@ -46,10 +50,10 @@ class KeyReport(Answer):
     number: int
     keys: dict[str, str]
     invited: tuple[str, ...]
-    """As far as the agent has heard."""
+    """The sites that have yet to join, as far as the agent has heard."""
     confirmed: bool
     changes: tuple[str, ...]
-    """Since the last accepted list."""
+    """The differences from the last accepted list."""
     current: bool
     """False if the hub did not answer."""
 
@@ -57,19 +61,19 @@ class KeyReport(Answer):
 async def fetch_keys(link: HubLink) -> KeyRecord:
     """Check and store the hub's list; a refused one sets the record's alarm."""
     folder = link.folder
-    own = OwnKey(link.folder)
+    site_key = OwnKey(link.folder)
     for _ in range(TRIES):
-        before = folder.key_record(), own.secret()
+        before = folder.key_record(), site_key.secret()
         keys = parsed(KeyList, await link.send("GET", routes.KEYS_PATH))
         with folder.locked():
             # If another process was faster, an honest answer can look like a replay or a wrong key.
-            if before == (folder.key_record(), own.secret()):
-                return _store(folder, own, before[0], keys)
+            if before == (folder.key_record(), site_key.secret()):
+                return _store(folder, site_key, before[0], keys)
     raise HubError("the list of keys keeps changing; try again")
 
 
-def _store(folder: AgentFolder, own: OwnKey, before: KeyRecord, keys: KeyList) -> KeyRecord:
-    record = before.receiving(keys, hub=folder.hub.id, site=folder.site, own=own.candidates())
+def _store(folder: AgentFolder, site_key: OwnKey, before: KeyRecord, keys: KeyList) -> KeyRecord:
+    record = before.receiving(keys, hub=folder.hub.id, site=folder.site, own=site_key.candidates())
     if record.accepted != before.accepted:
         changes = differences(before.accepted[-1].keys, keys)
         folder.check_room()
@@ -78,7 +82,7 @@ def _store(folder: AgentFolder, own: OwnKey, before: KeyRecord, keys: KeyList) -
     if record != before:
         write_record(folder.keys_file, record)
     if record.alarm is None:
-        own.settle(keys.parties[folder.site])
+        site_key.settle(keys.parties[folder.site])
     elif before.alarm is None:
         folder.check_room()
         folder.audit("federation", told={"event": "alarm"}, refused=record.alarm)
@@ -156,9 +160,9 @@ def confirm_keys(folder: AgentFolder, code: str, *, agrees_to_plain_sums: bool) 
     is_short = len(keys.sites) < MIN_PARTIES
     previous = folder.key_record().previous
     if agrees_to_plain_sums and not is_short:
-        found = f"--without-secure-aggregation is for fewer than {MIN_PARTIES} sites, but there are {len(keys.sites)}"
+        excess = f"--without-secure-aggregation is for fewer than {MIN_PARTIES} sites, but there are {len(keys.sites)}"
         raise SettingsError(
-            f"{found}; leave it out. {folder.policy_file} says whether this site demands secure aggregation"
+            f"{excess}; leave it out. {folder.policy_file} says whether this site demands secure aggregation"
         )
     say(*_news(report))
     if previous and previous.parties.keys() != keys.parties.keys():
@@ -198,11 +202,13 @@ def _news(report: KeyReport) -> list[str]:
 
 
 def _wrong_code(folder: AgentFolder, keys: KeyList, code: str) -> str:
-    """Leave out the right code, which a person would only paste."""
+    """Explain why a code does not match. Leave out the right one, which a person would only paste."""
     again = f"let all sites run `{folder.command('keys')}` and compare again"
-    if (typed := sum(map(str.isalnum, code))) != (length := sum(map(str.isalnum, keys.code))):
+    typed = sum(map(str.isalnum, code))
+    length = sum(map(str.isalnum, keys.code))
+    if typed != length:
         return f"the code does not match: it has {typed} letters and digits instead of {length}; type all its groups"
-    if any(each.has_code(code) for each in folder.trust().accepted.values()):
+    if any(earlier.has_code(code) for earlier in folder.trust().accepted.values()):
         return f"the code does not match: it is that of an earlier list of keys; {again}"
     return (
         f"the code does not match this site's list of keys ({', '.join(keys.parties)}), so nothing was confirmed. "

@@ -1,4 +1,8 @@
-"""A site's connection to its hub: verify the hub, follow its changes, and log in."""
+"""A site's connection to its federation's hub: verify the hub, follow its changes of key or address, and log in.
+
+Each side proves its key by signing the other's random challenge, the hub first. The site's *enrolment* has the hub's
+identity, and a new identity counts only if the previous key has signed it.
+"""
 
 import asyncio
 import logging
@@ -49,8 +53,8 @@ async def greet(session: aiohttp.ClientSession, enrolment: Enrolment) -> tuple[E
         answer = parsed(Challenge, await request(session, route_of(enrolment), "POST", routes.CHALLENGE_PATH, asked))
         hub = known.followed(answer.history)
         if not is_signed_by(hub.key, challenge_statement(hub.id, asked.nonce, answer.challenge), answer.signature):
-            found = f"{known.url} does not have the key of the hub of {known.federation}"
-            raise HubError(f"{found}; if the hub was set up anew or the invitation is damaged, ask for a new one")
+            problem = f"{known.url} does not have the key of the hub of {known.federation}"
+            raise HubError(f"{problem}; if the hub was set up anew or the invitation is damaged, ask for a new one")
         if hub == known:
             return enrolment, answer.challenge
         if known.url.startswith("https://") and hub.url.startswith("http://") and not enrolment.insecure:
@@ -116,9 +120,9 @@ class HubLink:
 
     async def _log_in(self) -> tuple[Enrolment, Route, str]:
         folder = self.folder
-        own = OwnKey(self.folder)
+        site_key = OwnKey(self.folder)
         known = folder.enrolment()
-        keys = own.candidates()
+        keys = site_key.candidates()
         refusals = []
         for key in keys.values():
             try:
@@ -129,15 +133,15 @@ class HubLink:
                 refusals.append(error)
                 continue
             with folder.locked():
-                own.settle(key.public)
+                site_key.settle(key.public)
                 self._follow(known.hub, enrolment.hub)
             return enrolment, route_of(enrolment), credential
-        if folder.joining_file.exists() or own.candidates().keys() != keys.keys():
+        if folder.joining_file.exists() or site_key.candidates().keys() != keys.keys():
             raise HubError(f"the site's key is being changed; if this lasts, run `{folder.command('join')}`")
-        if passing := [error for error in refusals if error.code != ErrorCode.FORBIDDEN]:
-            raise passing[0]
-        found = f"the federation {known.hub.federation} does not accept this site any more ({refusals[0]})"
-        raise DismissedError(f"{found}; with a new invitation, run `{folder.command('join INVITATION')}`")
+        if transient := [error for error in refusals if error.code != ErrorCode.FORBIDDEN]:
+            raise transient[0]
+        problem = f"the federation {known.hub.federation} does not accept this site any more ({refusals[0]})"
+        raise DismissedError(f"{problem}; with a new invitation, run `{folder.command('join INVITATION')}`")
 
     def _follow(self, known: HubIdentity, hub: HubIdentity) -> None:
         if hub != known and (stored := self.folder.enrolment()).hub == known:

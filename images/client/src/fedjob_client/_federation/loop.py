@@ -1,4 +1,10 @@
-"""The agent: it polls the hub, watches the site's files, and runs a member for each approved job."""
+"""The agent, a site's long-running program in a federation.
+
+Four loops run side by side. `_exchange` polls the hub with the site's decisions, and gets a *notice* of the jobs.
+`_watch` sees a person edit the policy or approve a job. `_publish` sends the site's offer for the catalogue, and
+`_collect` fetches results. Any news leads to `_reconsider`, which decides on all jobs anew, and starts or stops their
+*members*, one client process for each approved job.
+"""
 
 import asyncio
 import logging
@@ -63,7 +69,8 @@ class Agent:
         self._members = Members(self._wake.set)
         self._status = StatusLog()
         self._jobs = SiteJobs(self._folder, self._desk)
-        self._boot_id, self._enrolment = secrets.token_hex(8), self._folder.enrolment()
+        self._boot_id = secrets.token_hex(8)
+        self._enrolment = self._folder.enrolment()
         self._published = published
         self._review = JobsReview()
         self._next_poll = 0.0
@@ -84,12 +91,13 @@ class Agent:
             "cannot publish the offer, retrying": self._publish,
             "cannot fetch results, retrying": self._collect,
         }
-        tasks = [asyncio.create_task(self._repeat(*each)) for each in steps.items()]
+        tasks = [asyncio.create_task(self._repeat(topic, step)) for topic, step in steps.items()]
         stopping = asyncio.create_task(self.stopping.wait())
         is_member = True
         try:
             done, _ = await asyncio.wait([stopping, *tasks], return_when=asyncio.FIRST_COMPLETED)
-            if is_member := not self._folder.enrolment().has_left:
+            is_member = not self._folder.enrolment().has_left
+            if is_member:
                 await asyncio.gather(*done)
         finally:
             await cancel_all([stopping, *tasks])
@@ -107,7 +115,9 @@ class Agent:
         while True:
             with self._status.attempt(topic):
                 await step()
-            if failures := failures + 1 if topic in self._status else 0:
+            has_failed = topic in self._status
+            failures = failures + 1 if has_failed else 0
+            if has_failed:
                 pause = backoff_seconds(failures, FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS)
                 await asyncio.sleep(pause * secrets.SystemRandom().uniform(0.5, 1))  # all sites lose a hub at once
 
@@ -129,7 +139,9 @@ class Agent:
             seen=self._seen,
             confirmed=self._confirmed,
             max_jobs=self._policy.limits.jobs if self._policy else None,
-            decisions={uid: each for uid, each in decisions if is_published or each.verdict is not Verdict.APPROVED},
+            decisions={
+                uid: decision for uid, decision in decisions if is_published or decision.verdict is not Verdict.APPROVED
+            },
         )
 
     def _has_unpublished_policy(self) -> bool:
@@ -176,7 +188,8 @@ class Agent:
             keep_invited(self._folder, notice)
             self._seen = notice.tag
             for job in notice.jobs:
-                with self._status.attempt(topic := f"cannot fetch job {job.name}, retrying"):
+                topic = f"cannot fetch job {job.name}, retrying"
+                with self._status.attempt(topic):
                     await self._receive(job)
                 if topic in self._status:
                     self._seen = None
@@ -253,7 +266,8 @@ class Agent:
             _log.info("applying the policy in %s", self._folder.policy_file)
         if policy is not None:
             self._log_absent_files(policy)
-        self._policy, record = policy, self._folder.key_record()
+        record = self._folder.key_record()
+        self._policy = policy
         self._confirmed = record.accepted[-1].keys.digest if record.accepted else None
         if record.alarm:
             self._status.tell("keys", ALARM % record.alarm, logging.ERROR)
@@ -305,7 +319,7 @@ class Agent:
         await self._until(lambda: (self._review.uncollected, self._policy) != (wanted, policy))
 
     async def _piece(self, job: JobNotice, file: JobFile, start: int, end: int) -> bytes:
-        self._folder.check_room(2 * max(each.size for each in job.files) - start)  # leaves room for further jobs
+        self._folder.check_room(2 * max(listed.size for listed in job.files) - start)  # leaves room for further jobs
         path = routes.SITE_FILE_PATH.format(job=job.uid, file=file)
         return await self._link.send("GET", path, headers={"Range": f"bytes={start}-{end - 1}"}, most=end - start)
 

@@ -1,4 +1,8 @@
-"""The members that an agent runs: one child process for each job."""
+"""Start, restart and stop the *members* of a site's agent: one client process for each approved job.
+
+The agent passes the wanted members to `Members.keep`, each as a *launch* with its options and its approved job. A
+member that crashes starts again after a pause. One that repeatedly cannot start makes the site refuse its job.
+"""
 
 import asyncio
 import logging
@@ -90,12 +94,13 @@ class Members:
     @property
     def running(self) -> frozenset[str]:
         """The jobs with a member, also one that is stopping."""
-        return frozenset(uid for uid, each in self._running.items() if not each.task.done())
+        return frozenset(uid for uid, member in self._running.items() if not member.task.done())
 
     def keep(self, wanted: Mapping[str, Launch], most: int | None = None) -> None:
         """Stop other members, and start missing ones once they have a place. Running ones keep theirs."""
         self._running = {uid: self._running[uid] for uid in self.running}
-        chosen = {uid: wanted[uid] for uid in sorted(wanted, key=lambda uid: uid not in self._running)[:most]}
+        running_first = sorted(wanted, key=lambda uid: uid not in self._running)
+        chosen = {uid: wanted[uid] for uid in running_first[:most]}
         for uid, member in self._running.items():
             if chosen.get(uid) != member.launch:
                 member.stop.set()
@@ -109,7 +114,7 @@ class Members:
     async def close(self) -> None:
         """Stop all members, and wait for their end."""
         self.keep({})
-        await asyncio.gather(*(each.task for each in self._running.values()))
+        await asyncio.gather(*(member.task for member in self._running.values()))
 
     async def _supervise(self, launch: Launch, stop: asyncio.Event) -> None:
         log = _MemberLog(launch.mandate.folder / LOG_FILE, launch.name)
@@ -170,7 +175,7 @@ class _MemberLog:
                 _log.log(logging.getLevelNamesMapping()[problem[1]], "job %s: %s", self._job, self.last)
 
 
-class _Child(asyncio.SubprocessProtocol):
+class _MemberProcess(asyncio.SubprocessProtocol):
     """Notices the exit itself. `Process.wait` also waits for the pipes, which a trainer's children may hold."""
 
     def __init__(self, log: _MemberLog) -> None:
@@ -182,7 +187,9 @@ class _Child(asyncio.SubprocessProtocol):
     @override
     def pipe_data_received(self, fd: int, data: bytes) -> None:
         data = self._rest + data
-        end = data.rfind(b"\n") + 1 or (len(data) if len(data) > MAX_LINE_BYTES else 0)
+        end = data.rfind(b"\n") + 1
+        if end == 0 and len(data) > MAX_LINE_BYTES:  # a line that never ends must not fill the memory
+            end = len(data)
         self._log.add(data[:end])
         self._rest = data[end:]
 
@@ -200,7 +207,7 @@ async def _run(launch: Launch, log: _MemberLog, stop: asyncio.Event) -> int | No
     """Run a member once; return its exit code, or ``None`` if it was told to stop."""
     command, environment = _prepare(launch)
     process, child = await asyncio.get_running_loop().subprocess_exec(
-        lambda: _Child(log), *command, stderr=asyncio.subprocess.STDOUT, env=environment, **DETACHED
+        lambda: _MemberProcess(log), *command, stderr=asyncio.subprocess.STDOUT, env=environment, **DETACHED
     )
     stopping: asyncio.Future[Any] = asyncio.create_task(stop.wait())
     try:
@@ -234,8 +241,13 @@ def _prepare(launch: Launch) -> tuple[list[str], dict[str, str]]:
     write_durably(mandate, [launch.mandate.model_dump_json(by_alias=True).encode()])
     command += launch.options
     if launch.authorities:
-        write_durably(authorities := mandate.with_name("member.pem"), [launch.authorities.encode()])
+        authorities = mandate.with_name("member.pem")
+        write_durably(authorities, [launch.authorities.encode()])
         command += ["--server-ca", str(authorities)]
     inherited = {name: value for name, value in os.environ.items() if name not in _NOT_INHERITED}
-    own = {MANDATE_VARIABLE: str(mandate), PASS_VARIABLE: launch.member_pass, LIFELINE_VARIABLE: LIFELINE_ON_STDIN}
-    return command, {**FIXED_HASH_SEED, **inherited, **UTF8_STREAMS, **own}
+    for_member = {
+        MANDATE_VARIABLE: str(mandate),
+        PASS_VARIABLE: launch.member_pass,
+        LIFELINE_VARIABLE: LIFELINE_ON_STDIN,
+    }
+    return command, {**FIXED_HASH_SEED, **inherited, **UTF8_STREAMS, **for_member}

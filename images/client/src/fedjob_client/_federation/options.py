@@ -82,7 +82,7 @@ class AgentOptions(CommandSettings):
     """Threads of each job, for your own trainer or the models cnn and trees. [default: 1; for trees, all cores]"""
 
     def given(self) -> dict[str, object]:
-        """Return those that are set, as fields of the enrolment."""
+        """Return the options that are set, as fields of the enrolment."""
         fields = {name: value for name, value in vars(self).items() if value and name != "log_level"}
         return {name: value.absolute() if isinstance(value, Path) else value for name, value in fields.items()}
 

@@ -30,7 +30,8 @@ class OwnKey:
 
     def candidates(self) -> dict[str, IdentityKey]:
         """Return the current key and then its successor, if any, by their public halves."""
-        following, current = _read(self._next), self.secret()  # in this order, a change in between loses neither
+        following = _read(self._next)  # first, so that a change in between loses neither key
+        current = self.secret()
         if current is None:
             remedy = f"restore it, or ask for a new invitation and run `{self._folder.command('join INVITATION')}`"
             raise SettingsError(f"the site's key {self.file} is missing or damaged; {remedy}")
@@ -39,7 +40,8 @@ class OwnKey:
     def successor(self) -> IdentityKey:
         """Return the next key. That of an interrupted change is kept, since its request may still arrive."""
         if (secret := _read(self._next)) is None:
-            write_durably(self._next, [(secret := new_secret()).encode()])
+            secret = new_secret()
+            write_durably(self._next, [secret.encode()])
         return identity_of(secret)
 
     def settle(self, public: str) -> None:
@@ -48,9 +50,10 @@ class OwnKey:
             self.replace(secret, self._folder.enrolment().adopted_key)
 
     def replace(self, secret: str, adopted: str | None) -> None:
-        """Make a secret the site's key. The old one is kept only if it is the ``adopted`` one."""
+        """Make a secret the site's key. Keep the old key only if it was ``adopted`` from before the federation."""
         if (old := self.secret()) and old != secret and identity_of(old).public == adopted:
-            write_durably(kept := self.file.with_suffix(".key.old"), [old.encode()])
+            kept = self.file.with_suffix(".key.old")
+            write_durably(kept, [old.encode()])
             _log.warning(
                 "the old key dates from before the federation, and is kept in %s; partners who list it in `parties` "
                 "need the output of `%s`",

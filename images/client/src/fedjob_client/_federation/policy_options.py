@@ -1,4 +1,8 @@
-"""The options of ``join`` either draft a policy, or have to agree with the one that exists."""
+"""Apply the options of ``fedjob-client join`` that concern the site's policy, such as ``--data`` and ``--set``.
+
+At the first start they draft the policy. A container repeats them at every start, and ``join`` never changes a policy,
+so from then on they only have to agree with it.
+"""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -44,42 +48,45 @@ def _bases_setting(options: DraftOptions) -> list[str]:
 
 def check_options(options: DraftOptions, policy: SitePolicy, file: Path) -> None:
     """Raise `SettingsError` if an option says something else than the policy."""
-    if found := [*_other_options(options, policy), *_other_settings(options, policy, file)]:
+    if conflicts := [*_other_options(options, policy), *_other_settings(options, policy, file)]:
         raise SettingsError(
-            f"the policy {file} does not agree with {', '.join(found)}, and join never changes a policy; leave that "
-            "out, or change the policy with an editor, `fedjob-client set` or `fedjob-client offer`"
+            f"the policy {file} does not agree with {', '.join(conflicts)}, and join never changes a policy; leave "
+            "that out, or change the policy with an editor, `fedjob-client set` or `fedjob-client offer`"
         )
 
 
 def _other_options(options: DraftOptions, policy: SitePolicy) -> Iterator[str]:
+    """Yield the options that contradict the policy."""
     for name, path in map(named_path, options.data):
         if name not in policy.data or policy.data[name].path not in (path, str(Path(path).resolve())):
             yield f"--data {name}={path}"
     listed = {base.stated: base.folder for base in policy.bases}
     for text in options.base:
         name, _, folder = text.partition("=")
-        if name not in listed or listed[name] != (str(Path(expanduser(folder)).resolve()) if folder else None):  # noqa: PTH111 - never raises
+        resolved = str(Path(expanduser(folder)).resolve()) if folder else None  # noqa: PTH111 - never raises
+        if name not in listed or listed[name] != resolved:
             yield f"--base {text}"
     if options.approval not in (None, policy.approval or ApprovalMode.ASK):
         yield f"--approval {options.approval}"
     if options.code not in (None, policy.code):
         yield f"--code {options.code}"
-    if options.without_secure_aggregation and (policy.require.federation_rule or policy.require.secure_aggregation):
+    if options.without_secure_aggregation and policy.require.has_secure_rule:
         yield "--without-secure-aggregation"
 
 
 def _other_settings(options: DraftOptions, policy: SitePolicy, file: Path) -> Iterator[str]:
+    """Yield each ``--set`` that would change the policy, after the later ones that override it."""
     stored = parse_policy(read_text(file)) or {}
     changes = [absolute(read_change(text)) for text in options.settings]
-    for at, change in enumerate(changes):
+    for position, change in enumerate(changes):
         wanted = stored if change.value is None else changed(stored, [change])
-        for later in changes[at:]:
+        for later in changes[position:]:
             if all(one == other for one, other in zip(later.path, change.path, strict=False)):
                 with suppress(SettingsError):  # it removes a key that is gone
                     wanted = changed(wanted, [later])
         is_met = stored == wanted or (change.value is not None and _completes(stored, wanted, ()))
         if not is_met and edited_policy(wanted, file) != policy:
-            yield f"--set {options.settings[at]}"
+            yield f"--set {options.settings[position]}"
 
 
 def _completes(stored: Any, wanted: Any, path: tuple[str, ...]) -> bool:

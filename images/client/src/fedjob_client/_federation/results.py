@@ -1,10 +1,13 @@
-"""Fetch the model and the report of a complete job, in pieces, and store them for the site's people."""
+"""Fetch the model and the report of a complete job from the hub, and store them for the site's people.
+
+The agent downloads each file in pieces, so it can resume, and verifies its digest. A *receipt* lists the stored files,
+so one that a person has moved away is not fetched again. No result is ever overwritten.
+"""
 
 import asyncio
 import filecmp
 import hashlib
 import json
-import os
 import re
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -13,7 +16,7 @@ from typing import Final, TypeAlias
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.jobs import FileInfo, JobFile, JobState
 from fedjob_protocol._federation.site_api import JobNotice
-from fedjob_protocol._storage.durable import write_durably
+from fedjob_protocol._storage.durable import rename_over, sync_descriptor, sync_folder, write_durably
 
 Get: TypeAlias = Callable[[JobFile, int, int], Awaitable[bytes]]
 """Returns the bytes of a file from a start up to an end, which is not included."""
@@ -51,7 +54,8 @@ async def fetch_results(notice: JobNotice, target: Path, get: Get, max_model_byt
         OSError: It cannot be stored.
     """
     for name, file in _lacking(notice, target).items():
-        if file.size > (most := max_model_bytes if name is JobFile.MODEL else MAX_REPORT_BYTES):
+        most = max_model_bytes if name is JobFile.MODEL else MAX_REPORT_BYTES
+        if file.size > most:
             remedy = "raise limits.maxModelBytes" if name is JobFile.MODEL else "ask the coordinator for it"
             raise RefusedError(f"{name} has {file.size} bytes, more than {most}; {remedy}")
         await asyncio.to_thread(target.mkdir, parents=True, exist_ok=True)
@@ -83,16 +87,17 @@ def _receipt(target: Path) -> dict[str, str]:
 def _keep(part: Path, name: JobFile, digest: str) -> None:
     """Give a whole download its name."""
     with part.open("r+b") as stream:
-        found = f"sha256:{hashlib.file_digest(stream, 'sha256').hexdigest()}"
-        os.fsync(stream.fileno())
-    if found != digest:
+        actual = f"sha256:{hashlib.file_digest(stream, 'sha256').hexdigest()}"
+        sync_descriptor(stream.fileno())
+    if actual != digest:
         part.unlink()
-        raise RefusedError(f"{name} has the digest {found}, but the hub lists {digest}; it is fetched again")
+        raise RefusedError(f"{name} has the digest {actual}, but the hub lists {digest}; it is fetched again")
     if name is JobFile.REPORT:
         write_durably(part, [PAGE_HEAD, _PRAGMA.sub(b"data-equiv", part.read_bytes())])
     file = part.with_name(name.value)
     if file.exists() and not filecmp.cmp(part, file, shallow=False):  # an equal one lacks only its receipt
         part.unlink()
         raise RefusedError(f"{file} differs from the hub's, and is never overwritten; move it away to get that one")
-    part.replace(file)
+    rename_over(part, file)
+    sync_folder(file.parent)
     write_durably(part.with_name(RECEIPT), [json.dumps(_receipt(part.parent) | {name: digest}).encode()])

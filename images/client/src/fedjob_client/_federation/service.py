@@ -1,4 +1,4 @@
-"""The systemd unit of an agent."""
+"""Write the systemd unit that keeps a site's agent running, for ``fedjob-client service``."""
 
 import re
 from collections.abc import Mapping
@@ -46,13 +46,7 @@ def systemd_unit(
     """Return the unit that starts the agent of a folder; raise `SettingsError` if systemd could not read it."""
     if re.search(r"""["'\\]""", python):
         raise SettingsError(f"systemd refuses the program {python}; install fedjob at a path without quotes")
-    variables = [
-        f"# {name} has a password: add it to the file below.\n"
-        if "@" in value and name.upper() == "HTTPS_PROXY"
-        else f"Environment={_quoted(f'{name}={value}')}\n"
-        for name in KEPT_VARIABLES
-        if (value := environment.get(name))
-    ]
+    variables = [_variable_line(name, environment[name]) for name in KEPT_VARIABLES if environment.get(name)]
     # Variables are expanded only in arguments, and patterns only in EnvironmentFile, which takes no quotes.
     folder = _quoted(str(state_dir)).replace("$", "$$")
     return _UNIT.format(
@@ -75,3 +69,10 @@ def _literal(text: str) -> str:
 
 def _quoted(text: str) -> str:
     return '"' + _literal(text).replace("\\", "\\\\").replace('"', '\\"') + '"'
+
+
+def _variable_line(name: str, value: str) -> str:
+    if name.upper() == "HTTPS_PROXY" and "@" in value:
+        return f"# {name} has a password: add it to the file below.\n"
+    assignment = _quoted(f"{name}={value}")
+    return f"Environment={assignment}\n"

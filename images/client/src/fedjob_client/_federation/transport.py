@@ -1,4 +1,8 @@
-"""Requests to a hub, with limits on their time and on the size of answers."""
+"""Send a site's HTTP requests to its federation's hub, and explain their failures to the site's people.
+
+The hub is not trusted, so each answer has limits on its time and size, and redirects are not followed. A *route* is the
+hub's address with the certificate authorities and the proxy for it.
+"""
 
 import os
 import ssl
@@ -114,7 +118,7 @@ def parsed(kind: type[Reply], answer: bytes) -> Reply:
 
 @lru_cache(maxsize=4)
 def _context(authorities: str | None) -> ssl.SSLContext:
-    """Connections are reused only with the same object."""
+    """Return the one TLS context for some authorities. Connections are reused only with the same object."""
     try:
         return server_context(None, content=authorities)
     except (OSError, TypeError, ValueError):
@@ -140,14 +144,17 @@ def _refusal(route: Route, status: int, body: bytes) -> HubError:
 
 def _cause(error: Exception, route: Route) -> str:
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
-        found = getattr(error.certificate_error, "verify_message", error.certificate_error)
+        cause = getattr(error.certificate_error, "verify_message", error.certificate_error)
         remedy = _certificate_remedy(error.certificate_error)
-        return f"its certificate is not trusted ({found}); {remedy}"
+        return f"its certificate is not trusted ({cause}); {remedy}"
     if getattr(error, "status", None) == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
         return "check user and password in HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT"
-    found = error.strerror if isinstance(error, aiohttp.ClientConnectorError) else str(error)
-    hint = "; check HTTPS_PROXY, or add the hub to NO_PROXY to connect directly"
-    return (found or "no answer") + (hint if route.proxy else "; if this lasts, ask the coordinator whether it runs")
+    cause = error.strerror if isinstance(error, aiohttp.ClientConnectorError) else str(error)
+    if route.proxy:
+        remedy = "check HTTPS_PROXY, or add the hub to NO_PROXY to connect directly"
+    else:
+        remedy = "if this lasts, ask the coordinator whether it runs"
+    return f"{cause or 'no answer'}; {remedy}"
 
 
 def _certificate_remedy(error: Exception) -> str:

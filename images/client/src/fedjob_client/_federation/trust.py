@@ -1,4 +1,8 @@
-"""The lists of keys that a site has seen and confirmed, and the rules for a new one. No I/O."""
+"""Decide which of the hub's lists of public keys a site trusts for secure aggregation. No file is read.
+
+A list is *accepted* once a person has confirmed it, or if it differs from the last accepted one only by keys that their
+predecessors have signed. A list that an honest hub cannot have sent sets the *alarm*, under which no new list is used.
+"""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
@@ -18,9 +22,9 @@ class KeyTrust:
     newest: KeyList | None = None
     """``None`` before the first list, and while the hub's is refused."""
     accepted: Mapping[str, KeyList] = field(default_factory=dict)
-    """By digest: those that a person has confirmed, or that follow from one by signed changes."""
+    """By digest: the lists that a person has confirmed, or that follow from one by signed changes."""
     without_secure_sums: frozenset[str] = frozenset()
-    """Digests of those that are too short for secure sums, and for which the site does without."""
+    """Digests of the lists that are too short for secure sums, and for which the site does without."""
 
 
 class AcceptedList(Answer):
@@ -31,7 +35,7 @@ class AcceptedList(Answer):
 
 
 class KeyRecord(Answer):
-    """The stored form."""
+    """The lists of keys that a site stores."""
 
     newest: KeyList | None = None
     accepted: tuple[AcceptedList, ...] = ()
@@ -46,8 +50,8 @@ class KeyRecord(Answer):
         """The lists that jobs may use."""
         return KeyTrust(
             None if self.alarm else self.newest,
-            {each.keys.digest: each.keys for each in self.accepted},
-            frozenset(each.keys.digest for each in self.accepted if each.lacks_secure_sums),
+            {entry.keys.digest: entry.keys for entry in self.accepted},
+            frozenset(entry.keys.digest for entry in self.accepted if entry.lacks_secure_sums),
         )
 
     @property
@@ -70,7 +74,7 @@ class KeyRecord(Answer):
         """Return the record with a further accepted list."""
         sites = tuple(site.model_copy(update={"successions": ()}) for site in keys.sites)
         new = AcceptedList(keys=keys.model_copy(update={"sites": sites}), lacks_secure_sums=lacks_secure_sums)
-        others = (each for each in self.accepted if each.keys.digest != keys.digest)
+        others = (entry for entry in self.accepted if entry.keys.digest != keys.digest)
         return self.model_copy(update={"accepted": (*others, new)[-KEPT_LISTS:], "previous": new.keys})
 
     def _objection(self, keys: KeyList, hub: str, site: str, own: Collection[str]) -> str | None:

@@ -1,4 +1,7 @@
-"""Tell on which device a client trains, why it is not a GPU, and whether it leaves GPUs idle."""
+"""Tell the operator on which device a client trains, why that is not a GPU, and whether it leaves GPUs idle.
+
+The device and that reason are the client's *placement*, which the job's status shows.
+"""
 
 from typing import Any, Final, Literal, TypeAlias
 
@@ -6,6 +9,7 @@ from fedjob_client._cuda.choice import expected_problem, simple_problem
 from fedjob_client._gpu import requested_gpus
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.training import trainer_backend
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.builtin import WEIGHTS_NEED_CPU, make_model
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
@@ -34,16 +38,22 @@ def job_placement(config: ClientConfig, trainer: Trainer) -> Placement:
         return "cpu", f"the strategy {config.site_algorithm.name} runs on the CPU only"
     if _uses_numpy(config) and config.role is not Role.TRAINER:
         return "cpu", "built-in models evaluate and predict on the CPU only"
-    if isinstance(trainer, TableTrainer) and trainer.preparation is None:
-        return _placed(_before_survey(config, trainer))
+    table = table_of(trainer)
+    if table is not None and table.preparation is None:
+        return _placed(_before_survey(config, table))
     if trainer_backend(trainer) == "gpu":
         return "gpu", None
-    return "cpu", str(getattr(trainer, "device_problem", None) or (UNTOLD if may_have_gpus() else NO_DEVICE))
+    if problem := getattr(trainer, "device_problem", None):
+        return "cpu", str(problem)
+    return "cpu", UNTOLD if may_have_gpus() else NO_DEVICE
 
 
 def gpu_use(config: ClientConfig, trainer: Trainer) -> dict[str, Any]:
     """Return the fields of `ClientInfo` that say more about a trainer's GPUs than its placement."""
-    inner = trainer.prepared if isinstance(trainer, TableTrainer) and trainer.preparation is not None else trainer
+    inner = trainer
+    table = table_of(trainer)
+    if table is not None and table.preparation is not None:
+        inner = table.prepared
     is_silent = config.device is not Device.CPU and config.traits.trains and not hasattr(inner, "backend")
     idle = idle_gpus(config, trainer)
     return {"idle_gpus": idle and idle[:MAX_MESSAGE], "is_backend_unknown": is_silent and may_have_gpus()}
@@ -59,8 +69,8 @@ def idle_gpus(config: ClientConfig, trainer: Trainer) -> str | None:
         return f"uses 1 of {count} GPUs, as the model {config.model.name} always does; set gpus: 1"
     if differential(config.privacy, PrivacyUnit.RECORD):
         return f"uses 1 of {count} GPUs, as differential privacy for records always does; set gpus: 1"
-    found: str | None = getattr(trainer, "_fedjob_idle_gpus", lambda: None)()
-    return found
+    trainer_report: str | None = getattr(trainer, "_fedjob_idle_gpus", lambda: None)()
+    return trainer_report
 
 
 def _uses_numpy(config: ClientConfig) -> bool:

@@ -1,4 +1,7 @@
-"""Unpack the code that was submitted with a job."""
+"""Unpack, at the start of a client's pod, the user's code that ``fedjob submit`` has sent with the job.
+
+If the code then lacks a module, the error says how to send it, or how to build an image with it.
+"""
 
 import logging
 from collections.abc import Mapping
@@ -34,9 +37,9 @@ def _is_installed(module: str) -> bool:
     """Find a module without importing its packages, which would hide the submitted ones."""
     places = None
     for part in module.split("."):
-        if (found := PathFinder.find_spec(part, places)) is None:
+        if (spec := PathFinder.find_spec(part, places)) is None:
             return False
-        places = list(found.submodule_search_locations or ())
+        places = list(spec.submodule_search_locations or ())
     return True
 
 
@@ -48,10 +51,10 @@ def with_dockerfile(error: ClientError, config: ClientConfig | None) -> ClientEr
         cause = cause.__cause__ or cause.__context__
     if not is_pod or cause is None:
         return error
-    own = "with --include" if isinstance(config, ConfigWithCode) else "with `fedjob submit --code`"
+    how = "with --include" if isinstance(config, ConfigWithCode) else "with `fedjob submit --code`"
     lines = " | ".join(dockerfile(["PACKAGE"], has_torch=_is_installed("torch")))
     explained = TrainerError(
-        f"{error}. If {cause.name} is yours, send it {own}. If it is a library, submit with --image and an image "
+        f"{error}. If {cause.name} is yours, send it {how}. If it is a library, submit with --image and an image "
         f"from this Dockerfile: {lines}"
     )
     explained.__cause__ = error.__cause__

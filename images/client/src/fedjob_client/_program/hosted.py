@@ -1,4 +1,7 @@
-"""Load the clients of a host, and describe them."""
+"""Load a *host*, one process that serves many clients of a job, and describe its clients to the operator.
+
+Only the first client is loaded at the start. The examples of the others are counted when the operator asks.
+"""
 
 import logging
 import time
@@ -92,6 +95,8 @@ def _info(job: Loaded) -> ClientInfo:
 
 def _device(job: Loaded) -> dict[str, object]:
     backend, problem = job_placement(job.config, job.trainer)
-    return {"backend": backend, "device_problem": problem[:MAX_MESSAGE] if problem else None} | gpu_use(
-        job.config, job.trainer
-    )
+    return {
+        "backend": backend,
+        "device_problem": problem[:MAX_MESSAGE] if problem else None,
+        **gpu_use(job.config, job.trainer),
+    }

@@ -182,12 +182,12 @@ class Lab:
         device = service.settings.device
         try:
             with service.recorder.training_seconds.time():
-                self._last = found = await service.worker.run(
+                self._last = answer = await service.worker.run(
                     partial(train_simple, request, index=index, device=device)
                 )
-            service.recorder.trainings.labels(backend=found.backend).inc()
-            accuracy = {} if found.accuracy is None else {"accuracy": found.accuracy}
-            service.recorder.model.values = {"loss": found.loss, **accuracy}
+            service.recorder.trainings.labels(backend=answer.backend).inc()
+            accuracy = {} if answer.accuracy is None else {"accuracy": answer.accuracy}
+            service.recorder.model.values = {"loss": answer.loss, **accuracy}
         except ClientError as error:
             raise Refusal(ErrorCode.UNAVAILABLE, f"{error.reason}: {error}") from error
         finally:

@@ -1,4 +1,4 @@
-"""The routes for probes, which clients and hosts share."""
+"""The health and readiness routes of a client process, for Kubernetes' probes and for people."""
 
 from fastapi import APIRouter
 from starlette.requests import Request

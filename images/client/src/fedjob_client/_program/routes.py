@@ -1,4 +1,8 @@
-"""The routes by which a client takes part in a job."""
+"""The HTTP routes below ``/v1``, by which the operator gives a client its job and the job's steps.
+
+Each route parses its message and calls the client's `Service`. A *host* is one process for many clients. A *member*, a
+client at a site, opens no port for these routes: it fetches the requests from its server, and calls them in memory.
+"""
 
 import logging
 from typing import Literal

@@ -27,7 +27,6 @@ from fedjob_client._program.predictions import (
 from fedjob_client._program.probe_routes import probe_router
 from fedjob_client._program.routes import service_of
 from fedjob_client._program.service import Service
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._http.application import (
@@ -86,7 +85,7 @@ async def predict(request: Request) -> Response:
         return await predict_for_examples(service, request, PredictRequest(), listed_files(content_type, body))
     if is_form and service.loaded and service.loaded.context.column_order and "size" not in request.query_params:
         return await predict_for_csv(service, service.loaded, uploaded_files(content_type, body))
-    if is_form and service.loaded and isinstance(service.loaded.trainer, TableTrainer):
+    if is_form and service.loaded and service.loaded.table is not None:
         files = uploaded_files(content_type, body)
         return await predict_for_table(service, service.loaded, PredictRequest(), files, id_column)
     size = None
@@ -108,7 +107,7 @@ async def predict(request: Request) -> Response:
         _check_samples(service, request)
     if kind:
         return await predict_for_examples(service, request, wanted, ())
-    if isinstance(service.loaded.trainer, TableTrainer):
+    if service.loaded.table is not None:
         return await predict_for_table(service, service.loaded, wanted, {}, id_column)
     return await predict_for_job(service, service.loaded, wanted, size)
 
@@ -126,7 +125,7 @@ def _form_limit(loaded: Loaded | None) -> int:
     """Return the largest form. A model server takes large tables, most of all the one of ``fedjob predict``."""
     if loaded is None or loaded.config.role is not Role.SERVER:
         return routes.MAX_JSON_BODY_BYTES
-    if loaded.context.column_order is None and not isinstance(loaded.trainer, TableTrainer):
+    if loaded.context.column_order is None and loaded.table is None:
         return routes.MAX_JSON_BODY_BYTES
     return FORM_MARGIN + (routes.MAX_TABLE_BYTES if loaded.config.model_file else MAX_SERVED_TABLE_BYTES)
 

@@ -1,4 +1,9 @@
-"""Admit the steps of one job, and give each its work, its delivery and a runner."""
+"""Check each step that the operator posts to a client process, and start a runner for it.
+
+A step is a *round*, whose result goes to the aggregator, or a *statistic* such as an evaluation, whose result goes back
+to the operator. Its *work* computes each client's answer. Its *delivery* sends the answers singly, as a partial sum,
+or masked. Posting a step again joins the runner that has it.
+"""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -92,10 +97,10 @@ class Steps:
 
     def check(self, job_uid: str, clients: Iterable[int] = ()) -> None:
         """Refuse a request for another job, or for clients of another process."""
-        own = self.config.job_uid
+        current_uid = self.config.job_uid
         indices = self.turns.clients.indices
-        if job_uid != own:
-            raise Refusal(ErrorCode.WRONG_JOB, f"this client belongs to job {own}, not to {job_uid}")
+        if job_uid != current_uid:
+            raise Refusal(ErrorCode.WRONG_JOB, f"this client belongs to job {current_uid}, not to {job_uid}")
         if foreign := [index for index in clients if index not in indices]:
             raise Refusal(
                 ErrorCode.BAD_REQUEST, f"this process has clients {indices[0]} to {indices[-1]}, not {foreign[0]}"
@@ -121,7 +126,7 @@ class Steps:
 
     async def close(self) -> None:
         """Cancel everything. A training stops at its next check."""
-        await cancel_all([each for runner in (self.round, self.statistic) if runner for each in runner.cancel()])
+        await cancel_all([task for runner in (self.round, self.statistic) if runner for task in runner.cancel()])
 
     def _check_roster(self, task: RosterTask) -> None:
         if self.guard is not None:
@@ -147,8 +152,8 @@ class Steps:
         if self.config.role is not Role.TRAINER:
             raise Refusal(ErrorCode.FORBIDDEN, f"{self.config.name} does not train: its role is {self.config.role}")
         if (posted.queries is not None) != bool(posted.round and self.config.traits.has_queries):
-            found = "the task and the job's algorithm disagree on whether this round has queries"
-            raise Refusal(ErrorCode.BAD_REQUEST, f"{found}; use the same version for operator and clients")
+            problem = "the task and the job's algorithm disagree on whether this round has queries"
+            raise Refusal(ErrorCode.BAD_REQUEST, f"{problem}; use the same version for operator and clients")
         if posted.round == 0:
             self.check_init()
         elif (base := posted.base) and posted.round <= base.round:
@@ -161,10 +166,10 @@ class Steps:
         assert posted.config is not None
         job = self._party().job
         number = posted.round
-        if posted.sum_rule is None or any(
-            seed != training_seed(seed=job.config.seed, round_number=number, index=at)
-            for at, seed in posted.seeds.items()
-        ):
+        expected = {
+            index: training_seed(seed=job.config.seed, round_number=number, index=index) for index in posted.seeds
+        }
+        if posted.sum_rule is None or posted.seeds != expected:
             raise Refusal(
                 ErrorCode.BAD_REQUEST, "a masked sum needs a sumRule, and the seeds that follow from the job's"
             )
@@ -192,19 +197,15 @@ class Steps:
 
     def _delivery(self, posted: StepTask) -> Delivery:
         if posted.destination is None:
-            return (
-                MaskedReply(posted, self.recorder, self._party())
-                if posted.masked_attempt
-                else Replies(posted, self.recorder)
-            )
-        parts = posted, self.transfer, self.recorder, training_in(self.config, posted.round)
+            if posted.masked_attempt:
+                return MaskedReply(posted, self.recorder, self._party())
+            return Replies(posted, self.recorder)
+        audit_line = training_in(self.config, posted.round)
         if posted.masked_attempt:
-            return MaskedUpload(*parts, self._party())
-        return (
-            PartialSums(*parts, self._pace)
-            if posted.round and self.turns.clients.indices[1:]
-            else SingleUploads(*parts)
-        )
+            return MaskedUpload(posted, self.transfer, self.recorder, audit_line, self._party())
+        if posted.round > 0 and len(self.turns.clients.indices) > 1:
+            return PartialSums(posted, self.transfer, self.recorder, audit_line, self._pace)
+        return SingleUploads(posted, self.transfer, self.recorder, audit_line)
 
     def _upload_masked(self, session: Session, target: Destination) -> None:
         runner = self.round
@@ -220,11 +221,13 @@ class Steps:
             runner.delivery.take_roster(session, posted)
 
     def _view(self, runner: Runner) -> StepView:
-        view = runner.view({} if self.config.privacy else self.site.shown(runner.work.progress.metrics))
-        # The epoch in which a training ends may depend on the data.
-        return (
-            view.model_copy(update={"epoch": 0}) if self.config.privacy and self.config.privacy.differential else view
-        )
+        privacy = self.config.privacy
+        if privacy is None:
+            return runner.view(self.site.shown(runner.work.progress.metrics))
+        view = runner.view({})
+        if privacy.differential:  # the epoch in which a training ends may depend on the data
+            return view.model_copy(update={"epoch": 0})
+        return view
 
 
 def _task_of(posted: StepTask) -> machine.Task:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from fedjob_client._federation.approval.assessment import Assessment, assess, final_verdict, subject_of
-from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Start
+from fedjob_client._federation.approval.records import Approval, FirstStart, JobRecord, JobStore
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.results import has_any_result, has_results
 from fedjob_client._federation.trust import KeyTrust
@@ -114,7 +114,7 @@ class Desk:
         with self._store.changing(notice.uid) as record:
             if record is None or (analysis := self._analysis(notice)) is None:
                 return
-            start = Start(keys=notice.keys, subject=subject_of(analysis), state=state_name(analysis.config))
+            start = FirstStart(keys=notice.keys, subject=subject_of(analysis), state=state_name(analysis.config))
             if record.start is None or record.start.subject != start.subject:
                 self._store.write(record.model_copy(update={"start": start}))
 

@@ -54,7 +54,7 @@ class Reading(Scope):
     at: AwareDatetime
 
 
-class Start(Answer):
+class FirstStart(Answer):
     """The list of keys with which a job's member has first run."""
 
     keys: Sha256Digest
@@ -77,7 +77,7 @@ class JobRecord(Answer):
     rejection: str | None = None
     """A person's reason, which may be empty. It holds for every later analysis of the job too."""
     shown: Reading | None = None
-    start: Start | None = None
+    start: FirstStart | None = None
     expired: Approval | None = None
     """The last approval before the job ended, if the hub has announced the job again since."""
     earlier_runs: tuple[Sha256Digest, ...] = ()

@@ -18,7 +18,7 @@ from fedjob_client._federation.approval.records import Approval, JobRecord, JobS
 from fedjob_client._federation.approval.rosters import other_rosters
 from fedjob_client._federation.approval.trial import findings
 from fedjob_client._federation.comparison import kept_comparison
-from fedjob_client._federation.folder import AgentFolder, _writing
+from fedjob_client._federation.folder import AgentFolder, reporting_write_errors
 from fedjob_client._federation.results import has_results
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.member_refusal import remove_refusal
@@ -80,7 +80,7 @@ class Review:
             self._audit(record, Verdict.APPROVED, approved=notice.analysis, code=code, columns=columns)
             approval = Approval(analysis=notice.analysis, columns=columns, at=utc_now(), by_person=True)
             self._store.write(_as_shown(record.with_approval(approval), prospect.mandate))
-            with _writing(prospect.mandate.folder):
+            with reporting_write_errors(prospect.mandate.folder):
                 remove_refusal(prospect.mandate.folder)  # so the member tries again
         outlook = "The agent runs it once enough sites have approved."
         if prospect.message:
