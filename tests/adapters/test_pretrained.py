@@ -10,7 +10,7 @@ import transformers
 
 from fedjob_client._checks import rehearsal
 from fedjob_client._datasets.media.examples import LazyExamples, PromptAnswer
-from fedjob_client.builtin import built_in_factory
+from fedjob_client._tables.workload import built_in_factory
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.trainer import ClientContext, EvalConfig, TrainConfig, make_trainer

@@ -7,7 +7,8 @@ import numpy as np
 import pytest
 from safetensors.numpy import save_file
 
-from fedjob_client.builtin import built_in_factory, make_model
+from fedjob_client._tables.workload import built_in_factory
+from fedjob_client.builtin import make_model
 from fedjob_client.errors import SettingsError
 from fedjob_operator._validation.rules import builtin_problems
 from fedjob_protocol.config import ClientConfig

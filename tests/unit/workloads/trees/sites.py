@@ -10,7 +10,7 @@ import numpy as np
 from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._tables.trainer import TableTrainer
-from fedjob_client.builtin import built_in_factory
+from fedjob_client._tables.workload import built_in_factory
 from fedjob_client.trainer import Array, ClientContext
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TableSurvey

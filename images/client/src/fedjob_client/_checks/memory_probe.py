@@ -49,7 +49,8 @@ def measure(question: NeedQuestion) -> Need:
         job.call(config.index, _survey)
         trainer = job.inner
         model_bytes, has_stepped = _exercise(trainer, question.training, config.seed)
-        if twin := job.load_twin and job.load_twin(None, None):
+        twin = None if job.load_twin is None else job.load_twin(None, None)
+        if twin is not None:
             twin.call(config.index, _survey)
             _exercise(twin.inner, question.training, config.seed)
     gc.collect()

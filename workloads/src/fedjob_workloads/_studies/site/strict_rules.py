@@ -1,4 +1,11 @@
-"""Hold a study to a strict policy, before anything about its rows leaves. Messages quote only the job."""
+"""The rules by which a site with ``strict: true`` refuses a study, given its rows.
+
+They run while the client loads the job, before anything about the rows has left. A study needs enough patients, few
+enough parameters, the outcome that the policy fixes, and no dates. It may form no *small group*, one with fewer
+patients than ``statistics.minCell``. The *frame* holds the study's variables in the complete rows of its subset.
+
+The server reads each refusal, so the messages quote only the job, and never a value or a count of the site.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -9,6 +16,7 @@ import numpy as np
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer
 from fedjob_client._datasets.reading.keys import name_key, value_key
+from fedjob_client._datasets.reading.options import Cell
 from fedjob_client._datasets.reading.table import Table
 from fedjob_client._datasets.table import TableParameters
 from fedjob_client._policy.refusal import refuse
@@ -35,58 +43,71 @@ _EXCEPTION: Final = "or write `statistics: {allowSmallGroups: true}` in the site
 
 @dataclass(frozen=True, slots=True)
 class StrictRules:
-    """The checks raise `RefusedError`, or `FormulaError` if the study cannot be computed."""
+    """A site's rules for studies. They raise `RefusedError`, or `FormulaError` if the study cannot be computed."""
 
     offer: Offer
     limits: Disclosure
     settings: TableParameters
 
     def screen(self, table: Table, selection: Selection, columns: Mapping[str, Values], patients: Array | None) -> None:
-        """Check the expressions before the frame is built, whose errors and counts of gaps could answer a guess."""
+        """Check the expressions before the frame is built, whose errors and counts could answer a guess."""
         sample = Sample(columns, self.offer.min_cell, patients)
         formula = selection.formula
         subset = selection.parameters.subset
-        self._check_outcome(table, selection, sample)
+        self._check_outcome(table, selection)
+        self._check_positive(selection, sample)
         if subset:
             _refuse_singling(singling_subset(subset, sample), sample)
-            sample = sample.of(np.nan_to_num(sample.values(subset).data) != 0)
+            is_in_subset = np.nan_to_num(sample.values(subset).data) != 0
+            sample = sample.of(is_in_subset)
         self._check_rows(len(sample), sample.patients)
         if not len(sample):
             return
         _check_dates(formula.variables, sample)
-        _refuse_singling(singling_variables((at for at in selection.required if at.kind == "Call"), sample), sample)
-        # An error tells of a negative time, and the census of a negative outcome.
-        outcome = formula.outcome if unwrapped(formula.outcome).is_call("+", "-") else None
-        _refuse_singling((at for at in distinct([formula.start, formula.time, outcome]) if turns(at, sample)), sample)
+        computed = [variable for variable in selection.required if variable.kind == "Call"]
+        _refuse_singling(singling_variables(computed, sample), sample)
 
-    def check(self, frame: Frame, small: Collection[str]) -> None:
-        """Check the columns that are built. ``small`` are the keys of the file's columns that have small groups."""
+        # An error tells of a negative time, and the first round of a negative outcome. An expression that both rises
+        # and falls could be negative for just one chosen value.
+        with_visible_sign = [formula.start, formula.time]
+        if unwrapped(formula.outcome).is_call("+", "-"):
+            with_visible_sign.append(formula.outcome)
+        turning = (variable for variable in distinct(with_visible_sign) if turns(variable, sample))
+        _refuse_singling(turning, sample)
+
+    def check(self, frame: Frame, small_keys: Collection[str]) -> None:
+        """Check the model that the formula builds, given the columns of the file that have small groups."""
         self._check_rows(len(frame), frame.patients)
         if not len(frame):  # all its sums are zero
             return
         self._check_model(frame)
-        model, ratio = ModelColumns(frame), self.limits.max_parameter_ratio
-        if len(frame) < frame.eligible:
-            _refuse_singling(singling_variables(frame.selection.formula.variables, model.sample), model.sample)
-        rules = [*objections(frame), *_site_estimates(frame, self.limits)]
-        if model.parameters > ratio * model.sample.patient_count:
-            unit = model.sample.unit.removesuffix("s")
+        model = ModelColumns(frame)
+        sample = model.sample
+        if len(frame) < frame.eligible:  # without the incomplete rows, a group may have become small
+            _refuse_singling(singling_variables(frame.selection.formula.variables, sample), sample)
+        reasons = [*objections(frame), *_site_estimates(frame, self.limits)]
+        ratio = self.limits.max_parameter_ratio
+        if model.parameters > ratio * sample.patient_count:
+            unit = sample.unit.removesuffix("s")
             excess = f"the model has more than {ratio:g} parameters for each {unit} of this site"
-            rules.append(f"statistics.maxParameterRatio: {excess}; use fewer terms, or raise it in the site's policy")
-        if model.sample.cell > 1 and (found := _small_groups(frame, model, small)):
-            rules.append(f"statistics.allowSmallGroups: {found}, {_EXCEPTION}")
-        if rules:
-            raise RefusedError("; ".join(rules))
+            reasons.append(f"statistics.maxParameterRatio: {excess}; use fewer terms, or raise it in the site's policy")
+        if sample.cell > 1:
+            problem = _small_groups(frame, model, small_keys)
+            if problem:
+                reasons.append(f"statistics.allowSmallGroups: {problem}, {_EXCEPTION}")
+        if reasons:
+            raise RefusedError("; ".join(reasons))
 
     def check_levels(self, frame: Frame, preparation: Preparation) -> None:
         """Refuse levels for a column that was checked as numbers: the server writes them, and could list each value."""
-        for key in sorted({each.key for each in preparation.features if each.levels} & frame.columns.keys()):
-            own = frame.columns[key].of(frame.rows)
-            is_checked = own.kind == "Category" or key in frame.selection.categorical
-            is_harmless = is_checked or self.offer.min_cell == 1 or is_binary(own.data[~np.isnan(own.data)])
-            if own.kind == "Date" or not is_harmless:
-                found = f"the model has categories for column {key!r}, which has none at this site"
-                raise RefusedError(f"strict: {found}; list it in data.parameters.categorical")
+        keys_with_levels = {feature.key for feature in preparation.features if feature.levels}
+        for key in sorted(keys_with_levels & frame.columns.keys()):
+            values = frame.columns[key].of(frame.rows)
+            was_checked = values.kind == "Category" or key in frame.selection.categorical
+            is_harmless = was_checked or self.offer.min_cell == 1 or _has_two_values(values)
+            if values.kind == "Date" or not is_harmless:
+                problem = f"the model has categories for column {key!r}, which has none at this site"
+                raise RefusedError(f"strict: {problem}; list it in data.parameters.categorical")
 
     def _check_rows(self, rows: int, patients: Array | None) -> None:
         if not rows and self.offer.min_cell == 1:  # otherwise, accepting none but not one would confirm a guess
@@ -101,52 +122,82 @@ class StrictRules:
 
     def _check_model(self, frame: Frame) -> None:
         """Judge a study that names no model by this site's outcome."""
-        formula, parameters = frame.selection.formula, frame.selection.parameters
+        formula = frame.selection.formula
+        parameters = frame.selection.parameters
         if self.offer.strict and parameters.model is None and formula.time is None:
             outcome = frame.values[formula.outcome.key]
             has_events = outcome.kind != "Number" or parameters.positive or np.isin(outcome.data, (0, 1)).all()
             refuse(model_objections(self.offer.strict.trainers, "logistic" if has_events else "linear"))
 
-    def _check_outcome(self, table: Table, selection: Selection, sample: Sample) -> None:
-        formula, study = selection.formula, selection.parameters
+    def _check_outcome(self, table: Table, selection: Selection) -> None:
+        """If the policy sets label, time or event, refuse a study that has another column in that role."""
+        formula = selection.formula
         roles = {"time": formula.time, "event": formula.outcome} if formula.time else {"label": formula.outcome}
         for role in sorted(self.offer.own & {"label", "time", "event"}):
-            given = getattr(self.settings, role)
-            is_place = type(given) is int and name_key(given) not in table.keys and 0 <= given < len(table.keys)
-            if role not in roles or roles[role].columns != {table.keys[given] if is_place else name_key(given)}:
+            required_key = _column_key(table, getattr(self.settings, role))
+            if role not in roles or roles[role].columns != {required_key}:
                 remedy = "ask the site for the column to put before the ~, or remove it from the site's policy"
                 raise RefusedError(f"data: {role} is set by the site, and the study has another outcome; {remedy}")
+
+    def _check_positive(self, selection: Selection, sample: Sample) -> None:
+        """If the policy says which outcomes count as the event, refuse a study that divides them otherwise."""
         if "positive" not in self.offer.own:
             return
-        if all(is_binary(own[~np.isnan(own)]) for own in (sample.columns[key].data for key in formula.outcome.columns)):
+        outcome_keys = selection.formula.outcome.columns
+        if all(_has_two_values(sample.columns[key]) for key in outcome_keys):
             return  # two values can be divided in only one way
-        is_equal = {*map(value_key, study.positive)} == {*map(value_key, self.settings.positive or ())}
-        if not is_equal or (study.subset and study.subset.columns & formula.outcome.columns):
+        study = selection.parameters
+        events_of_study = set(map(value_key, study.positive))
+        events_of_policy = set(map(value_key, self.settings.positive or ()))
+        selects_by_outcome = study.subset is not None and not study.subset.columns.isdisjoint(outcome_keys)
+        if events_of_study != events_of_policy or selects_by_outcome:
             remedy = "give the study the same, and no subset by its outcome, or remove it from the site's policy"
             raise RefusedError(f"data: positive is set by the site; {remedy}")
 
 
-def _refuse_singling(nodes: Iterator[Node], sample: Sample) -> None:
-    if sample.cell > 1 and (texts := [node.text for node in nodes]):
-        found = (
-            f"{short_names(texts)} could single out fewer than {sample.cell} {sample.unit}, or test for a rare value"
-        )
+def _column_key(table: Table, column: Cell) -> str:
+    """Return the key of a column that a policy gives by its name or its position."""
+    key = name_key(column)
+    if type(column) is int and key not in table.keys and 0 <= column < len(table.keys):
+        return table.keys[column]
+    return key
+
+
+def _has_two_values(values: Values) -> bool:
+    """Return whether a column has at most two different values, apart from missing ones."""
+    return is_binary(values.data[~np.isnan(values.data)])
+
+
+def _refuse_singling(search: Iterator[Node], sample: Sample) -> None:
+    """Refuse the expressions that a search yields. The search does not run if the site allows small groups."""
+    if sample.cell <= 1:
+        return
+    texts = [node.text for node in search]
+    if texts:
+        problem = f"could single out fewer than {sample.cell} {sample.unit}, or test for a rare value"
         remedy = "use wider groups, a threshold instead of a value, or a gentler function"
-        raise RefusedError(f"statistics.allowSmallGroups: {found}; {remedy}, {_EXCEPTION}")
+        raise RefusedError(f"statistics.allowSmallGroups: {short_names(texts)} {problem}; {remedy}, {_EXCEPTION}")
 
 
 def _check_dates(variables: Iterable[Node], sample: Sample) -> None:
-    for node in (node for each in variables for node in expressions(each) if node.is_call("-", "difftime")):
-        dates = [each for each in operands(node) if each.kind == "Text" or sample.values(each).kind == "Date"]
-        if len(dates) > 1 and any(_is_stated_date(each, sample) for each in dates):
-            remedy = "subtract two columns, or add a column with the duration to the site's file"
-            raise RefusedError(f"data: {short_names([node.text])} gives dates, which a job cannot use; {remedy}")
+    """Refuse the days since a date that the job has chosen, which are dates in another form."""
+    for variable in variables:
+        for node in expressions(variable):
+            if not node.is_call("-", "difftime"):
+                continue
+            dates = [side for side in operands(node) if side.kind == "Text" or sample.values(side).kind == "Date"]
+            if len(dates) > 1 and any(_is_stated_date(date, sample) for date in dates):
+                remedy = "subtract two columns, or add a column with the duration to the site's file"
+                raise RefusedError(f"data: {short_names([node.text])} gives dates, which a job cannot use; {remedy}")
 
 
 def _is_stated_date(node: Node, sample: Sample) -> bool:
     """Return whether the job has chosen a date, also by way of a limit that all rows exceed."""
-    has_dates = any(sample.columns[key].kind == "Date" for key in node.columns)
-    return not has_dates or (any(each.kind == "Text" for each in node.walk()) and len({*sample.finite(node)}) == 1)
+    reads_dates = any(sample.columns[key].kind == "Date" for key in node.columns)
+    if not reads_dates:
+        return True
+    has_literal = any(part.kind == "Text" for part in node.walk())
+    return has_literal and len(set(sample.finite(node))) == 1
 
 
 def _site_estimates(frame: Frame, limits: Disclosure) -> Iterator[str]:
@@ -155,20 +206,25 @@ def _site_estimates(frame: Frame, limits: Disclosure) -> Iterator[str]:
         yield from site_estimate_refusals(frame.selection.formula, with_baseline=limits.allow_site_estimates is False)
 
 
-def _small_groups(frame: Frame, model: ModelColumns, small: Collection[str]) -> str | None:
-    cell = model.sample.cell
-    cluster = frame.selection.formula.cluster
+def _small_groups(frame: Frame, model: ModelColumns, small_keys: Collection[str]) -> str | None:
+    """Describe the first kind of small group that the study has, with its remedy."""
+    min_cell = model.sample.cell
     unit = model.sample.unit
+    cluster = frame.selection.formula.cluster
     if cluster and cluster.columns:
         unit = "clusters"
-        if frame.clusters.max() + 1 < cell:
-            return f"{short_names([cluster.text])} gives fewer than {cell} clusters; remove cluster()"
-    if names := sorted(small) or [*model.small_tables()]:
-        remedy = "join values, use fewer terms" + (", widen the subset" if frame.selection.parameters.subset else "")
-        if not small and model.is_crossed_only_for_by(names):
+        if frame.clusters.max() + 1 < min_cell:
+            return f"{short_names([cluster.text])} gives fewer than {min_cell} clusters; remove cluster()"
+    names = sorted(small_keys) if small_keys else list(model.small_tables())
+    if names:
+        if not small_keys and model.is_crossed_only_for_by(names):
             remedy = "`by` (--by) asks for these counts, so omit it, join values"
-        return f"fewer than {cell} {unit} have some value of {short_names(names)}; {remedy}"
+        elif frame.selection.parameters.subset:
+            remedy = "join values, use fewer terms, widen the subset"
+        else:
+            remedy = "join values, use fewer terms"
+        return f"fewer than {min_cell} {unit} have some value of {short_names(names)}; {remedy}"
     if model.isolates_rows():
-        few = f"fewer than {cell} {model.sample.unit}"
+        few = f"fewer than {min_cell} {model.sample.unit}"
         return f"together, the columns single out {few}; remove one that nearly follows from others"
     return None
