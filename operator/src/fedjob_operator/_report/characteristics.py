@@ -1,93 +1,22 @@
-"""Table 1, and the rows that each site used.
+"""Build Table 1 of a report: for each column of the files, its counts or its mean at each site and overall.
 
-Totals are true, and further cells are hidden to cover the small ones. If a site has not told a count, the totals of its
-column cover only the cells that are shown.
+The figures come from the survey, the summary of its training rows that each site sends before round 1. Counts below
+``min_count`` are hidden. Totals are true, so further cells are hidden as a *cover* for the small ones. A site may also
+have withheld a count; the totals of that column are then *partial*, and add only the cells that are shown.
 """
 
-import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Final
 
+from fedjob_operator._report.columns import has_levels, is_categorical, name_of, spelling
 from fedjob_operator._report.document import Cell, Row, Variable
-from fedjob_operator._report.suppression import hidden_cells, suppressed, with_cover
+from fedjob_operator._report.numerals import decimals_for_spread
+from fedjob_operator._report.row_counts import sites_of_hidden_size, sum_of_shown
+from fedjob_operator._report.suppression import hidden_cells, min_cell, suppressed, with_cover
 from fedjob_protocol._survey.totals import ALL_SITES
 from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
 from fedjob_protocol._tables.level_counts import rows_by_level
 from fedjob_protocol._tables.preparation import OTHER
-from fedjob_protocol._tables.summary import MIN_CELL, NO, YES, ColumnSummary, Kind, Outcome, SiteSummary, SurveyedSite
-
-_ANSWERS: Final = {NO: "0 (no)", YES: "1 (yes)"}
-"""A summary does not say which of the two spellings a column of numbers had."""
-_HELD_OUT: Final = "Held out"
-_ROW_NOTES: Final = (
-    *(f" {unit} without a label are left out" for unit in ("rows", "pictures", "texts")),
-    " rows with gaps are left out",
-)
-
-
-def min_cell(sites: Sequence[SurveyedSite]) -> int:
-    """Return the smallest count to show. A site's exception is for the job, not for the readers of its report."""
-    patients = max([MIN_CELL, *(site.summary.min_cell for site in sites)])
-    patient_rows = max((site.summary.patient_rows or 1 for site in sites), default=1)
-    return (patients - 1) * patient_rows + 1
-
-
-def name_of(column: BySite) -> str:
-    """Return a column's name as the first site spells it."""
-    return next(iter(column.values())).name
-
-
-def spelling(column: BySite, key: str) -> str:
-    """Return a value as the first site that has it spells it; a code such as 1.0 without its decimals."""
-    if key in _ANSWERS and all(part.kind is not Kind.CATEGORY for part in column.values()):
-        return _ANSWERS[key]
-    name = next((level.name for part in column.values() for level in part.levels if level.key == key), key)
-    return key if name.rstrip("0") in (f"{key}.", f"{key},") and key.isdigit() else name
-
-
-def has_levels(column: BySite) -> bool:
-    """Return whether a column has categories, or only yes and no."""
-    parts = column.values()
-    is_binary = any(part.levels for part in parts) and all(part.levels or not part.counted for part in parts)
-    return is_binary or any(part.kind is Kind.CATEGORY for part in parts)
-
-
-def row_counts(sites: Sequence[SurveyedSite], evaluated: int | None = None) -> tuple[Row, ...]:
-    """Return the rows that were used, held out and left out; the metrics tell how many were ``evaluated``."""
-    if not sites:
-        return ()
-    least, summaries, small = min_cell(sites), [site.summary for site in sites], _hidden_sizes(sites)
-    counts = {
-        "Used for training": [item.rows for item in summaries],
-        _HELD_OUT: [item.held_out for item in summaries],
-        "Left out: no outcome": [item.without_label for item in summaries],
-        "Left out: missing values": [item.incomplete for item in summaries],
-    }
-    if summaries[0].design.outcome is Outcome.NONE:
-        del counts["Left out: no outcome"]
-        counts = {"Given to the analysis": counts.pop("Used for training"), **counts}
-
-    def line(name: str, found: Sequence[int]) -> Row:
-        total, shown = sum(found), suppressed(found, least)
-        is_share = name == _HELD_OUT and total > 0  # of each site's rows
-        pairs = [*zip((site.name for site in sites), shown, strict=True)]
-        if is_share and any(count is not None for site, count in pairs if site in small):
-            shown = suppressed([None if site in small else count for site, count in pairs], least)
-        row = _counted(name, {site.name: count for site, count in zip(sites, shown, strict=True)}, {})
-        is_secret = 0 < total < least or (is_share and 0 < total - (evaluated or 0) < least)
-        return row if is_secret else row.model_copy(update={"overall": Cell(count=total)})
-
-    return tuple(line(name, found) for name, found in counts.items())
-
-
-def without_row_counts(notes: Sequence[str]) -> tuple[str, ...]:
-    """Drop the survey's notes that repeat a cell of `row_counts`, which may be hidden there."""
-    return tuple(note for note in notes if not note.endswith(_ROW_NOTES))
-
-
-def _hidden_sizes(sites: Sequence[SurveyedSite]) -> set[str]:
-    shown = suppressed([site.summary.rows for site in sites], min_cell(sites))
-    return {site.name for site, rows in zip(sites, shown, strict=True) if rows is None}
+from fedjob_protocol._tables.summary import NO, YES, ColumnSummary, Outcome, SiteSummary, SurveyedSite
 
 
 def table_one(sites: Sequence[SurveyedSite], *, is_evaluated: bool = False) -> tuple[Variable, ...]:
@@ -95,146 +24,214 @@ def table_one(sites: Sequence[SurveyedSite], *, is_evaluated: bool = False) -> t
 
     Args:
         sites: The sites of a survey without errors.
-        is_evaluated: The metrics are of the same rows, so they tell the total of each class.
+        is_evaluated: The metrics are of the same rows, so they reveal the total of each class.
     """
     if not sites:
         return ()
-    least, columns, first = min_cell(sites), by_column(sites), sites[0].summary
+    first = sites[0].summary
+    by_key = by_column(sites)
+    columns = [by_key[summary.key] for summary in first.columns if not is_left_out(by_key[summary.key])]
+    survival_times = {site.name: site.summary.time for site in sites if site.summary.time}
+    if survival_times:
+        columns.append(survival_times)
+
     sizes = {site.name: site.summary.rows for site in sites}
-    used = [columns[part.key] for part in first.columns if not is_left_out(columns[part.key])]
-    if times := {site.name: site.summary.time for site in sites if site.summary.time}:
-        used.append(times)
-    hidden = _hidden_sizes(sites)
-    variables = tuple(_variable(column, sizes, least, hidden) for column in used)
-    if first.design.outcome is Outcome.NONE:
-        return variables
-    return (*variables, outcome_of(sites, is_evaluated=is_evaluated))
+    min_count = min_cell(sites)
+    hidden_sites = sites_of_hidden_size(sites)
+    variables = [_variable(column, sizes, min_count, hidden_sites) for column in columns]
+    if first.design.outcome is not Outcome.NONE:
+        variables.append(outcome_of(sites, is_evaluated=is_evaluated))
+    return tuple(variables)
 
 
 def outcome_of(sites: Sequence[SurveyedSite], *, is_evaluated: bool) -> Variable:
-    """Return the last variable of `table_one`."""
+    """Describe the outcome, the last variable of `table_one`."""
     sizes = {site.name: site.summary.rows for site in sites}
-    outcomes = {site.name: site.summary.outcome for site in sites}
-    covered = with_cover(rare_outcomes(sites), sizes) if is_evaluated else set()
-    outcome = _variable(outcomes, sizes, min_cell(sites), _hidden_sizes(sites) | covered)
-    # Rows without an outcome are left out, so its count of gaps is no secret.
-    return outcome.model_copy(update={"missing": _counted("missing", dict.fromkeys(sizes, 0), {})})
+    column = {site.name: site.summary.outcome for site in sites}
+    hidden_sites = sites_of_hidden_size(sites)
+    if is_evaluated:
+        hidden_sites |= with_cover(rare_outcomes(sites), sizes)
+    outcome = _variable(column, sizes, min_cell(sites), hidden_sites)
+    # Rows without an outcome are left out, so everyone knows that none is missing.
+    missing = Row(name="missing", sites=dict.fromkeys(sizes, Cell(count=0)), overall=Cell(count=0))
+    return outcome.model_copy(update={"missing": missing})
+
+
+def rare_outcomes(sites: Sequence[SurveyedSite]) -> set[str]:
+    """Return the names of the sites at which few training rows have some class."""
+    min_count = min_cell(sites)
+    return {site.name for site in sites if _has_small_level(site.summary.outcome, min_count)}
+
+
+def _has_small_level(summary: ColumnSummary, min_count: int) -> bool:
+    has_withheld_one = summary.has_rare or summary.is_masked
+    return has_withheld_one or any(level.rows < min_count for level in summary.levels)
+
+
+def _variable(column: BySite, sizes: Mapping[str, int], min_count: int, hidden_sites: Collection[str]) -> Variable:
+    """Describe one column; ``sizes`` are the training rows by site."""
+    if not has_levels(column):
+        presence = {site: [sizes[site] - summary.missing, summary.missing] for site, summary in column.items()}
+        _, missing = _rows_with_true_totals(["present", "missing"], presence, min_count)
+        return Variable(name=name_of(column), numbers=_means(column, min_count, hidden_sites), missing=missing)
+
+    keys = _listed_levels(column, min_count)
+    names = [spelling(column, key) for key in keys] + ["missing"]
+    exact_counts = _exact_counts(column, keys, sizes)
+    if exact_counts is not None:
+        *levels, missing = _rows_with_true_totals(names, exact_counts, min_count)
+    else:
+        shown: dict[str, Sequence[int | None]] = {}
+        for site, summary in column.items():
+            if site in hidden_sites:
+                shown[site] = [None] * len(names)
+            else:
+                shown[site] = suppressed(_sent_counts(summary, keys, sizes[site]), min_count)
+        *levels, missing = _rows_with_partial_totals(names, shown, sizes)
+    return Variable(name=name_of(column), levels=tuple(levels), missing=missing)
+
+
+def _listed_levels(column: BySite, min_count: int) -> tuple[str, ...]:
+    """Return the keys of the values that get a line. Even the name of a rare one could identify a patient."""
+    if not is_categorical(column):
+        return NO, YES
+    totals = level_rows(column.values())
+    frequent = in_order(key for key, rows in totals.items() if rows >= min_count)
+    has_unnamed = any(summary.has_unknown for summary in column.values())
+    if has_unnamed or len(frequent) < len(totals):
+        return (*frequent, OTHER)
+    return frequent
+
+
+def _exact_counts(column: BySite, keys: Sequence[str], sizes: Mapping[str, int]) -> dict[str, list[int]] | None:
+    """Return each site's rows by value, then its missing values; ``None`` if any count is unknown."""
+    if ALL_SITES in column:  # in a secure sum, each count may lack the rows of some site
+        return None
+    counts = {}
+    for site, summary in column.items():
+        rows = rows_by_level(summary, keys, sizes[site])
+        if rows is None:
+            return None
+        counts[site] = [*rows, summary.missing]
+    return counts
+
+
+def _sent_counts(summary: ColumnSummary, keys: Sequence[str], size: int) -> list[int | None]:
+    """Return one site's rows by value, then its missing values; ``None`` for a count that it may have withheld."""
+    sent = {level.key: level.rows for level in summary.levels if level.key in keys}
+    has_withheld = summary.has_rare or summary.is_masked
+    if not has_withheld and sum(sent.values()) + summary.missing == size:
+        return [*(sent.get(key, 0) for key in keys), summary.missing]
+    counts = [sent.get(key) for key in keys]
+    # If all lines were shown, the site's size less their sum would be the withheld rows.
+    counts.append(summary.missing if None in counts else None)
+    return counts
+
+
+def _rows_with_true_totals(names: Sequence[str], counts: Mapping[str, Sequence[int]], min_count: int) -> Iterator[Row]:
+    """Yield a line for each name. ``counts`` has one count for each name by site, which add up to the site's rows."""
+    table = list(counts.values())
+    sizes = [sum(site_counts) for site_counts in table]
+    totals = suppressed([sum(line) for line in zip(*table, strict=True)], min_count)
+    hidden = hidden_cells(table, min_count)
+    for line, (name, total) in enumerate(zip(names, totals, strict=True)):
+        cells = {}
+        for index, site in enumerate(counts):
+            is_hidden = (index, line) in hidden and total != 0
+            cells[site] = Cell() if is_hidden else _count_cell(table[index][line], sizes[index])
+        yield Row(name=name, sites=cells, overall=_count_cell(total, sum(sizes)))
+
+
+def _rows_with_partial_totals(
+    names: Sequence[str], shown: Mapping[str, Sequence[int | None]], sizes: Mapping[str, int]
+) -> Iterator[Row]:
+    """Yield a line for each name, whose total and percentage cover only the sites whose count is shown."""
+    for line, name in enumerate(names):
+        counts = {site: site_counts[line] for site, site_counts in shown.items()}
+        cells = {site: _count_cell(count, sizes[site]) for site, count in counts.items()}
+        covered_rows = sum(sizes[site] for site, count in counts.items() if count is not None)
+        yield Row(name=name, sites=cells, overall=sum_of_shown(list(counts.values()), covered_rows))
+
+
+def _count_cell(count: int | None, rows: int) -> Cell:
+    if count is None or not rows:
+        return Cell(count=count)
+    return Cell(count=count, percent=round(100 * count / rows, 1))
+
+
+def _means(column: BySite, min_count: int, hidden_sites: Collection[str]) -> Row:
+    """Return the line of means and standard deviations.
+
+    A site is *sensitive* if its mean would describe only a few rows. The overall mean and those of all other sites
+    would reveal it, so one more site is hidden. Only a site whose values vary can be that cover. Without one, the
+    overall mean leaves the sensitive sites out, unless they have enough rows together.
+    """
+    sent = {site: summary for site, summary in column.items() if summary.counted and not summary.is_masked}
+    sensitive = set()
+    covers = {}
+    for site, summary in sent.items():
+        if summary.counted < min_count or _has_small_level(summary, min_count):
+            sensitive.add(site)
+        elif _varies(summary):
+            covers[site] = summary.counted
+
+    hidden = {*hidden_sites, *sensitive}
+    if covers.keys().isdisjoint(hidden_sites):
+        hidden |= with_cover(sensitive, covers)
+
+    rows_of_tiny_sites = sum(summary.counted for summary in sent.values() if summary.counted < min_count)
+    if covers or rows_of_tiny_sites >= min_count:
+        included = sent
+    else:
+        included = {site: summary for site, summary in sent.items() if site not in sensitive}
+
+    decimals = decimals_for_spread(*spread(included.values()))
+    cells = dict.fromkeys(column, Cell())
+    for site, summary in included.items():
+        if site not in hidden:
+            cells[site] = _mean_cell([summary], decimals, is_partial=False)
+    left_out = [summary for site, summary in column.items() if site not in included]
+    is_partial = any(summary.counted or summary.is_masked for summary in left_out)
+    overall = _mean_cell(list(included.values()), decimals, is_partial=is_partial)
+    return Row(name="mean (SD)", sites=cells, overall=overall, decimals=decimals)
+
+
+def _varies(summary: ColumnSummary) -> bool:
+    _, deviation = spread([summary])
+    return deviation != 0
+
+
+def _mean_cell(summaries: Sequence[ColumnSummary], decimals: int, *, is_partial: bool) -> Cell:
+    if not summaries:
+        return Cell()
+    mean, deviation = spread(summaries, is_sample=True)
+    return Cell(
+        mean=round(mean, decimals) + 0.0,  # adding zero turns -0.0 into 0.0
+        standard_deviation=round(deviation, decimals) + 0.0,
+        is_partial=is_partial,
+    )
 
 
 def only_totals(
     rows: Sequence[Row], table1: Sequence[Variable], totals: SiteSummary
 ) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
-    """Drop the one site of a secure survey, and mark the totals to which some site has not added its few rows."""
+    """Keep only the overall cells, for a survey under secure aggregation, whose single "site" is the sum of all.
 
-    def total(row: Row, *, is_partial: bool = False) -> Row:
-        is_shown = row.overall.count is not None or row.overall.mean is not None
-        overall = row.overall.model_copy(update={"is_partial": is_partial and is_shown})
-        return row.model_copy(update={"sites": {}, "overall": overall})
-
-    parts = {part.name: part for part in (*totals.columns, totals.time, totals.outcome) if part}
+    A site adds nothing to a count of which it has only a few rows. Totals that lack such rows are marked as partial.
+    """
+    summaries = {summary.name: summary for summary in (*totals.columns, totals.time, totals.outcome) if summary}
     variables = []
-    for each in table1:
-        part = parts[each.name]
-        told = sum(level.rows for level in part.levels) if each.levels else part.counted
-        is_partial = told + part.missing < totals.rows
-        numbers = total(each.numbers, is_partial=is_partial) if each.numbers else None
-        levels = tuple(total(row, is_partial=is_partial) for row in each.levels)
-        variables.append(Variable(name=each.name, numbers=numbers, levels=levels, missing=total(each.missing)))
-    return tuple(map(total, rows)), tuple(variables)
+    for variable in table1:
+        summary = summaries[variable.name]
+        described_rows = sum(level.rows for level in summary.levels) if variable.levels else summary.counted
+        is_partial = described_rows + summary.missing < totals.rows
+        numbers = _only_total(variable.numbers, is_partial=is_partial) if variable.numbers else None
+        levels = tuple(_only_total(row, is_partial=is_partial) for row in variable.levels)
+        missing = _only_total(variable.missing)
+        variables.append(Variable(name=variable.name, numbers=numbers, levels=levels, missing=missing))
+    return tuple(map(_only_total, rows)), tuple(variables)
 
 
-def rare_outcomes(sites: Sequence[SurveyedSite]) -> set[str]:
-    """Return the sites at which few training rows have some class."""
-    least = min_cell(sites)
-    return {site.name for site in sites if _has_small_level(site.summary.outcome, least)}
-
-
-def _has_small_level(part: ColumnSummary, least: int) -> bool:
-    return part.has_rare or part.is_masked or any(level.rows < least for level in part.levels)
-
-
-def _variable(column: BySite, sizes: Mapping[str, int], least: int, hidden: Collection[str]) -> Variable:
-    if not has_levels(column):
-        gaps = {site: [sizes[site] - part.missing, part.missing] for site, part in column.items()}
-        _, missing = _with_totals(["present", "missing"], gaps, least)
-        return Variable(name=name_of(column), numbers=_numbers(column, least, hidden), missing=missing)
-    keys: tuple[str, ...] = (NO, YES)
-    if any(part.kind is Kind.CATEGORY for part in column.values()):
-        keys = in_order(key for key, rows in level_rows(column.values()).items() if rows >= least)
-        if any(part.has_unknown for part in column.values()) or len(keys) < len(level_rows(column.values())):
-            keys += (OTHER,)
-    names = [*(spelling(column, key) for key in keys), "missing"]
-    exact = {
-        site: [*rows, part.missing]
-        for site, part in column.items()
-        # In a secure sum, each count may lack the rows of some site.
-        if site != ALL_SITES and (rows := rows_by_level(part, keys, sizes[site])) is not None
-    }
-    if len(exact) == len(column):
-        *levels, missing = _with_totals(names, exact, least)
-    else:
-        counts = {site: suppressed(_level_counts(part, keys, sizes[site]), least) for site, part in column.items()}
-        *levels, missing = (
-            _counted(name, {site: None if site in hidden else found[at] for site, found in counts.items()}, sizes)
-            for at, name in enumerate(names)
-        )
-    return Variable(name=name_of(column), levels=tuple(levels), missing=missing)
-
-
-def _with_totals(names: Sequence[str], counts: Mapping[str, Sequence[int]], least: int) -> Iterator[Row]:
-    """Yield a line for each name, given counts that add up to the rows of each site."""
-
-    def cell(count: int | None, rows: int) -> Cell:
-        return Cell(count=count, percent=round(100 * count / rows, 1) if rows and count is not None else None)
-
-    table, sizes = [*counts.values()], [*map(sum, counts.values())]
-    hidden, totals = hidden_cells(table, least), suppressed([*map(sum, zip(*table, strict=True))], least)
-    for j, (name, total) in enumerate(zip(names, totals, strict=True)):
-        cells = {
-            site: Cell() if (i, j) in hidden and total != 0 else cell(table[i][j], sizes[i])
-            for i, site in enumerate(counts)
-        }
-        yield Row(name=name, sites=cells, overall=cell(total, sum(sizes)))
-
-
-def _level_counts(part: ColumnSummary, keys: Sequence[str], rows: int) -> list[int | None]:
-    """Return the rows of each value, then the gaps; ``None`` where the site has not told."""
-    told = {level.key: level.rows for level in part.levels if level.key in keys}
-    is_whole = not (part.has_rare or part.is_masked) and sum(told.values()) + part.missing == rows
-    counts = [told.get(key, 0 if is_whole else None) for key in keys]
-    return [*counts, part.missing if is_whole or None in counts else None]
-
-
-def _counted(name: str, counts: Mapping[str, int | None], sizes: Mapping[str, int]) -> Row:
-    def cell(names: Collection[str]) -> Cell:
-        shown = {site: count for site in names if (count := counts[site]) is not None}
-        total, rows = sum(shown.values()), sum(sizes.get(site, 0) for site in shown)
-        percent = round(100 * total / rows, 1) if rows else None
-        is_partial = len(shown) < len(names)
-        # A partial total of 0 would read as "none".
-        return Cell(count=total, percent=percent, is_partial=is_partial) if total or not is_partial else Cell()
-
-    return Row(name=name, sites={site: cell([site]) for site in counts}, overall=cell(counts))
-
-
-def _numbers(column: BySite, least: int, hidden: Collection[str]) -> Row:
-    told = {site: part for site, part in column.items() if part.counted and not part.is_masked}
-    few = {site for site, part in told.items() if part.counted < least or _has_small_level(part, least)}
-    covers = {site: part.counted for site, part in told.items() if site not in few and spread([part])[1]}
-    if few and covers.keys().isdisjoint(hidden):  # the total less the other sites must not describe only a few rows
-        hidden = {*hidden, *with_cover(few, covers)}
-    is_covered = covers or sum(told[site].counted for site in few if told[site].counted < least) >= least
-    added = {site: part for site, part in told.items() if is_covered or site not in few}
-    # Exact means would give away their denominators, and so the hidden counts of gaps.
-    centre, width = spread(added.values())
-    decimals = max(0, 1 - math.floor(math.log10((width or abs(centre) or 1) / 3)))
-
-    def cell(names: Collection[str]) -> Cell:
-        if not (parts := [added[site] for site in names if site in added]):
-            return Cell()
-        mean, deviation = (round(figure, decimals) + 0.0 for figure in spread(parts, is_sample=True))
-        is_partial = any(column[site].counted or column[site].is_masked for site in names if site not in added)
-        return Cell(mean=mean, standard_deviation=deviation, is_partial=is_partial)
-
-    sites = {site: Cell() if site in hidden or site in few else cell([site]) for site in column}
-    return Row(name="mean (SD)", sites=sites, overall=cell(column), decimals=decimals)
+def _only_total(row: Row, *, is_partial: bool = False) -> Row:
+    overall = row.overall.model_copy(update={"is_partial": is_partial and not row.overall.is_hidden})
+    return row.model_copy(update={"sites": {}, "overall": overall})

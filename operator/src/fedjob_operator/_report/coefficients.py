@@ -1,9 +1,14 @@
-"""The coefficients of a regression, named as in the files."""
+"""List the coefficients of a built-in regression for its report, named as in the files and in their units.
+
+With the strategy Newton, the final record has a `Fit` with estimates and standard errors, from which intervals and p
+values follow. After any other strategy there are only the trained tensors. The `Preparation` says how columns became
+the model's inputs: numbers were standardised, and each category but the first, the reference, became an indicator.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from fedjob_operator._report.characteristics import has_levels, name_of, spelling
+from fedjob_operator._report.columns import has_levels, name_of, spelling
 from fedjob_operator._report.document import Coefficient
 from fedjob_protocol._numerics.distributions import critical_value, p_value
 from fedjob_protocol._tables.columns import by_column
@@ -15,53 +20,76 @@ from fedjob_protocol._tables.summary import NO, YES, SurveyedSite
 def coefficients(
     sites: Sequence[SurveyedSite], preparation: Preparation, fit: Fit | None, tensors: Mapping[str, Any]
 ) -> tuple[Coefficient, ...]:
-    """Return the estimates of Newton's method, or else of the tensors, in the order of Table 1."""
+    """Return the coefficients in the order of the first site's columns, with the intercept last."""
     columns = by_column(sites)
-    places: dict[str | None, int] = {part.key: at for at, part in enumerate(sites[0].summary.columns)}
+    order: dict[str | None, int] = {summary.key: index for index, summary in enumerate(sites[0].summary.columns)}
     references = {feature.key: feature.levels[0] for feature in preparation.features if feature.levels}
-    items: list[Estimate | Inestimable] = [*(fit.estimates if fit else _trained(preparation, tensors))]
-    if fit and fit.inestimable:
-        known = {(item.column, item.level): item for item in (*items, *fit.inestimable)}
-        items = [known[place] for place in _places(preparation) if place in known]
-    found = []
-    for item in sorted(items, key=lambda item: places.get(item.column, len(places))):
-        figures = _figures(item, fit)
-        if item.column is None:
-            found.append(Coefficient(term=INTERCEPT, **figures))
+    estimates = _fitted(preparation, fit) if fit else _trained(preparation, tensors)
+
+    named = []
+    for estimate in sorted(estimates, key=lambda estimate: order.get(estimate.column, len(order))):
+        figures = _figures(estimate, fit)
+        if estimate.column is None:
+            named.append(Coefficient(term=INTERCEPT, **figures))
             continue
-        column = columns.get(item.column, {})
-        term = name = name_of(column) if column else item.column
-        contrast = f"{spelling(column, YES)} vs {spelling(column, NO)}" if has_levels(column) else "per unit"
-        if item.level is not None:
-            level = spelling(column, item.level)
-            term, contrast = f"{name}={level}", f"{level} vs {spelling(column, references[item.column])}"
-        found.append(Coefficient(term=term, column=name, contrast=contrast, **figures))
-    return tuple(found)
+        column = columns.get(estimate.column, {})
+        name = name_of(column) if column else estimate.column
+        term = name
+        if estimate.level is not None:
+            level = spelling(column, estimate.level)
+            term = f"{name}={level}"
+            contrast = f"{level} vs {spelling(column, references[estimate.column])}"
+        elif has_levels(column):
+            contrast = f"{spelling(column, YES)} vs {spelling(column, NO)}"
+        else:
+            contrast = "per unit"
+        named.append(Coefficient(term=term, column=name, contrast=contrast, **figures))
+    return tuple(named)
 
 
-def _places(preparation: Preparation) -> list[tuple[str | None, str | None]]:
-    return [*((term.feature.key, term.level) for term in preparation.terms), (None, None)]
+def wald_figures(estimate: float, error: float, degrees: int | None) -> dict[str, Any]:
+    """Return the fields of a `Coefficient` with Wald's 95 % interval and two-sided p value.
 
-
-def _figures(item: Estimate | Inestimable, fit: Fit | None) -> dict[str, Any]:
-    if isinstance(item, Inestimable):
-        return {"reason": item.reason}
-    return {"estimate": item.estimate} | (_wald(item, fit.degrees_of_freedom) if fit else {})
-
-
-def _wald(item: Estimate, degrees: int | None) -> dict[str, Any]:
-    if degrees is not None and degrees < 1:
-        return {}
-    error = item.standard_error
+    The interval is the estimate ± 1.96 standard errors; with ``degrees`` of freedom, Student's t gives the factor.
+    """
     margin = critical_value(degrees) * error
-    p = p_value(item.estimate / error, degrees) if error else None
-    return {"standard_error": error, "low": item.estimate - margin, "high": item.estimate + margin, "p": p}
+    return {
+        "estimate": estimate,
+        "standard_error": error,
+        "low": estimate - margin,
+        "high": estimate + margin,
+        "p": p_value(estimate / error, degrees) if error else None,
+    }
 
 
-def _trained(preparation: Preparation, tensors: Mapping[str, Any]) -> list[Estimate]:
+def _figures(estimate: Estimate | Inestimable, fit: Fit | None) -> dict[str, Any]:
+    if isinstance(estimate, Inestimable):
+        return {"reason": estimate.reason}
+    if fit is None or (fit.degrees_of_freedom is not None and fit.degrees_of_freedom < 1):
+        return {"estimate": estimate.estimate}
+    return wald_figures(estimate.estimate, estimate.standard_error, fit.degrees_of_freedom)
+
+
+def _term_keys(preparation: Preparation) -> list[tuple[str | None, str | None]]:
+    """Return column and level of each of the model's inputs, then those of the intercept, which has neither."""
+    inputs = [(term.feature.key, term.level) for term in preparation.terms]
+    return [*inputs, (None, None)]
+
+
+def _fitted(preparation: Preparation, fit: Fit) -> list[Estimate | Inestimable]:
+    """Return the estimates of a fit, with the terms that have none at their places."""
+    if not fit.inestimable:
+        return list(fit.estimates)
+    terms: list[Estimate | Inestimable] = [*fit.estimates, *fit.inestimable]
+    by_key = {(term.column, term.level): term for term in terms}
+    return [by_key[key] for key in _term_keys(preparation) if key in by_key]
+
+
+def _trained(preparation: Preparation, tensors: Mapping[str, Any]) -> list[Estimate | Inestimable]:
+    """Convert the weights ``w`` and the bias ``b`` of standardised inputs to the units of the files."""
     intercept = tensors["b"].item() if "b" in tensors else None
     values = preparation.in_units(tensors["w"].ravel().tolist(), intercept)
     return [
         Estimate(column=column, level=level, estimate=value, standard_error=0)
-        for (column, level), value in zip(_places(preparation), values, strict=False)
+        for (column, level), value in zip(_term_keys(preparation), values, strict=False)
     ]

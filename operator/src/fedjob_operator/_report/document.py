@@ -1,4 +1,9 @@
-"""The content of a report. Small cells are already hidden in it, so no format can show them."""
+"""The content of a report, and the schema of its JSON. Small counts are already hidden, so no format can show them.
+
+Read `Report`, at the end, first. Fields with ``exclude`` serve only the web page. The JSON goes to users and to sites,
+and pickles of `fedjob.Report` name these classes, so the released ones stay here, also those that only one workload
+fills. A workload declares a new field in its own subclass of `Report`.
+"""
 
 import re
 from datetime import datetime
@@ -24,6 +29,11 @@ class Cell(Answer):
     is_partial: bool = False
     """True for a total that leaves out the sites whose cell is hidden."""
 
+    @property
+    def is_hidden(self) -> bool:
+        """True if the cell shows no figure."""
+        return self.count is None and self.mean is None
+
 
 class Row(Answer):
     """A line of a table by site."""
@@ -35,16 +45,22 @@ class Row(Answer):
 
 
 class Variable(Answer):
-    """A column of the files in Table 1."""
+    """A column of the files in Table 1. It has either one line of `numbers`, or a line for each of its `levels`."""
 
     name: str
     numbers: Row | None = None
     levels: tuple[Row, ...] = ()
     missing: Row
 
+    @property
+    def hidden_sites(self) -> set[str]:
+        """The sites whose mean or whose count of some level is hidden."""
+        rows = (self.numbers,) if self.numbers else self.levels
+        return {site for row in rows for site, cell in row.sites.items() if cell.is_hidden}
+
 
 class Coefficient(Answer):
-    """An estimate on the scale of the linear predictor; only Newton gives the other figures."""
+    """An estimate on the scale of the linear predictor, with its 95 % interval and p value if the fit gives them."""
 
     term: str
     estimate: float | None = None
@@ -55,12 +71,12 @@ class Coefficient(Answer):
     reason: str | None = Field(default=None, exclude_if=is_absent)
     """The reason why there is no estimate."""
     column: str | None = Field(default=None, exclude=True)
-    """``None`` for the intercept."""
+    """The name of the term's column; ``None`` for the intercept."""
     contrast: str = Field(default="", exclude=True)
     is_spline: bool = Field(default=False, exclude=True)
     level: str | None = Field(default=None, exclude=True)
     reference: str | None = Field(default=None, exclude=True)
-    """With `level`: the values that a main effect of a formula compares."""
+    """The category with which `level` is compared, for a main effect of a formula."""
 
 
 class Metrics(Answer):
@@ -74,14 +90,14 @@ class Metrics(Answer):
 
 
 class RocPoint(Answer):
-    """The result of one threshold."""
+    """A point of the ROC curve: the rates at one threshold."""
 
     specificity: float
     sensitivity: float
 
 
 class RiskGroup(Answer):
-    """Rows with similar predictions."""
+    """A point of the calibration curve: rows with similar predictions, and their share of events."""
 
     rows: int
     predicted: float
@@ -232,9 +248,9 @@ class ColumnImportance(Answer):
 
     column: str
     gain: float
-    """The sum over its splits, which XGBoost calls total_gain."""
+    """The sum of the gains of the column's splits, which XGBoost calls total_gain."""
     percent: float
-    """Of the gain of all columns."""
+    """The column's share of the gain of all columns."""
     splits: int
 
 
@@ -242,7 +258,7 @@ class Trees(Answer):
     """Boosted trees. Rounds include those of an earlier model."""
 
     rounds: int
-    """Of the model that the report describes."""
+    """The number of rounds in the model that the report describes."""
     rounds_built: int
     trees_per_round: int
     settings: dict[str, int | float]
@@ -250,12 +266,12 @@ class Trees(Answer):
     """The metric that chose the model."""
     curve: tuple[TreeMetrics, ...]
     importance: tuple[ColumnImportance, ...]
-    """From the highest gain down."""
+    """All columns, from the highest gain down."""
 
     @property
     def used(self) -> list[ColumnImportance]:
         """The columns that have a split."""
-        return [each for each in self.importance if each.splits]
+        return [column for column in self.importance if column.splits]
 
 
 class ComparedFigure(Answer):
@@ -264,7 +280,7 @@ class ComparedFigure(Answer):
     federated: float
     alone: float
     difference: float
-    """Federated less alone."""
+    """The federated model's value less that of the model trained alone."""
     federated_interval: tuple[float, float] | None = None
     alone_interval: tuple[float, float] | None = None
     difference_interval: tuple[float, float] | None = None
@@ -284,7 +300,7 @@ class SiteBaseline(Answer):
     site: str
     verdict: str
     metric: str | None = None
-    """The one that the verdict rests on."""
+    """The name of the metric that the verdict rests on."""
     problem: str | None = None
     is_hidden: bool = False
     rounds_alone: int | None = None
@@ -301,7 +317,7 @@ class LocalBaseline(Answer):
     summary: str
     sites: tuple[SiteBaseline, ...]
     classes: tuple[str, ...]
-    """Of the confusion matrices."""
+    """The names of the rows and columns of the confusion matrices."""
     caveats: tuple[str, ...]
 
 
@@ -314,6 +330,7 @@ class Report(Answer):
     round: int
     digest: str
     min_cell: int
+    """The smallest count above 0 that is shown."""
     rows: tuple[Row, ...]
     """Training rows, then those that are held out or left out."""
     table1: tuple[Variable, ...]
@@ -321,7 +338,7 @@ class Report(Answer):
     """Name of the exponential of a coefficient, if it has a meaning."""
     coefficients: tuple[Coefficient, ...]
     caveats: tuple[str, ...]
-    """Limits of the coefficients."""
+    """The sentences below the coefficients that state their limits."""
     metrics: Metrics
     roc: tuple[RocPoint, ...]
     calibration: tuple[RiskGroup, ...]
@@ -331,12 +348,12 @@ class Report(Answer):
     site_count: int = Field(default=0, exclude=True)
     privacy: dict[str, Any] | None = Field(default=None, exclude_if=is_absent)
     omissions: tuple[str, ...] | None = Field(default=None, exclude_if=is_absent)
-    """The parts that privacy rules out."""
+    """The sentences that say which parts the job's privacy settings rule out."""
     results: tuple[Result, ...] | None = Field(default=None, exclude_if=is_absent)
-    """Those of the algorithm, which decides alone what they show."""
+    """The tables, curves and texts of the algorithm, which decides alone what they show."""
     survival: tuple[GroupSurvival, ...] = ()
     model: FittedModel | None = Field(default=None, exclude_if=is_absent)
-    """Only a formula has this and the following parts."""
+    """The fitted formula. Only a study has the fields from `survival` to `site_effects`."""
     flow: RowFlow | None = Field(default=None, exclude_if=is_absent)
     baseline: ArmTable | None = Field(default=None, exclude_if=is_absent)
     crude: tuple[Coefficient, ...] | None = Field(default=None, exclude_if=is_absent)
@@ -348,17 +365,22 @@ class Report(Answer):
     titles: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
     """The labels or units that the files give their columns."""
     history: tuple[RoundMetrics, ...] | None = Field(default=None, exclude_if=is_absent)
-    """Only for pictures and texts."""
+    """The metrics by round, for a job on images or texts."""
     fine_tuning: FineTuning | None = Field(default=None, exclude_if=is_absent)
     trees: Trees | None = Field(default=None, exclude_if=is_absent)
     local_baseline: LocalBaseline | None = Field(default=None, exclude_if=is_absent)
     unit: str = Field(default="rows", exclude=True)
-    """The word for the examples."""
+    """The word for what the tables count: rows, pictures or texts."""
     time: str = Field(default="", exclude=True)
     """The name of the survival time."""
     predictor: str = Field(default="", exclude=True)
     """The scale of the intercept, if it is not that of the outcome."""
     has_model: bool = Field(default=True, exclude=True)
+
+    @property
+    def terms(self) -> list[Coefficient]:
+        """The coefficients without the intercept."""
+        return [coefficient for coefficient in self.coefficients if coefficient.column is not None]
 
     @property
     def all_tests(self) -> dict[str, tuple[HypothesisTest, ...]]:
@@ -367,12 +389,13 @@ class Report(Answer):
             "tests": self.tests or (),
             "logRank": (self.log_rank,) if self.log_rank else (),
             "proportionalHazards": self.proportional_hazards or (),
-            "siteEffects": tuple(each.test for each in self.site_effects or () if each.test),
+            "siteEffects": tuple(effects.test for effects in self.site_effects or () if effects.test),
         }
 
     def titled(self, column: str) -> str:
         """Return a column's name with its label or unit; only the label if that has the name."""
-        if not (title := (self.titles or {}).get(column)):
+        title = (self.titles or {}).get(column)
+        if not title:
             return column
         if re.search(rf"(?<![\w/]){re.escape(column)}(?![\w/])", title, re.IGNORECASE):
             return title

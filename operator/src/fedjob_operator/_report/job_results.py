@@ -1,4 +1,9 @@
-"""The stored facts that a report is made from."""
+"""The input of a report: a complete job with the records of its rounds and its final model. Its counts are true.
+
+The record of round 0 has the *survey*, the summary of its data that each site sent before training. A survey has a
+``basis`` only under privacy. With secure aggregation it is `Basis.TOTALS`, and one entry stands for all sites. With
+differential privacy it is `Basis.MANIFEST`, and the sites have sent only their numbers of rows.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -8,7 +13,7 @@ from fedjob_operator._api.examples import examples_kind
 from fedjob_operator._api.resolve import client_privacy, evaluation_modes, has_trees, traits
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.clients import needs_evaluator
+from fedjob_operator._core.state.clients import client_name, needs_evaluator
 from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_protocol._numerics.tensors import decode
 from fedjob_protocol._privacy.settings import DeclaredColumn
@@ -27,49 +32,62 @@ def named_survey(job: FederatedJob, survey: TableSurvey) -> TableSurvey:
     if survey.basis is not Basis.MANIFEST or not declared or survey.sites[0].summary.columns:
         return survey
     first, *others = survey.sites
-    summary = first.summary.model_copy(update={"columns": tuple(map(_blank, declared))})
-    return survey.model_copy(update={"sites": (first.model_copy(update={"summary": summary}), *others)})
+    summary = first.summary.model_copy(update={"columns": tuple(map(_empty_summary, declared))})
+    named_site = first.model_copy(update={"summary": summary})
+    return survey.model_copy(update={"sites": (named_site, *others)})
 
 
-def _blank(column: DeclaredColumn) -> ColumnSummary:
-    """Guess the keys of a column; where a guess is wrong, the key is shown in place of the name."""
-    (key, name), *values = (
-        (" ".join(text.lower().split()), " ".join(text.split())) for text in (column.name, *(column.categories or ()))
-    )
-    levels = tuple(Level.model_construct(key=value, name=spelt, rows=0) for value, spelt in values)
-    return ColumnSummary.model_construct(
-        key=key, name=name, kind=Kind.CATEGORY if levels else Kind.NUMBER, levels=levels
-    )
+def _empty_summary(column: DeclaredColumn) -> ColumnSummary:
+    """Return a summary with names only. Keys are guessed; where a guess is wrong, the report shows the model's key."""
+    name = _single_spaced(column.name)
+    categories = map(_single_spaced, column.categories or ())
+    levels = tuple(Level.model_construct(key=category.lower(), name=category, rows=0) for category in categories)
+    kind = Kind.CATEGORY if levels else Kind.NUMBER
+    return ColumnSummary.model_construct(key=name.lower(), name=name, kind=kind, levels=levels)
+
+
+def _single_spaced(text: str) -> str:
+    return " ".join(text.split())
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobResults:
-    """A complete job."""
+    """The stored facts of a complete job."""
 
     job: FederatedJob
     records: Sequence[RoundRecord]
-    """From round 0 to that of the final model."""
+    """The records from round 0 to the round of the final model."""
     preparation: Preparation | None
+    """The rules by which columns became inputs and classes; ``None`` for a job without a survey."""
     tensors: Mapping[str, Any]
-    """Of the final model; empty without tables."""
+    """The tensors of the final model; empty for a job without a survey."""
     later: Sequence[RoundRecord] = ()
-    """The rounds whose trees the final model leaves out."""
+    """The records after the final model's, if a workload's result is not its last round."""
 
     @classmethod
     def of(cls, job: FederatedJob, records: Sequence[RoundRecord], model: bytes | None) -> Self:
         """Return the facts; ``model`` is the file of the `resulting_model`, if the job has tables."""
         if model is None:
-            survey = records[0].survey if examples_kind(job) else None  # it has all their preparation: the classes
-            preparation = pool(survey.sites, None)[1] if survey else None
+            preparation = None
+            if examples_kind(job) and records[0].survey:  # their preparation is only the classes, which the survey has
+                _, preparation = pool(records[0].survey.sites, None)
             return cls(job=job, records=records, preparation=preparation, tensors={})
         tensors, metadata = decode(model)
-        end = final.round + 1 if has_trees(job.spec) and (final := resulting_model(job)) else len(records)
+        final = resulting_model(job)
+        end = final.round + 1 if final else len(records)
         preparation = preparation_of(metadata)
         return cls(job=job, records=records[:end], later=records[end:], preparation=preparation, tensors=tensors)
 
+    def name_of(self, client: int) -> str:
+        """Return the name of a client: that in the survey if it is there."""
+        for site in self.survey.sites:
+            if site.client == client:
+                return site.name
+        return client_name(self.job, client)
+
     @property
     def final(self) -> RoundRecord:
-        """The round of the final model."""
+        """The record of the round that committed the final model."""
         return self.records[-1]
 
     @property
@@ -79,19 +97,36 @@ class JobResults:
 
     @property
     def has_examples(self) -> bool:
-        """True for pictures and texts."""
+        """True if the data are images or texts."""
         return examples_kind(self.job) is not None
 
     @property
-    def has_trees(self) -> bool:
-        """True for boosted trees."""
-        return has_trees(self.job.spec)
+    def classes(self) -> tuple[str, ...]:
+        """The keys of the model's classes; empty if it has none, or they are unknown."""
+        return self.preparation.classes if self.preparation else ()
+
+    @property
+    def is_simulated(self) -> bool:
+        """True if the sites are only partitions of one data set."""
+        return all(site.summary.is_partition for site in self.survey.sites)
+
+    @property
+    def trained_examples(self) -> dict[int, int]:
+        """The latest number of examples of each client whose update has counted in some round."""
+        return {update.client: update.examples for record in self.records[1:] for update in record.contributors}
+
+    @property
+    def evaluated_clients(self) -> set[int]:
+        """The clients that have sent metrics of the final model."""
+        return {evaluation.client for evaluation in self.final.client_evaluations if evaluation.metrics}
 
     @property
     def unit(self) -> str:
-        """The word for the examples."""
+        """The report's word for what it counts: rows, pictures or texts."""
         kind = examples_kind(self.job)
-        return "pictures" if kind == IMAGES else kind or "rows"
+        if kind == IMAGES:
+            return "pictures"
+        return kind or "rows"
 
     @property
     def is_private(self) -> bool:
@@ -103,7 +138,7 @@ class JobResults:
         """The number of sites. A survey of totals has one entry for all of them."""
         if self.survey.basis is not Basis.TOTALS:
             return len(self.survey.sites)
-        return len({item.client for record in self.records[1:] for item in record.contributors})
+        return len(self.trained_examples)
 
     @property
     def is_built_in(self) -> bool:
@@ -117,8 +152,8 @@ class JobResults:
 
     @property
     def is_analysis(self) -> bool:
-        """True if the job has neither trained nor fitted a model."""
-        return not (traits(self.job.spec).trains or self.has_trees) and self.final.fit is None
+        """True if the sites have run no local training, and the algorithm has fitted no regression."""
+        return not traits(self.job.spec).trains and self.final.fit is None
 
     @property
     def regression(self) -> ModelTraits | None:
@@ -127,38 +162,46 @@ class JobResults:
         The user's algorithm may keep anything in the model's tensors, so only the estimates of its fit count.
         """
         spec = self.job.spec
-        is_estimated = self.final.fit or spec.strategy.name in STRATEGIES or not traits(spec).has_site_code
-        is_shared = self.preparation and not spec.model.exclude
-        return self.model if self.model.is_regression and is_estimated and is_shared else None
+        if not self.model.is_regression or self.preparation is None or spec.model.exclude:
+            return None
+        has_custom_algorithm = spec.strategy.name not in STRATEGIES and traits(spec).has_site_code
+        if has_custom_algorithm and self.final.fit is None:
+            return None
+        return self.model
 
     @property
     def is_binary(self) -> bool:
-        """True if the model is known to have two classes."""
-        has_two = self.has_trees and self.preparation is not None and len(self.preparation.classes) == 2
-        return "yes" in (self.final.sums or {}) or self.model.is_binary or has_two
+        """True if the model's traits or the sums of its evaluation show that it has two classes."""
+        return "yes" in (self.final.sums or {}) or self.model.is_binary
 
     @property
     def is_apparent(self) -> bool:
         """True if the model was evaluated on rows that it was trained on."""
-        return bool((self.final.sums or {}).get("trained")) or 0 in self._held_out
+        sums = self.final.sums or {}  # a robust strategy has none
+        return bool(sums.get("trained")) or 0 in self._held_out
 
     @property
     def is_combined(self) -> bool:
         """True if the overall metrics come from several clients, not from an evaluator."""
-        return (self.is_private or len(self.final.client_evaluations) > 1) and not needs_evaluator(self.job)
+        has_several_clients = self.is_private or len(self.final.client_evaluations) > 1
+        return has_several_clients and not needs_evaluator(self.job)
 
     @property
     def measured_on(self) -> str:
         """The data behind the metrics, in words."""
         if not self.survey.sites:
             return "evaluation data"
-        rows = f"held-out {self.unit}"
-        if self.is_apparent:
-            rows = f"held-out and training {self.unit}" if any(self._held_out) else f"training {self.unit}"
+        if not self.is_apparent:
+            rows = f"held-out {self.unit}"
+        elif any(self._held_out):
+            rows = f"held-out and training {self.unit}"
+        else:
+            rows = f"training {self.unit}"
         if self.job.spec.evaluation.data is None or not needs_evaluator(self.job):
             return rows
-        has_sites = self._held_out and not self.is_private
-        return f"evaluator's data (overall) and the sites' {rows}" if has_sites else "evaluator's data"
+        if self._held_out and not self.is_private:
+            return f"evaluator's data (overall) and the sites' {rows}"
+        return "evaluator's data"
 
     @property
     def has_dependent_rows(self) -> bool:
@@ -167,9 +210,11 @@ class JobResults:
 
     @property
     def _held_out(self) -> list[int]:
-        """The held-out rows of each site that sent metrics. Sums are absent with a robust strategy."""
-        if self.survey.basis is not None:
-            is_told = self.survey.basis is Basis.TOTALS and EvaluationMode.CLIENTS in evaluation_modes(self.job.spec)
-            return [site.summary.held_out for site in self.survey.sites if is_told]
-        clients = {item.client for item in self.final.client_evaluations if item.metrics}
-        return [site.summary.held_out for site in self.survey.sites if site.client in clients]
+        """The held-out rows of each site that sent metrics. A site without any evaluates its training rows."""
+        survey = self.survey
+        if survey.basis is None:
+            clients = self.evaluated_clients
+            return [site.summary.held_out for site in survey.sites if site.client in clients]
+        if survey.basis is Basis.TOTALS and EvaluationMode.CLIENTS in evaluation_modes(self.job.spec):
+            return [site.summary.held_out for site in survey.sites]
+        return []

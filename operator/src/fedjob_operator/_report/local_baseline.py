@@ -1,16 +1,22 @@
-"""Each site's comparison of the federated model with the one that it has trained alone."""
+"""Build the section "Did federating help?" of a report.
+
+With ``training.localBaseline``, each site also trains a model alone, evaluates both on its held-out rows, and sends
+the comparison as a `Baseline` with its metrics. The report gives every site a verdict. It adds the figures only where
+they reveal no small count, which is one below ``min_count``.
+"""
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from fedjob_operator._api.examples import spelt_classes
 from fedjob_operator._api.resolve import is_secure, traits
 from fedjob_operator._core.diagnostics.local_baseline import AT_THE_SITES, in_words, judged
-from fedjob_operator._report.characteristics import min_cell, spelling
+from fedjob_operator._report.columns import spelling
 from fedjob_operator._report.document import AloneRound, ComparedFigure, LocalBaseline, SiteBaseline
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.performance import rounded
+from fedjob_operator._report.performance import evenly_spaced, rounded
+from fedjob_operator._report.suppression import min_cell
 from fedjob_protocol._records.baseline_verdict import LOST, Finding, caveats
 from fedjob_protocol._records.local_baseline import (
     MAX_DETAILED_CLIENTS,
@@ -19,101 +25,121 @@ from fedjob_protocol._records.local_baseline import (
     Confusions,
     coarsened,
 )
-from fedjob_protocol.aggregator_api import ClientEvaluation
-from fedjob_workloads._finetuning.report import MAX_ROUNDS
 
 _NOT_SENT: Final = (
     "The job has secure aggregation, so no site has sent a figure or a verdict of the model that it trained alone."
 )
 
 
-def local_baseline(
-    study: JobResults, name_of: Callable[[int], str], shown: Mapping[str, Mapping[str, float]]
-) -> LocalBaseline | None:
-    """Return the comparison. A site gets figures only if the report ``shown`` has metrics of it."""
-    if not study.job.spec.training.local_baseline:
+def local_baseline(results: JobResults, shown_metrics: Mapping[str, Mapping[str, float]]) -> LocalBaseline | None:
+    """Return the section. A site gets figures only if the report's ``shown_metrics`` have some under its name."""
+    if not results.job.spec.training.local_baseline:
         return None
-    if is_secure(study.job.spec):
+    if is_secure(results.job.spec):
         return LocalBaseline(summary=AT_THE_SITES, sites=(), classes=(), caveats=(_NOT_SENT,))
-    counted = Counter(item.client for record in study.records[1:] for item in record.contributors)
-    lost = {client for record in study.records for client in record.lost_state or ()}
-    answers = {item.client: item for item in study.final.client_evaluations}
+    counted_rounds = Counter(update.client for record in results.records[1:] for update in record.contributors)
+    lost_state = {client for record in results.records for client in record.lost_state or ()}
+    baselines = {evaluation.client: evaluation.baseline for evaluation in results.final.client_evaluations}
+
     sites = []
-    for client in sorted(answers.keys() | counted.keys()):
-        item, name = answers.get(client, ClientEvaluation(client=client)), name_of(client)
-        baseline = item.baseline or Baseline(problem="it has sent no evaluation of the final model")
-        if baseline.metrics and client in lost:
+    for client in sorted(baselines.keys() | counted_rounds.keys()):
+        baseline = baselines.get(client)
+        if baseline is None:
+            baseline = Baseline(problem="it has sent no evaluation of the final model")
+        elif baseline.metrics and client in lost_state:
             baseline = Baseline(problem=LOST)
-        site = _site(study, name, client, baseline, is_hidden=not shown.get(name))
-        rounds = {"rounds_alone": baseline.rounds, "rounds_counted": counted[client]}
-        sites.append(site.model_copy(update=rounds) if baseline.rounds else site)
+        name = results.name_of(client)
+        site = _site(results, name, client, baseline, is_hidden=not shown_metrics.get(name))
+        if baseline.rounds:
+            site = site.model_copy(update={"rounds_alone": baseline.rounds, "rounds_counted": counted_rounds[client]})
+        sites.append(site)
+
+    class_count = max((len(site.confusion.alone) for site in sites if site.confusion), default=0)
     return LocalBaseline(
         summary=in_words({site.site: Finding(site.verdict) for site in sites}),
         sites=tuple(sites),
-        classes=_classes(study, max((len(site.confusion.alone) for site in sites if site.confusion), default=0)),
-        caveats=tuple(_caveats(study, sites)),
+        classes=_class_names(results, class_count),
+        caveats=tuple(_caveats(results, sites)),
     )
 
 
-def _site(study: JobResults, name: str, client: int, baseline: Baseline, *, is_hidden: bool) -> SiteBaseline:
-    (finding, metric), least = judged(study.job, baseline), min_cell(study.survey.sites)
+def _site(results: JobResults, name: str, client: int, baseline: Baseline, *, is_hidden: bool) -> SiteBaseline:
+    finding, metric = judged(results.job, baseline)
     site = SiteBaseline(site=name, verdict=finding.value, metric=metric, problem=baseline.problem)
-    if metric is None or is_hidden:
-        return site.model_copy(update={"is_hidden": metric is not None})
-    figures = {
-        "metrics": {key: _figure(value) for key, value in baseline.metrics.items()},
-        "confusion": baseline.confusion and _coarsened(baseline.confusion, least),
-        "roc": baseline.roc if baseline.roc and baseline.roc.min_cell >= least else None,
-        "history": _history(study, client, metric) if client < MAX_DETAILED_CLIENTS else (),
-    }
+    if metric is None:
+        return site
+    if is_hidden:
+        return site.model_copy(update={"is_hidden": True})
+
+    min_count = min_cell(results.survey.sites)
+    figures: dict[str, object] = {"metrics": {key: _rounded_figure(value) for key, value in baseline.metrics.items()}}
+    if baseline.confusion:
+        figures["confusion"] = _coarsened(baseline.confusion, min_count)
+    if baseline.roc and baseline.roc.min_cell >= min_count:
+        figures["roc"] = baseline.roc
+    if client < MAX_DETAILED_CLIENTS:
+        figures["history"] = _history(results, client, metric)
     return site.model_copy(update=figures)
 
 
-def _figure(metric: ComparedMetric) -> ComparedFigure:
-    figures = {name: value for name, value in metric if value is not None}
-    figures["difference"] = metric.federated - metric.alone
-    return ComparedFigure.model_validate(
-        {name: [*map(rounded, at)] if isinstance(at, tuple) else rounded(at) for name, at in figures.items()}
+def _rounded_figure(metric: ComparedMetric) -> ComparedFigure:
+    figures: dict[str, object] = {}
+    for name, value in metric:
+        if isinstance(value, tuple):  # an interval
+            figures[name] = [rounded(end) for end in value]
+        elif value is not None:
+            figures[name] = rounded(value)
+    figures["difference"] = rounded(metric.federated - metric.alone)
+    return ComparedFigure.model_validate(figures)
+
+
+def _coarsened(matrices: Confusions, min_count: int) -> Confusions:
+    """Apply the report's limit to a site's confusion matrices, if the site has used a lower one."""
+    if matrices.min_cell >= min_count:
+        return matrices
+    # The site has rounded to multiples of its limit, so a count may stand for a smaller one.
+    lowest_safe = min_count + matrices.min_cell // 2
+
+    def safe(row: Sequence[int | None]) -> list[int | None]:
+        return [count if count and count >= lowest_safe else None for count in row]
+
+    return Confusions(
+        federated=coarsened([safe(row) for row in matrices.federated], min_count),
+        alone=coarsened([safe(row) for row in matrices.alone], min_count),
+        min_cell=min_count,
     )
 
 
-def _coarsened(found: Confusions, least: int) -> Confusions:
-    """Apply the report's limit, if that of the site is lower. A rounded count may stand for a smaller one."""
-    if found.min_cell >= least:
-        return found
-
-    def safe(matrix: Sequence[Sequence[int | None]]) -> tuple[tuple[int | None, ...], ...]:
-        lowest = least + found.min_cell // 2
-        return coarsened([[at if at and at >= lowest else None for at in row] for row in matrix], least)
-
-    return Confusions(federated=safe(found.federated), alone=safe(found.alone), min_cell=least)
-
-
-def _history(study: JobResults, client: int, metric: str) -> tuple[AloneRound, ...]:
-    if not traits(study.job.spec).trains:  # the steps of Newton are no training
+def _history(results: JobResults, client: int, metric: str) -> tuple[AloneRound, ...]:
+    if not traits(results.job.spec).trains:  # the steps of Newton are no training
         return ()
-    found = [
-        AloneRound(round=record.round, federated=rounded(values.federated), alone=rounded(values.alone))
-        for record in study.records
-        for item in record.client_evaluations[: client + 1]
-        if item.client == client and item.baseline and (values := item.baseline.metrics.get(metric))
-    ]
-    return tuple(found[:: -max(-(-len(found) // MAX_ROUNDS), 1)][::-1])
+    rounds = []
+    for record in results.records:
+        for evaluation in record.client_evaluations[: client + 1]:  # they are sorted by client
+            if evaluation.client != client or evaluation.baseline is None:
+                continue
+            if both := evaluation.baseline.metrics.get(metric):
+                point = AloneRound(round=record.round, federated=rounded(both.federated), alone=rounded(both.alone))
+                rounds.append(point)
+    return evenly_spaced(rounds)
 
 
-def _classes(study: JobResults, count: int) -> tuple[str, ...]:
-    """Return the names of the classes. Those that the sites keep to themselves are not in the preparation."""
-    keys, sites = study.preparation.classes if study.preparation else (), study.survey.sites
-    if len(keys) != count:
+def _class_names(results: JobResults, count: int) -> tuple[str, ...]:
+    """Return the names of ``count`` classes, or their numbers if the sites keep the names to themselves."""
+    if len(results.classes) != count:
         return tuple(map(str, range(count)))
-    if study.has_examples:
-        names = spelt_classes(study.job, sites)
-        return tuple(names.get(key, key) for key in keys)
-    return tuple(spelling({site.name: site.summary.outcome for site in sites}, key) for key in keys)
+    sites = results.survey.sites
+    if results.has_examples:
+        names = spelt_classes(results.job, sites)
+        return tuple(names.get(key, key) for key in results.classes)
+    outcome = {site.name: site.summary.outcome for site in sites}
+    return tuple(spelling(outcome, key) for key in results.classes)
 
 
-def _caveats(study: JobResults, sites: Sequence[SiteBaseline]) -> Iterator[str]:
-    unit, trains = study.unit if study.survey.sites else "examples", traits(study.job.spec).trains
-    yield from caveats(unit, has_examples=study.has_examples, trains=trains)
-    if trains and (extra := sum((site.rounds_alone or 0) > (site.rounds_counted or 0) for site in sites)):
-        yield f"Sites that also trained alone in rounds in which their update did not count: {extra}."
+def _caveats(results: JobResults, sites: Sequence[SiteBaseline]) -> Iterator[str]:
+    unit = results.unit if results.survey.sites else "examples"
+    trains = traits(results.job.spec).trains
+    yield from caveats(unit, has_examples=results.has_examples, trains=trains)
+    with_extra_rounds = sum((site.rounds_alone or 0) > (site.rounds_counted or 0) for site in sites)
+    if trains and with_extra_rounds:
+        yield f"Sites that also trained alone in rounds in which their update did not count: {with_extra_rounds}."

@@ -1,4 +1,4 @@
-"""Figures as a journal prints them."""
+"""Format numbers as a journal prints them, for a report's templates and for the estimates on a terminal."""
 
 import math
 from typing import Final
@@ -21,7 +21,8 @@ METRIC_TITLES: Final = {
 def number_text(value: float, decimals: int) -> str:
     """Format a number; one that these decimals would lose gets two digits."""
     is_plain = value == 0 or 10.0**-decimals <= abs(value) < 1e9
-    return (f"{value:,.{decimals}f}" if is_plain else f"{value:.2g}").replace("-", "\N{MINUS SIGN}").replace("inf", "∞")
+    text = f"{value:,.{decimals}f}" if is_plain else f"{value:.2g}"
+    return text.replace("-", "\N{MINUS SIGN}").replace("inf", "∞")
 
 
 def short_text(value: float, decimals: int | None = None) -> str:
@@ -29,7 +30,9 @@ def short_text(value: float, decimals: int | None = None) -> str:
     if decimals is None:
         decimals = max(0, 3 - math.floor(math.log10(abs(value) or 1)))
     text = number_text(value, decimals)
-    return text.rstrip("0").rstrip(".") if "." in text and "e" not in text else text
+    if "." in text and "e" not in text:
+        return text.rstrip("0").rstrip(".")
+    return text
 
 
 def count_text(count: int | None) -> str:
@@ -37,10 +40,13 @@ def count_text(count: int | None) -> str:
     return "\N{EN DASH}" if count is None else f"{count:,}"
 
 
-def statistic_text(test: HypothesisTest) -> str:
-    """Format the statistic of a test, with its degrees of freedom."""
-    degrees = ", ".join(str(each) for each in (test.degrees_of_freedom, test.residual_degrees_of_freedom) if each)
-    return f"{'F' if test.method == 'F' else 'χ²'}({degrees}) = {test.statistic:.2f}"
+def decimals_for_spread(mean: float, deviation: float) -> int:
+    """Return the decimals for a mean in a table: enough for two digits of a third of the standard deviation.
+
+    A deviation of 12 gives one decimal. More digits would reveal the mean's denominator, which may be a hidden count.
+    """
+    width = deviation or abs(mean) or 1
+    return max(0, 1 - math.floor(math.log10(width / 3)))
 
 
 def p_clause(p: float) -> str:
@@ -50,17 +56,35 @@ def p_clause(p: float) -> str:
 
 def p_text(p: float | None) -> str:
     """Format a p value."""
-    return "" if p is None else "<0.001" if p < 0.001 else f"{p:.3f}"
+    if p is None:
+        return ""
+    return "<0.001" if p < 0.001 else f"{p:.3f}"
 
 
-def effect_text(item: Coefficient, ratio: str | None) -> str:
-    """Format an estimate and its interval, with enough decimals to tell them apart."""
-    if item.estimate is None:
-        return "hidden" if item.reason == HIDDEN else "not estimable"
-    values = [value for value in (item.estimate, item.low, item.high) if value is not None]
-    if ratio:
-        values = [math.exp(value) if value < 700 else math.inf for value in values]
-    span = values[2] - values[1] if len(values) > 1 else min(abs(item.estimate), abs(values[0]))
-    needed = 1 - math.floor(math.log10(span)) if 0 < span < math.inf else 0
-    estimate, *interval = (number_text(value, min(max(needed, 2), 7)) for value in values)
-    return f"{estimate} ({' to '.join(interval)})" if interval else estimate
+def effect_text(coefficient: Coefficient, ratio: str | None) -> str:
+    """Format an estimate as in "1.52 (1.10 to 2.09)". With the name of a ``ratio``, it is exponentiated first."""
+    if coefficient.estimate is None:
+        return "hidden" if coefficient.reason == HIDDEN else "not estimable"
+
+    def scaled(value: float) -> float:
+        if not ratio:
+            return value
+        return math.exp(value) if value < 700 else math.inf
+
+    estimate = scaled(coefficient.estimate)
+    if coefficient.low is None or coefficient.high is None:
+        # A ratio needs enough decimals to differ both from 1 and from 0.
+        distance = min(abs(coefficient.estimate), abs(estimate))
+        return number_text(estimate, _decimals_to_show(distance))
+    low = scaled(coefficient.low)
+    high = scaled(coefficient.high)
+    decimals = _decimals_to_show(high - low)
+    return f"{number_text(estimate, decimals)} ({number_text(low, decimals)} to {number_text(high, decimals)})"
+
+
+def _decimals_to_show(distance: float) -> int:
+    """Return the decimals that show two digits of a distance, but from 2 to 7."""
+    if not 0 < distance < math.inf:
+        return 2
+    needed = 1 - math.floor(math.log10(distance))
+    return min(max(needed, 2), 7)

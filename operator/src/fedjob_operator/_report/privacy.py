@@ -1,4 +1,8 @@
-"""The protection that a job gives its data, in figures and words."""
+"""Summarise the protection that a job gives its data: TLS, secure aggregation and differential privacy.
+
+The settings come from the spec, and the spent budget from the status. Commands print the summary as a line, reports and
+model cards have it as JSON, and `Run.privacy` returns it. Users' pickles name `Privacy` in this module.
+"""
 
 import math
 from dataclasses import asdict, dataclass, replace
@@ -44,17 +48,20 @@ class Privacy:
 
 def privacy_of(job: FederatedJob) -> Privacy:
     """Return the protection of a job, with the budget that it has spent so far."""
-    given, spent = job.spec.privacy or settings.Privacy(), job.status.privacy
-    sums = given.secure_aggregation
-    found = Privacy(tls=given.has_tls and not _is_local(job), min_parties=sums.min_parties if sums else None)
-    if (noise := given.differential) is None:
-        return found
-    # A status without the figure, as under an older CRD, must not read as nothing spent.
-    epsilon = spent.epsilon if spent else None if job.status.rounds.committed > 0 else 0.0
+    requested = job.spec.privacy or settings.Privacy()
+    secure_sums = requested.secure_aggregation
+    privacy = Privacy(
+        tls=requested.has_tls and not _is_local(job),
+        min_parties=secure_sums.min_parties if secure_sums else None,
+    )
+    noise = requested.differential
+    if noise is None:
+        return privacy
+    spent = job.status.privacy
     return replace(
-        found,
+        privacy,
         unit=noise.unit.value,
-        epsilon=epsilon,
+        epsilon=_spent_epsilon(job),
         max_epsilon=noise.max_epsilon,
         delta=noise.delta,
         noise_multiplier=noise.noise_multiplier,
@@ -63,39 +70,57 @@ def privacy_of(job: FederatedJob) -> Privacy:
     )
 
 
+def _spent_epsilon(job: FederatedJob) -> float | None:
+    if job.status.privacy:
+        return job.status.privacy.epsilon
+    # A status without the figure, as under an older CRD, must not read as nothing spent.
+    return None if job.status.rounds.committed > 0 else 0.0
+
+
 def privacy_document(job: FederatedJob) -> dict[str, Any] | None:
     """Return the protection for JSON; ``None`` for a job without any."""
-    found = privacy_of(job)
-    return {to_camel(name): value for name, value in asdict(found).items()} if found != Privacy() else None
+    privacy = privacy_of(job)
+    if privacy == Privacy():
+        return None
+    return {to_camel(name): value for name, value in asdict(privacy).items()}
 
 
 def epsilon_text(epsilon: float | None) -> str:
     """Format an epsilon. It is a bound, so it is rounded up."""
-    return "unknown" if epsilon is None else f"{math.ceil(round(epsilon * 1000, 9)) / 1000:.3f}"
+    if epsilon is None:
+        return "unknown"
+    thousandths = math.ceil(round(epsilon * 1000, 9))
+    return f"{thousandths / 1000:.3f}"
 
 
-def spending_text(found: Privacy) -> str:
+def spending_text(privacy: Privacy) -> str:
     """Return epsilon with budget, delta and unit; empty without differential privacy."""
-    if found.unit is None:
+    if privacy.unit is None:
         return ""
-    end = ", too little left for a round" if found.is_exhausted else ""
-    spent = f"epsilon {epsilon_text(found.epsilon)} of {found.max_epsilon:g}"
-    return f"{spent} at delta {found.delta:g} for each {found.unit.lower()}{end}"
+    end = ", too little left for a round" if privacy.is_exhausted else ""
+    spent = f"epsilon {epsilon_text(privacy.epsilon)} of {privacy.max_epsilon:g}"
+    return f"{spent} at delta {privacy.delta:g} for each {privacy.unit.lower()}{end}"
 
 
-def features_text(found: Privacy) -> str:
+def features_text(privacy: Privacy) -> str:
     """Name secure sums and TLS; empty without both."""
-    sums = f"secure aggregation with at least {found.min_parties} parties" if found.min_parties else ""
-    return "; ".join(filter(None, (sums, "TLS between pods" if found.tls else "")))
+    features = []
+    if privacy.min_parties:
+        features.append(f"secure aggregation with at least {privacy.min_parties} parties")
+    if privacy.tls:
+        features.append("TLS between pods")
+    return "; ".join(features)
 
 
 def privacy_line(job: FederatedJob) -> str:
     """Return the protection of a job in one line; empty if it has none."""
-    found, wants_tls = privacy_of(job), job.spec.privacy is not None and job.spec.privacy.has_tls
-    loopback = "loopback in place of TLS" if wants_tls and not found.tls else ""
-    if loopback and CERTIFICATE_ANNOTATION in job.metadata.annotations:
-        loopback = "TLS to members"
-    return "; ".join(filter(None, (spending_text(found), features_text(found), loopback)))
+    privacy = privacy_of(job)
+    clauses = [spending_text(privacy), features_text(privacy)]
+    wants_tls = job.spec.privacy is not None and job.spec.privacy.has_tls
+    if wants_tls and not privacy.tls:
+        has_certificate = CERTIFICATE_ANNOTATION in job.metadata.annotations
+        clauses.append("TLS to members" if has_certificate else "loopback in place of TLS")
+    return "; ".join(filter(None, clauses))
 
 
 def _is_local(job: FederatedJob) -> bool:

@@ -1,4 +1,9 @@
-"""The report as the files that each site of a federation gets."""
+"""Build the files of a report that each site of a federation gets when a job is complete.
+
+The operator reads the round log from the job's aggregator, checks it against the digests in the status, and hands the
+HTML and JSON to the hub. This is the only time that it reads a model, and only that of a job on tables. The rest of the
+report imports NumPy and takes time, so it is imported late and runs in a thread.
+"""
 
 import asyncio
 import hashlib
@@ -15,7 +20,7 @@ from fedjob_protocol.aggregator_api import RoundLog, RoundRecord
 
 PAGE_ROUNDS: Final = 50
 MAX_READ_BYTES: Final = 16 << 20
-"""Most of a round log that is read. Parsed, it is ten times as large, and all jobs share the operator's memory."""
+"""The limit for a round log. Parsed, it is ten times as large, and all jobs share the operator's memory."""
 
 
 async def result_files(job: FederatedJob, get: Callable[[str], Awaitable[bytes]]) -> dict[JobFile, bytes]:
@@ -24,21 +29,31 @@ async def result_files(job: FederatedJob, get: Callable[[str], Awaitable[bytes]]
     Raises:
         ValueError: There can be no report; trying again does not help.
     """
-    last, final = job.status.model, resulting_model(job)
+    last = job.status.model
+    final = resulting_model(job)
     if last is None or final is None:
         raise ValueError("the job has no model")
-    records = await _records(get, last.round, whole={0, 1, final.round} if has_trees(job.spec) else None)
+    detailed = await asyncio.to_thread(_detailed_rounds, job, final.round)
+    records = await _records(get, last.round, detailed)
     if not records or records[-1].digest != last.digest:
         raise ValueError("the round log lacks the final model")
-    # A fine-tuned model may have gigabytes, and its report needs none of them.
-    model = await get(model_path(final.round)) if records[0].survey and not examples_kind(job) else None
-    if model is not None and f"sha256:{hashlib.sha256(model).hexdigest()}" != final.digest:
-        raise ValueError("the final model does not have its digest")
+    model = None
+    # A model of images or texts may have gigabytes, and its report needs none of them.
+    if records[0].survey and not examples_kind(job):
+        model = await get(model_path(final.round))
+        if f"sha256:{hashlib.sha256(model).hexdigest()}" != final.digest:
+            raise ValueError("the final model does not have its digest")
     return await asyncio.to_thread(_formatted, job, records, model)
 
 
-async def _records(get: Callable[[str], Awaitable[bytes]], last: int, whole: set[int] | None) -> list[RoundRecord]:
-    """Read the round log. If only some records are needed ``whole``, thousands of others fit as points of a curve."""
+def _detailed_rounds(job: FederatedJob, final_round: int) -> set[int] | None:
+    from fedjob_operator._report.workload import report_part_of  # noqa: PLC0415 - it imports NumPy
+
+    return report_part_of(job).detailed_rounds(final_round)
+
+
+async def _records(get: Callable[[str], Awaitable[bytes]], last: int, detailed: set[int] | None) -> list[RoundRecord]:
+    """Read the round log up to round ``last``. If only some rounds are ``detailed``, the others are shortened."""
     records: list[RoundRecord] = []
     size = 0
     while len(records) <= last:
@@ -46,19 +61,24 @@ async def _records(get: Callable[[str], Awaitable[bytes]], last: int, whole: set
         if size + len(raw) > MAX_READ_BYTES:
             raise ValueError(f"the round log has more than {MAX_READ_BYTES >> 20} MiB; send `fedjob report` yourself")
         page = RoundLog.model_validate_json(raw)
-        kept = [each if whole is None or each.round in whole else _point(each) for each in page.rounds]
-        size += len(raw) if whole is None else sum(len(each.model_dump_json()) for each in kept)
-        records += kept
+        if detailed is None:
+            records += page.rounds
+            size += len(raw)
+        else:
+            for record in page.rounds:
+                kept = record if record.round in detailed else _shortened(record)
+                records.append(kept)
+                size += len(kept.model_dump_json())
         if not (page.more and page.rounds):
             break
     return records[: last + 1]
 
 
-def _point(record: RoundRecord) -> RoundRecord:
+def _shortened(record: RoundRecord) -> RoundRecord:
     """Keep the overall metrics, and the counts that decide whether they may be shown."""
     sums = {name: value for name, value in (record.sums or {}).items() if name in ("yes", "no")}
-    by_site = {name: list[object]() for name in ("participants", "contributors", "client_evaluations")}
-    return record.model_copy(update={**by_site, "spread": {}, "fingerprint": {}, "sums": sums})
+    details: dict[str, object] = {"participants": [], "contributors": [], "client_evaluations": [], "spread": {}, "fingerprint": {}}
+    return record.model_copy(update={**details, "sums": sums})
 
 
 def _formatted(job: FederatedJob, records: Sequence[RoundRecord], model: bytes | None) -> dict[JobFile, bytes]:

@@ -1,27 +1,43 @@
-"""A report as CSV, with one figure in each line."""
+"""Format a report as CSV, for `fedjob report -o csv`.
+
+Each line has one figure, in the columns section, name, level, site, measure and value. This module writes the sections
+that any job can have; after each, the job's workload may add lines of its own.
+"""
 
 import io
-from collections.abc import Iterator, Sequence
-from typing import Final, TypeAlias
+from collections.abc import Iterable, Iterator, Sequence
 
-from fedjob_operator._report.document import ArmRow, ArmTable, LocalBaseline, Report, Row, SiteBaseline
+from fedjob_operator._report.csv_lines import HEADER, Line, cell_lines, field_lines, measure_lines, text_line
+from fedjob_operator._report.document import Report, Row, SiteBaseline
+from fedjob_operator._report.workload import CsvSection, author_of
 from fedjob_protocol._storage.csv_output import write_rows
 from fedjob_protocol.algorithms import Curve, Table, Text
-from fedjob_protocol.wire import Answer
-
-Line: TypeAlias = tuple[str, str, str, str, str, str | float]
-HEADER: Final = ("section", "name", "level", "site", "measure", "value")
 
 
 def as_csv(report: Report) -> str:
-    """Format a report. An apostrophe keeps text from being read as a formula; totals have no site."""
+    """Format a report. An apostrophe keeps a spreadsheet program from reading text as a formula."""
+    common: dict[CsvSection, Iterable[Line]] = {
+        "results": _algorithm_results(report),
+        "coefficients": _coefficients(report),
+        "metrics": _metrics(report),
+        "tables": _tables(report),
+        "history": _history(report),
+        "localBaseline": _local_baseline(report),
+        "privacy": _privacy(report),
+        "curves": _curves(report),
+        "texts": _texts(report),
+    }
+    of_workload = author_of(report).csv_lines(report)
+    lines: list[Line] = [HEADER]
+    for section, common_lines in common.items():
+        lines += common_lines
+        lines += of_workload.get(section, ())
     text = io.StringIO()
-    lines = (HEADER, *_results(report), *_figures(report), *_formula(report), *_survival(report), *_words(report))
     write_rows(lines, text, quotes_text=True)
     return text.getvalue()
 
 
-def _results(report: Report) -> Iterator[Line]:
+def _algorithm_results(report: Report) -> Iterator[Line]:
     """Yield the algorithm's results. The level is the number of a row or a point, from 1."""
     for result in report.results or ():
         if isinstance(result, Table):
@@ -29,133 +45,102 @@ def _results(report: Report) -> Iterator[Line]:
                 for column, cell in zip(result.columns, row, strict=True):
                     yield "results", result.title, str(number), "", column, "" if cell is None else cell
         elif isinstance(result, Curve):
-            points = ((line, *point) for line, own in result.lines.items() for point in own)
-            for number, (line, x, y) in enumerate(points, 1):
-                figures: dict[str, str | float] = {"line": line, "x": x, "y": y}
-                yield from (("results", result.title, str(number), "", *figure) for figure in figures.items())
+            points = [(name, x, y) for name, line in result.lines.items() for x, y in line]
+            for number, (name, x, y) in enumerate(points, 1):
+                yield from measure_lines({"line": name, "x": x, "y": y}, "results", result.title, str(number))
         elif isinstance(result, Text):
-            yield "results", result.title, "", "", "text", result.text
+            yield text_line(result.text, "results", result.title)
 
 
-def _figures(report: Report) -> Iterator[Line]:
-    estimates = {"coefficients": report.coefficients, "crude": report.crude, "thresholds": report.thresholds}
-    for section, items in estimates.items():
-        for item in items or ():
-            yield from _fields(item, section, item.term)
-    for site, metrics in (("", report.metrics.overall), *report.metrics.sites.items()):
-        yield from (("metrics", report.metrics.measured_on, "", site, *metric) for metric in metrics.items())
-    for end in zip(("aucLow", "aucHigh"), report.metrics.auc_interval or (), strict=False):
-        yield "metrics", report.metrics.measured_on, "", "", *end
+def _coefficients(report: Report) -> Iterator[Line]:
+    for coefficient in report.coefficients:
+        yield from field_lines(coefficient, "coefficients", coefficient.term)
+
+
+def _metrics(report: Report) -> Iterator[Line]:
+    metrics = report.metrics
+    yield from measure_lines(metrics.overall, "metrics", metrics.measured_on)
+    for site, values in metrics.sites.items():
+        yield from measure_lines(values, "metrics", metrics.measured_on, site=site)
+    yield from measure_lines(_ends("auc", metrics.auc_interval), "metrics", metrics.measured_on)
+
+
+def _ends(measure: str, interval: tuple[float, float] | None) -> dict[str, float]:
+    if interval is None:
+        return {}
+    low, high = interval
+    return {f"{measure}Low": low, f"{measure}High": high}
+
+
+def _tables(report: Report) -> Iterator[Line]:
     for variable in report.table1:
-        for row in filter(None, (variable.numbers, *variable.levels)):
-            yield from _cells("table1", variable.name, "" if variable.numbers else row.name, row)
-        yield from _cells("missing", variable.name, "", variable.missing)
+        if variable.numbers:
+            yield from _row(variable.numbers, "table1", variable.name)
+        for level in variable.levels:
+            yield from _row(level, "table1", variable.name, level.name)
+        yield from _row(variable.missing, "missing", variable.name)
     for row in report.rows:
-        yield from _cells("rows", row.name, "", row)
-    yield from _training(report)
-    yield from _local_baseline(report.local_baseline) if report.local_baseline else ()
-    for name, value in (report.privacy or {}).items():
-        if value is not None:
-            yield "privacy", report.job, "", "", name, value
-    for section, points in (("roc", report.roc), ("calibration", report.calibration)):
-        for number, point in enumerate(points, 1):
-            yield from ((section, str(number), "", "", *figure) for figure in point.model_dump().items())
+        yield from _row(row, "rows", row.name)
 
 
-def _training(report: Report) -> Iterator[Line]:
-    for each in report.history or ():
-        yield from (("history", str(each.round), "", "", *metric) for metric in each.metrics.items())
-    if trees := report.trees:
-        yield from _fields(trees, "trees", report.job)
-        yield from (("settings", report.job, "", "", *setting) for setting in trees.settings.items())
-        for point in trees.curve:
-            yield from (("treeCurve", str(point.rounds), "", "", *metric) for metric in point.metrics.items())
-        for item in trees.importance:
-            yield from _fields(item, "importance", item.column)
-    if tuning := report.fine_tuning:
-        yield from _fields(tuning, "fineTuning", report.job)
-        yield from (("settings", report.job, "", "", *setting) for setting in tuning.settings.items())
+def _row(row: Row, section: str, name: str, level: str = "") -> Iterator[Line]:
+    return cell_lines(row.sites, row.overall, section, name, level)
 
 
-def _local_baseline(found: LocalBaseline) -> Iterator[Line]:
-    yield from (("localBaseline", "", "", "", "text", line) for line in (found.summary, *found.caveats))
-    for site in found.sites:
-        yield from (line for line in _fields(site, "localBaseline", "", site=site.site) if line[4] != "site")
-        for name, item in site.metrics.items():
-            yield from _fields(item, "localBaseline", name, site=site.site)
-            for key in ("federated", "alone", "difference"):
-                ends = zip((f"{key}Low", f"{key}High"), getattr(item, f"{key}_interval") or (), strict=False)
-                yield from (("localBaseline", name, "", site.site, *end) for end in ends)
+def _history(report: Report) -> Iterator[Line]:
+    for entry in report.history or ():
+        yield from measure_lines(entry.metrics, "history", str(entry.round))
+
+
+def _local_baseline(report: Report) -> Iterator[Line]:
+    baseline = report.local_baseline
+    if baseline is None:
+        return
+    for text in (baseline.summary, *baseline.caveats):
+        yield text_line(text, "localBaseline", "")
+    for site in baseline.sites:
+        for line in field_lines(site, "localBaseline", "", site=site.site):
+            if line[HEADER.index("measure")] != "site":
+                yield line
+        for name, figure in site.metrics.items():
+            yield from field_lines(figure, "localBaseline", name, site=site.site)
+            ends = _ends("federated", figure.federated_interval)
+            ends |= _ends("alone", figure.alone_interval)
+            ends |= _ends("difference", figure.difference_interval)
+            yield from measure_lines(ends, "localBaseline", name, site=site.site)
         for model in ("federated", "alone"):
-            yield from _of_model(site, model, found.classes)
+            yield from _compared_model(site, model, baseline.classes)
 
 
-def _of_model(site: SiteBaseline, model: str, classes: Sequence[str]) -> Iterator[Line]:
-    """Yield curves and confusion matrix. The name of a cell is its true class, and the level the predicted one."""
-    for each in site.history:
-        yield "localBaselineHistory", site.metric or "", str(each.round), site.site, model, getattr(each, model)
-    for number, (false, true) in enumerate(getattr(site.roc, model, ()), 1):
-        yield "localBaselineRoc", model, str(number), site.site, "specificity", round(1 - false, 3)
-        yield "localBaselineRoc", model, str(number), site.site, "sensitivity", true
-    for name, row in zip(classes, getattr(site.confusion, model, ()), strict=False):
+def _compared_model(site: SiteBaseline, model: str, classes: Sequence[str]) -> Iterator[Line]:
+    """Yield the curves and the confusion matrix of a site's ``federated`` or ``alone`` model."""
+    for entry in site.history:
+        yield "localBaselineHistory", site.metric or "", str(entry.round), site.site, model, getattr(entry, model)
+    for number, (false_positive_rate, sensitivity) in enumerate(getattr(site.roc, model, ()), 1):
+        rates = {"specificity": round(1 - false_positive_rate, 3), "sensitivity": sensitivity}
+        yield from measure_lines(rates, "localBaselineRoc", model, str(number), site.site)
+    for actual, row in zip(classes, getattr(site.confusion, model, ()), strict=False):
         for predicted, count in zip(classes, row, strict=False):
-            yield "localBaselineConfusion", name, predicted, site.site, model, "" if count is None else count
+            yield "localBaselineConfusion", actual, predicted, site.site, model, "" if count is None else count
 
 
-def _fields(item: Answer, section: str, name: str, level: str = "", site: str = "") -> Iterator[Line]:
-    """Yield the single figures and texts of a part, without its name."""
-    for measure, value in item.model_dump(by_alias=True, exclude={"term", "name", "group", "column"}).items():
-        if isinstance(value, str | int | float):
-            yield section, name, level, site, measure, value
+def _privacy(report: Report) -> Iterator[Line]:
+    settings = report.privacy or {}
+    in_use = {name: value for name, value in settings.items() if value is not None}
+    return measure_lines(in_use, "privacy", report.job)
 
 
-def _formula(report: Report) -> Iterator[Line]:
-    if report.model and report.flow:
-        yield from _fields(report.model, "model", report.model.name)
-        yield from _fields(report.flow, "flow", report.job)
-        for name, rows in report.flow.missing.items():
-            yield ("flow", name, "", "", "isHidden", True) if rows is None else ("flow", name, "", "", "missing", rows)
-    if report.baseline:
-        yield from _baseline(report.baseline)
-    for section, tests in report.all_tests.items():
-        for test in tests:
-            yield from _fields(test, section, test.name)
-    for each in report.site_effects or ():
-        yield from _fields(each, "siteEffects", each.term)
-        for site, item in each.sites.items():
-            yield from _fields(item, "siteEffects", each.term, site=site)
-        for level, mean in (("common", each.common), ("random", each.random)):
-            yield from _fields(mean, "siteEffects", each.term, level) if mean else ()
+def _curves(report: Report) -> Iterator[Line]:
+    for number, point in enumerate(report.roc, 1):
+        yield from measure_lines(point.model_dump(), "roc", str(number))
+    for number, group in enumerate(report.calibration, 1):
+        yield from measure_lines(group.model_dump(), "calibration", str(number))
 
 
-def _baseline(table: ArmTable) -> Iterator[Line]:
-    """Yield the table by arm. The group stands in the place of the site."""
-    for row in filter(None, (table.rows, table.events)):
-        yield from _cells("baselineRows", row.name, "", row)
-    for variable in table.variables:
-        yield from _fields(variable, "baseline", variable.name)
-        for row in filter(None, (variable.numbers, *variable.levels)):
-            yield from _cells("baseline", variable.name, "" if variable.numbers else row.name, row)
-        yield from _cells("baselineMissing", variable.name, "", variable.missing)
-
-
-def _survival(report: Report) -> Iterator[Line]:
-    for curve in report.survival:
-        yield from _fields(curve, "survival", curve.group)
-        for section, points in (("survival", curve.points), ("atRisk", curve.at_risk)):
-            for number, point in enumerate(points, 1):
-                yield from _fields(point, section, curve.group, str(number))
-
-
-def _cells(section: str, name: str, level: str, row: Row | ArmRow) -> Iterator[Line]:
-    cells = row.sites if isinstance(row, Row) else row.groups
-    for site, cell in (*cells.items(), ("", row.overall)):
-        for measure, value in (cell.model_dump(by_alias=True, exclude_defaults=True) or {"isHidden": True}).items():
-            yield section, name, level, site, measure, value
-
-
-def _words(report: Report) -> Iterator[Line]:
-    texts = {"warnings": report.warnings, "notes": report.notes, "methods": [report.methods], "digest": [report.digest]}
-    texts["caveats"] = report.caveats if report.model else ()  # otherwise the methods have them
-    texts["notes"] = (*(report.omissions or ()), *report.notes)
-    return ((section, report.job, "", "", "text", line) for section, lines in texts.items() for line in lines)
+def _texts(report: Report) -> Iterator[Line]:
+    for warning in report.warnings:
+        yield text_line(warning, "warnings", report.job)
+    for note in (*(report.omissions or ()), *report.notes):
+        yield text_line(note, "notes", report.job)
+    yield text_line(report.methods, "methods", report.job)
+    yield text_line(report.digest, "digest", report.job)

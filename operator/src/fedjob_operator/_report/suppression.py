@@ -1,81 +1,134 @@
-"""Hide small counts, and the counts from which a total would give them away."""
+"""Decide which counts a report hides. Every table of a report is built with these rules.
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+A count is *small* if it is above 0 and below ``min_count``; so few patients could be recognised. Hiding it is not
+enough where the total is shown: with 3, 20 and 40 of 63, a reader would subtract. So further cells are hidden as its
+*cover*. The literature on disclosure control calls these primary and secondary suppression.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
 from itertools import chain, product
 
-from fedjob_protocol._numerics.scores import Bin
+from fedjob_protocol._tables.summary import MIN_CELL, SurveyedSite
 
 
-def suppressed(counts: Sequence[int | None], least: int) -> list[int | None]:
-    """Hide the small ones among counts whose sum is known; ``None`` is a count that is hidden already.
+def min_cell(sites: Sequence[SurveyedSite]) -> int:
+    """Return the smallest count of rows that a report shows: the ``min_count`` of the other functions.
+
+    The strictest site decides. A site's limit below the default holds for the job, not for the readers of its report.
+    Limits count patients. If the limit is 5 and a patient can have 3 rows, 12 rows may be of only 4 patients, so the
+    result is 13.
+    """
+    site_limits = [site.summary.min_cell for site in sites]
+    min_patients = max([MIN_CELL, *site_limits])
+    rows_per_patient = max((site.summary.patient_rows or 1 for site in sites), default=1)
+    return (min_patients - 1) * rows_per_patient + 1
+
+
+def is_small(count: float, min_count: int) -> bool:
+    """Return whether a count could identify patients. Zero cannot."""
+    return 0 < count < min_count
+
+
+def suppressed(counts: Sequence[int | None], min_count: int) -> list[int | None]:
+    """Hide the small ones among counts whose sum is known; ``None`` is a hidden count.
 
     Zeros and the smallest large count are hidden with them. The hidden counts could then stand in any order, so even
-    a reader who knows this rule cannot work one out.
+    a reader who knows this rule cannot work one out. With a ``min_count`` of 5, ``[3, 0, 20, 40]`` becomes
+    ``[None, None, None, 40]``, and ``[0, 20, 40]`` stays.
     """
-    if all(count is not None and not 0 < count < least for count in counts):
+    needs_cover = any(count is None or is_small(count, min_count) for count in counts)
+    if not needs_cover:
         return list(counts)
-    limit = min((count for count in counts if count is not None and count >= least), default=least)
-    return [count if count is not None and count > limit else None for count in counts]
-
-
-def hidden_cells(counts: Sequence[Sequence[int]], least: int) -> set[tuple[int, int]]:
-    """Return the row and column of each cell to hide in a table whose totals are shown as `suppressed` leaves them.
-
-    Lines with a hidden total are hidden as a whole, and count as one line, since their sum can be worked out. The other
-    hidden cells are a block in which every line adds up to ``least`` or more. So no difference is a small count, and
-    each of its cells could have more than ``least`` values (the bounds of Fréchet).
-    """
-    rows, columns = (_lines([*map(sum, lines)], least) for lines in (counts, zip(*counts, strict=True)))
-    joined = [[sum(counts[i][j] for i, j in product(row, column)) for column in columns] for row in rows]
-    block = product(*_block(joined, least))
-    return {
-        *product(rows[0], chain(*columns)),
-        *product(chain(*rows), columns[0]),
-        *(cell for row, column in block for cell in product(rows[row], columns[column])),
-    }
-
-
-def _lines(totals: Sequence[int], least: int) -> list[list[int]]:
-    """Return the lines with a hidden total, then each other one from the smallest up: the order in which to hide."""
-    shown = suppressed(totals, least)
-    others = sorted((at for at, total in enumerate(shown) if total), key=totals.__getitem__)
-    return [[at for at, total in enumerate(shown) if total is None], *([at] for at in others)]
-
-
-def _block(table: Sequence[Sequence[int]], least: int) -> tuple[set[int], set[int]]:
-    small = [(i, j) for i, row in enumerate(table) for j, count in enumerate(row) if 0 < count < least]
-    rows, columns, turned = {i for i, _ in small}, {j for _, j in small}, [*zip(*table, strict=True)]
-    while small:
-        if (column := _cover([table[at] for at in sorted(rows)], columns, least)) is not None:
-            columns.add(column)
-        elif (row := _cover([turned[at] for at in sorted(columns)], rows, least)) is not None:
-            rows.add(row)
-        else:
-            break
-    return rows, columns
-
-
-def _cover(lines: Sequence[Sequence[int]], hidden: Collection[int], least: int) -> int | None:
-    """Return a further place to hide, if the hidden counts of a line add up to a small one."""
-    short = (line for line in lines if sum(line[at] for at in hidden) < least)
-    return next((at for line in short for at, count in enumerate(line) if count and at not in hidden), None)
+    large_counts = [count for count in counts if count is not None and count >= min_count]
+    cover = min(large_counts, default=min_count)
+    return [None if count is None or count <= cover else count for count in counts]
 
 
 def with_cover(hidden: Collection[str], sizes: Mapping[str, int]) -> set[str]:
-    """Add the smallest other site to hidden ones: a total less all other sites would give them away."""
-    others = sorted((name for name in sizes if name not in hidden), key=sizes.__getitem__)
-    return {*hidden, *others[:1]} if hidden else set()
+    """Add the smallest other site or group to hidden ones: a total less all the others would reveal them."""
+    if not hidden:
+        return set()
+    others = [name for name in sizes if name not in hidden]
+    if not others:
+        return set(hidden)
+    return {*hidden, min(others, key=sizes.__getitem__)}
 
 
-def merged(ascending: Sequence[Bin], is_enough: Callable[[Bin], bool]) -> list[Bin]:
-    """Join neighbouring bins until each is large enough; return none if even all together are not."""
-    groups: list[Bin] = []
-    for item in ascending:
-        groups.append(_joined(groups.pop(), item) if groups and not is_enough(groups[-1]) else item)
-    while len(groups) > 1 and not is_enough(groups[-1]):
-        groups.append(_joined(groups.pop(), groups.pop()))
-    return list(filter(is_enough, groups))
+def hidden_cells(counts: Sequence[Sequence[int]], min_count: int) -> set[tuple[int, int]]:
+    """Return the row and column of each cell to hide in a table whose totals are shown as `suppressed` leaves them.
+
+    A *line* is a row or a column. Lines with a hidden total are hidden as a whole, and count as one line, since their
+    sum can be worked out. The other hidden cells are a block in which every line adds up to ``min_count`` or more. So
+    no difference is a small count, and each cell could have more than ``min_count`` values (the bounds of Fréchet).
+
+    With a ``min_count`` of 5, the 2 below takes the next smallest column and row with it::
+
+         2  20  70          -   -  70
+        30  40  80    ->    -   -  80
+        50  60  90         50  60  90
+    """
+    row_groups = _line_groups(counts, min_count)
+    column_groups = _line_groups(_transposed(counts), min_count)
+
+    def total(rows: Sequence[int], columns: Sequence[int]) -> int:
+        return sum(counts[row][column] for row, column in product(rows, columns))
+
+    grouped_counts = [[total(rows, columns) for columns in column_groups] for rows in row_groups]
+    block_rows, block_columns = _hidden_block(grouped_counts, min_count)
+
+    hidden = set(product(row_groups[0], chain(*column_groups)))
+    hidden.update(product(chain(*row_groups), column_groups[0]))
+    for row, column in product(block_rows, block_columns):
+        hidden.update(product(row_groups[row], column_groups[column]))
+    return hidden
 
 
-def _joined(one: Bin, other: Bin) -> Bin:
-    return Bin(one.rows + other.rows, one.yes + other.yes, one.expected + other.expected)
+def _transposed(table: Sequence[Sequence[int]]) -> list[tuple[int, ...]]:
+    return list(zip(*table, strict=True))
+
+
+def _line_groups(lines: Sequence[Sequence[int]], min_count: int) -> list[list[int]]:
+    """Group the indices of lines in the order in which they serve as a cover.
+
+    The first group has all lines with a hidden total, and may be empty. Each other line follows as a group of one, from
+    the smallest total up. Lines whose total is shown as 0 can cover nothing, and are left out.
+    """
+    totals = [sum(line) for line in lines]
+    shown_totals = suppressed(totals, min_count)
+    with_hidden_total = [index for index, total in enumerate(shown_totals) if total is None]
+    others = [index for index, total in enumerate(shown_totals) if total]
+    others.sort(key=totals.__getitem__)
+    return [with_hidden_total] + [[index] for index in others]
+
+
+def _hidden_block(table: Sequence[Sequence[int]], min_count: int) -> tuple[set[int], set[int]]:
+    """Return the rows and columns of a block that has all small cells, grown until none of its lines is small."""
+    rows = set()
+    columns = set()
+    for row, counts in enumerate(table):
+        for column, count in enumerate(counts):
+            if is_small(count, min_count):
+                rows.add(row)
+                columns.add(column)
+
+    by_column = _transposed(table)
+    while True:
+        further_column = _next_cover([table[row] for row in sorted(rows)], columns, min_count)
+        if further_column is not None:
+            columns.add(further_column)
+            continue
+        further_row = _next_cover([by_column[column] for column in sorted(columns)], rows, min_count)
+        if further_row is None:
+            return rows, columns
+        rows.add(further_row)
+
+
+def _next_cover(lines: Sequence[Sequence[int]], hidden: Collection[int], min_count: int) -> int | None:
+    """Return a further index to hide, if the counts of some line at the ``hidden`` indices add up to too little."""
+    for line in lines:
+        if sum(line[index] for index in hidden) >= min_count:
+            continue
+        for index, count in enumerate(line):
+            if count and index not in hidden:
+                return index
+    return None

@@ -1,20 +1,24 @@
-"""The templates of the page and its figures. They escape all text."""
+"""Load the Jinja templates of a report's web page and figures, with the filters that format numbers.
+
+Names come from the sites' files, so the templates escape all text. A workload keeps its templates in its own folder
+``templates``, from which it can extend, include and import the common ones.
+"""
 
 from functools import cache
 from textwrap import wrap
 
-from jinja2 import Environment, PackageLoader, StrictUndefined
+from jinja2 import ChoiceLoader, Environment, PackageLoader, StrictUndefined
 
 from fedjob_operator._report import numerals
+from fedjob_operator._report.algorithm_results import cell_text
 from fedjob_operator._report.privacy import epsilon_text
-from fedjob_operator._report.results import cell_text
 
 
 @cache
-def templates() -> Environment:
-    """Return the templates, with the filters that format a report's figures."""
+def templates(*packages: str) -> Environment:
+    """Return the common templates, together with those in the folder ``templates`` of each further package."""
     environment = Environment(
-        loader=PackageLoader(__package__),
+        loader=ChoiceLoader([PackageLoader(package) for package in (__package__, *packages)]),
         autoescape=True,
         undefined=StrictUndefined,
         trim_blocks=True,
@@ -29,13 +33,20 @@ def templates() -> Environment:
         "p_clause": numerals.p_clause,
         "rows": numerals.count_text,
         "short": numerals.short_text,
-        "statistic": numerals.statistic_text,
         "wrapped": wrapped,
     }
     return environment
 
 
 def wrapped(text: str, width: int) -> list[str]:
-    """Break a text into lines, as SVG cannot. Capitals and East Asian letters take more room."""
-    room = sum(2 if letter >= "\u2e80" else 1.4 if letter.isupper() else 1 for letter in text)
-    return wrap(text, int(width * len(text) / room)) if text.strip() else [""]
+    """Break a text into lines as wide as ``width`` small letters, since SVG cannot do that itself."""
+    if not text.strip():
+        return [""]
+    text_width = sum(map(_letter_width, text))
+    return wrap(text, int(width * len(text) / text_width))
+
+
+def _letter_width(letter: str) -> float:
+    if letter >= "\u2e80":  # East Asian scripts
+        return 2
+    return 1.4 if letter.isupper() else 1

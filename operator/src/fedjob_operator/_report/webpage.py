@@ -1,52 +1,69 @@
-"""A report as one HTML file, without scripts or links to other files."""
+"""Format a report as one HTML file, without scripts or links to other files.
+
+The template is ``templates/report.html``, or a workload's extension of it. This module gives it the report, the
+figures, and a few helpers. `fedjob report`, notebooks and the sites of a federation all get this page.
+"""
 
 from base64 import b64encode
 from itertools import count
 from typing import Final
 
-from fedjob_operator._report.document import Report, Row
-from fedjob_operator._report.figures import MAX_BARS, figures
+from fedjob_operator._report.document import Metrics, Report, Row
+from fedjob_operator._report.figures import figures
 from fedjob_operator._report.numerals import METRIC_TITLES, number_text
-from fedjob_operator._report.templating import templates
+from fedjob_operator._report.workload import author_of
 
 POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
-"""Content security policy of the file."""
+"""The content security policy of the file."""
 SITES_ACROSS: Final = 5
-"""Sites that fit on a printed page. Of more, it has the range, and their tables are folded away."""
+"""The number of sites that fit across a printed page. Of more, a table shows the range, and folds the rest away."""
 
 
 def as_html(report: Report) -> str:
-    """Format a report."""
-    shown = {name for metrics in (report.metrics.overall, *report.metrics.sites.values()) for name in metrics}
-    return (
-        templates()
-        .get_template("report.html")
-        .render(
-            report=report,
-            policy=POLICY,
-            next_table=count(1).__next__,
-            next_figure=count(1).__next__,
-            across=SITES_ACROSS,
-            bars=MAX_BARS,
-            span=_span,
-            data_url=_data_url,
-            figures=figures(report),
-            metric_titles=METRIC_TITLES,
-            crude={item.term: item for item in report.crude or ()},
-            metrics={name: METRIC_TITLES.get(name, name) for name in (*METRIC_TITLES, *sorted(shown)) if name in shown},
-        )
+    """Return the web page of a report."""
+    page = author_of(report).page(report)
+    return page.template.render(
+        report=report,
+        policy=POLICY,
+        next_table=count(1).__next__,
+        next_figure=count(1).__next__,
+        across=SITES_ACROSS,
+        span=_range_of_sites,
+        data_url=_data_url,
+        figures=figures(report),
+        metric_titles=METRIC_TITLES,
+        metrics=_metric_columns(report.metrics),
+        **page.values,
     )
+
+
+def _metric_columns(metrics: Metrics) -> dict[str, str]:
+    """Return the title of each metric that is shown anywhere: the well-known ones first, then the others by name."""
+    shown = set(metrics.overall).union(*metrics.sites.values())
+    columns = {name: title for name, title in METRIC_TITLES.items() if name in shown}
+    for name in sorted(shown):
+        columns.setdefault(name, name)
+    return columns
 
 
 def _data_url(svg: str) -> str:
     return f"data:image/svg+xml;base64,{b64encode(svg.encode()).decode()}"
 
 
-def _span(row: Row) -> str:
-    """Format the range of the sites' means or percentages that are shown."""
-    means = [cell.mean for cell in row.sites.values() if cell.mean is not None]
-    values = means or [cell.percent for cell in row.sites.values() if cell.percent is not None]
+def _range_of_sites(row: Row) -> str:
+    """Format the range of the sites' means or percentages that are shown, as in "12.0 to 31.5 % (7 sites)"."""
+    values = [cell.mean for cell in row.sites.values() if cell.mean is not None]
+    decimals = row.decimals
+    unit = ""
+    if not values:
+        values = [cell.percent for cell in row.sites.values() if cell.percent is not None]
+        decimals = 1
+        unit = " %"
     if len(values) < 2:
         return "\N{EN DASH}"
-    span = " to ".join(dict.fromkeys(number_text(end(values), row.decimals if means else 1) for end in (min, max)))
-    return span + " %" * (not means) + f" ({len(values)} sites)" * (len(values) < len(row.sites))
+    low = number_text(min(values), decimals)
+    high = number_text(max(values), decimals)
+    text = f"{low}{unit}" if low == high else f"{low} to {high}{unit}"
+    if len(values) < len(row.sites):
+        text += f" ({len(values)} sites)"
+    return text

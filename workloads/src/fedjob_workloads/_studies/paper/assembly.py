@@ -1,4 +1,9 @@
-"""Add the result of a formula to a report."""
+"""Replace the stored result of a study, which has true counts, by the parts of a paper that hide the small ones.
+
+The order matters, because one part could reveal what another hides. Table 1 by arm comes first; an *arm* is a group
+of rows with one value of the column ``by``. The flow of rows, the table by site and the curves follow from what it
+shows, the estimates from both tables, and the sentences from all of them.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -10,119 +15,186 @@ from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import Baseline, StudyResult, Survival, site_level
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.by_arm import arm_table, has_hidden
-from fedjob_workloads._studies.paper.by_site import hidden_sites, site_table
+from fedjob_workloads._studies.paper.by_site import site_table
+from fedjob_workloads._studies.paper.caveats import caveats
 from fedjob_workloads._studies.paper.curves import group_curves
 from fedjob_workloads._studies.paper.estimates import coefficient, crude_estimates, site_effects, threshold
 from fedjob_workloads._studies.paper.flow import row_flow
+from fedjob_workloads._studies.paper.methods import methods, omissions
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.wording import Wording
 
 
-def with_result(report: Report, study: JobResults, settings: StudyParameters, result: StudyResult) -> Report:
-    """Return the report with the parts of a paper in place of the stored result."""
-    names, least, survival = Names(study, result), report.min_cell, result.survival or Survival()
-    words, arms = Wording(study, settings, result, names), arm_table(result, settings.by, names, least)
-    flow = row_flow(result.flow, arms.events.overall.count if arms.events else None, names, least)
-    sizes = {names.site(client): rows for client, rows in _site_sizes(study).items()}
-    table1 = tuple(site_table(report, arms, result, names, sizes))
-    tiny = [site for site, rows in sizes.items() if rows < least]
-    # In Surv(time, status == 2), the mean of the codes means nothing. They still decide which estimates are hidden.
-    codes = {each.name for each in arms.variables if words.time and each.role == "Outcome" and each.numbers}
-    codes -= {names.variable(key) for key in (words.formula.time.columns if words.formula.time else ())}
-    parts = {
+def with_result(report: Report, job_results: JobResults, settings: StudyParameters, result: StudyResult) -> Report:
+    """Return the report of a study, given the ``report`` with the content that all jobs share."""
+    min_count = report.min_cell
+    names = Names(job_results, result)
+    words = Wording(job_results, settings, result, names)
+    site_sizes = {names.site(client): rows for client, rows in _client_sizes(job_results).items()}
+    tiny_sites = [site for site, rows in site_sizes.items() if rows < min_count]
+
+    arms = arm_table(result, settings.by, names, min_count)
+    events = arms.events.overall.count if arms.events else None
+    flow = row_flow(result.flow, events, names, min_count)
+    by_site = tuple(site_table(report, arms, result, names, site_sizes))
+
+    # These columns are not shown, but they still decide which estimates are hidden.
+    status_columns = _status_columns(words, arms)
+    arm_variables = tuple(variable for variable in arms.variables if variable.name not in status_columns)
+    site_variables = tuple(variable for variable in by_site if variable.name not in status_columns)
+
+    fields = {
         "title": words.title,
         "time": words.time,
-        "ratio": words.scale[0],
-        "predictor": words.scale[1],
+        "ratio": words.ratio,
+        "predictor": words.predictor,
         "results": None,
         "metrics": Metrics(measured_on="", overall={}, sites={}),
-        "site_count": len(sizes),
-        "model": _model(words, flow),
+        "site_count": len(site_sizes),
+        "model": _fitted_model(words, flow),
         "flow": flow,
-        "rows": _rows(report.rows, flow),
-        "table1": tuple(each for each in table1 if each.name not in codes),
-        "baseline": arms.model_copy(update={"variables": tuple(at for at in arms.variables if at.name not in codes)}),
-        "survival": tuple(group_curves(result, arms, names, least)),
-        "log_rank": survival.log_rank,
-        "proportional_hazards": survival.proportional_hazards and tuple(map(names.test, survival.proportional_hazards)),
-        "omissions": words.omissions if report.omissions else None,
-        "warnings": (*map(names.text, result.warnings), *_without_figures(report.warnings, tiny)),
-        "notes": (*map(names.text, result.notes), *_notes(result, arms, least), *report.notes),
+        "rows": _row_counts(report.rows, flow),
+        "table1": site_variables,
+        "baseline": arms.model_copy(update={"variables": arm_variables}),
+        "omissions": omissions(words) if report.omissions else None,
+        "warnings": (*map(names.text, result.warnings), *_without_figures(report.warnings, tiny_sites)),
+        "notes": (*map(names.text, result.notes), *_ungrouped_rows(result, arms, min_count), *report.notes),
+        **_survival_fields(result, arms, names, min_count),
+        **_estimate_fields(words, arms, by_site, min_count),
     }
-    report = report.model_copy(update=parts | _estimates(words, arms, table1, least))
-    return report.model_copy(update={"caveats": tuple(words.caveats(report)), "methods": words.methods(report)})
+    paper = report.model_copy(update=fields)
+    return paper.model_copy(update={"caveats": tuple(caveats(words, paper)), "methods": methods(words, paper)})
 
 
-def _site_sizes(study: JobResults) -> dict[int, int]:
+def _client_sizes(job_results: JobResults) -> dict[int, int]:
     """Return the analysed rows of each client that has any."""
-    return {each.client: each.examples for each in study.final.contributors if each.examples}
+    return {update.client: update.examples for update in job_results.final.contributors if update.examples}
 
 
-def _model(words: Wording, flow: RowFlow) -> FittedModel:
-    result, settings = words.result, words.settings
-    # The null deviance follows from the number of events.
-    fields = {*FittedModel.model_fields} - ({"null_deviance"} if result.events and flow.events is None else set())
+def _status_columns(words: Wording, arms: ArmTable) -> set[str]:
+    """Return the names of columns such as ``status`` in ``Surv(time, status == 2)``, whose mean means nothing."""
+    if words.formula.time is None:
+        return set()
+    outcomes = {variable.name for variable in arms.variables if variable.role == "Outcome" and variable.numbers}
+    times = {words.names.variable(key) for key in words.formula.time.columns}
+    return outcomes - times
+
+
+def _fitted_model(words: Wording, flow: RowFlow) -> FittedModel:
+    result = words.result
+    settings = words.settings
+    fields = set(FittedModel.model_fields)
+    if result.events and flow.events is None:  # the hidden number of events would follow from it
+        fields.remove("null_deviance")
+    figures = result.regression.model_dump(include=fields, by_alias=False) if result.regression else {}
     return FittedModel(
         name=result.model,
         formula=settings.formula.text,
         subset=settings.subset.text if settings.subset else None,
         event=words.event,
         version=result.version,
-        **(result.regression.model_dump(include=fields, by_alias=False) if result.regression else {}),
+        **figures,
     )
 
 
-def _rows(surveyed: Sequence[Row], flow: RowFlow) -> tuple[Row, ...]:
-    """Return the flow in the shape of the rows by site. Sites tell the rows that they left out only as a sum."""
-    sites = surveyed[0].sites if surveyed else {}
-    lost = {"Left out: not in the subset": flow.outside_subset, "Left out: missing values": flow.incomplete}
+def _row_counts(surveyed: Sequence[Row], flow: RowFlow) -> tuple[Row, ...]:
+    """Return the flow in the shape of the rows by site. Sites send the rows that they left out only as a sum."""
+    analysed = surveyed[0].sites if surveyed else {}
+    unknown = dict.fromkeys(analysed, Cell())
     return (
-        Row(name="Analysed", sites=sites, overall=Cell(count=flow.analysed)),
-        *(Row(name=name, sites=dict.fromkeys(sites, Cell()), overall=Cell(count=rows)) for name, rows in lost.items()),
+        Row(name="Analysed", sites=analysed, overall=Cell(count=flow.analysed)),
+        Row(name="Left out: not in the subset", sites=unknown, overall=Cell(count=flow.outside_subset)),
+        Row(name="Left out: missing values", sites=unknown, overall=Cell(count=flow.incomplete)),
     )
 
 
-def _estimates(words: Wording, arms: ArmTable, table1: Sequence[Variable], least: int) -> dict[str, Any]:
-    result, names = words.result, words.names
-    if (fit := result.regression) is None:
-        return {}
-    by, outcome = name_key(arms.by or ""), words.formula.outcome.columns
-    lacking = {name_key(each.name): hidden_sites(each) for each in table1}
-    sites = {site for key in outcome for site in lacking.get(key, ())}
-    lines = (row for each in arms.variables if each.role == "Outcome" for row in (each.numbers, *each.levels))
-    hidden = {SITE} if sites else set()
-    hidden |= {by} if any(map(has_hidden, filter(None, (arms.rows, arms.events, *lines)))) else set()
-    # Without covariates, a site's estimate and its error follow from its table of arms and outcomes.
-    is_crude = all(node.columns <= {by} for term in words.formula.terms for node in term)
-    sites = sites | lacking.get(by, set()) if is_crude and result.other_levels and not words.time else set()
+def _survival_fields(result: StudyResult, arms: ArmTable, names: Names, min_count: int) -> dict[str, Any]:
+    survival = result.survival or Survival()
+    proportional_hazards = survival.proportional_hazards
+    if proportional_hazards:
+        proportional_hazards = tuple(map(names.test, proportional_hazards))
     return {
-        "coefficients": tuple(coefficient(each.parts, each.adjusted, names) for each in fit.coefficients),
-        "crude": tuple(crude_estimates(result, names, _level_sizes(words, by), hidden, least)),
+        "survival": tuple(group_curves(result, arms, names, min_count)),
+        "log_rank": survival.log_rank,
+        "proportional_hazards": proportional_hazards,
+    }
+
+
+def _estimate_fields(words: Wording, arms: ArmTable, by_site: Sequence[Variable], min_count: int) -> dict[str, Any]:
+    """Return the estimates, but not those that would reveal outcomes that the two tables hide."""
+    result = words.result
+    names = words.names
+    fit = result.regression
+    if fit is None:
+        return {}
+    by = name_key(arms.by or "")
+    hidden_sites = {name_key(variable.name): variable.hidden_sites for variable in by_site}
+    with_hidden_outcome = {site for key in words.formula.outcome.columns for site in hidden_sites.get(key, ())}
+
+    # A crude estimate follows from the outcomes at each level of its variable.
+    without_crude = set()
+    if with_hidden_outcome:
+        without_crude.add(SITE)
+    if _hides_outcomes(arms):
+        without_crude.add(by)
+
+    # Without covariates, a site's estimate and its error follow from its counts of arms and outcomes.
+    has_covariates = any(node.columns - {by} for term in words.formula.terms for node in term)
+    is_outcome_counted = bool(result.other_levels) and not words.time
+    without_effect: set[str] = set()
+    if is_outcome_counted and not has_covariates:
+        without_effect = with_hidden_outcome | hidden_sites.get(by, set())
+
+    return {
+        "coefficients": tuple(coefficient(term.parts, term.adjusted, names) for term in fit.coefficients),
+        "crude": tuple(crude_estimates(result, names, _level_sizes(words, by), without_crude, min_count)),
         "thresholds": tuple(threshold(name, effect, names) for name, effect in fit.thresholds.items()),
         "tests": tuple(map(names.test, fit.tests)),
-        "site_effects": tuple(site_effects(each, names, sites) for each in result.heterogeneity),
+        "site_effects": tuple(site_effects(effects, names, without_effect) for effects in result.heterogeneity),
     }
+
+
+def _hides_outcomes(arms: ArmTable) -> bool:
+    """Return whether the table by arm hides a size, a count of events, or a figure of the outcome."""
+    rows = [arms.rows, arms.events]
+    for variable in arms.variables:
+        if variable.role == "Outcome":
+            rows += [variable.numbers, *variable.levels]
+    return any(has_hidden(row) for row in rows if row is not None)
 
 
 def _level_sizes(words: Wording, by: str) -> Mapping[str, Mapping[str, int]]:
+    """Return the true rows of each level, by the key of a column or else by the text of an expression."""
     baseline = words.result.baseline or Baseline()
-    sizes = {
-        each.column or each.variable: dict(zip(each.levels, each.overall.counts, strict=True))
-        for each in baseline.characteristics
-    }
-    sites = {site_level(client): rows for client, rows in _site_sizes(words.study).items()}
-    return {**sizes, SITE: sites, by: {group.level: group.rows for group in baseline.groups}}
+    sizes = {}
+    for described in baseline.characteristics:
+        key = described.column or described.variable
+        sizes[key] = dict(zip(described.levels, described.overall.counts, strict=True))
+    sizes[SITE] = {site_level(client): rows for client, rows in _client_sizes(words.job_results).items()}
+    sizes[by] = {group.level: group.rows for group in baseline.groups}
+    return sizes
 
 
-def _without_figures(warnings: Sequence[str], tiny: Sequence[str]) -> Iterator[str]:
+def _without_figures(warnings: Sequence[str], tiny_sites: Sequence[str]) -> list[str]:
     """Replace the survey's warnings that describe the values of a site with few rows."""
-    yield from (line for line in warnings if not line.startswith(tuple(f"{site}: column " for site in tiny)))
-    if sites := [site for site in tiny if any(line.startswith(f"{site}: column ") for line in warnings)]:
-        yield f"{', '.join(sites)}: warnings that describe only a few rows are left out; see fedjob survey"
+    kept = list(warnings)
+    affected = []
+    for site in tiny_sites:
+        prefix = f"{site}: column "
+        if any(line.startswith(prefix) for line in warnings):
+            affected.append(site)
+            kept = [line for line in kept if not line.startswith(prefix)]
+    if affected:
+        kept.append(f"{', '.join(affected)}: warnings that describe only a few rows are left out; see fedjob survey")
+    return kept
 
 
-def _notes(result: StudyResult, arms: ArmTable, least: int) -> Iterator[str]:
-    grouped = sum(group.rows for group in result.baseline.groups) if result.baseline else 0
-    if arms.by and (others := result.flow.analysed - grouped):
-        remedy = "; they are few, which hides a group unless the subset leaves them out" * (others < least)
-        yield f"rows with a gap in {arms.by} count in the model and the totals, but in no group{remedy}"
+def _ungrouped_rows(result: StudyResult, arms: ArmTable, min_count: int) -> Iterator[str]:
+    baseline = result.baseline or Baseline()
+    ungrouped = result.flow.analysed - sum(group.rows for group in baseline.groups)
+    if not arms.by or not ungrouped:
+        return
+    note = f"rows with a gap in {arms.by} count in the model and the totals, but in no group"
+    if ungrouped < min_count:
+        note += "; they are few, which hides a group unless the subset leaves them out"
+    yield note

@@ -1,119 +1,211 @@
-"""Table 1 by arm. Rows without an arm are hidden like a further arm, since the total less the arms gives them."""
+"""Build Table 1 of a study's report: each variable in each arm and overall, without small counts.
+
+An *arm* is a group of rows with one value of the column ``by``. A count is *small* if it is above 0 and below
+``min_count``. Further cells are hidden with it, so that no total reveals it. Rows that have no arm are protected like
+one more arm, since the total less the arms gives them.
+"""
 
 import math
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from fedjob_operator._report.document import ArmCell, ArmRow, ArmTable, ArmVariable
-from fedjob_operator._report.suppression import hidden_cells, suppressed, with_cover
+from fedjob_operator._report.numerals import decimals_for_spread
+from fedjob_operator._report.suppression import hidden_cells, is_small, suppressed, with_cover
 from fedjob_protocol._schemas.study_result import Baseline, Characteristic, StudyResult, Summary
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.preparation import OTHER
 from fedjob_workloads._studies.paper.names import Names
 
+HIDDEN_CELL: Final = ArmCell()
 _ROLES: Final = ("Baseline", "Time", "Outcome")
+"""The roles of variables, in the order of the table."""
+_NO_ARM: Final = ""
+"""The name under which the rows without an arm are protected."""
 
 
-def arm_table(result: StudyResult, by: str | None, names: Names, least: int) -> ArmTable:
-    """Return the table without its small cells."""
-    baseline, total = result.baseline or Baseline(), result.flow.analysed
+class _Counts(NamedTuple):
+    """The true counts of one line."""
+
+    name: str
+    total: int
+    by_arm: Sequence[int]
+    """A count for each arm, or none at all if a site has withheld them."""
+
+
+def arm_table(result: StudyResult, by: str | None, names: Names, min_count: int) -> ArmTable:
+    """Return the table. Without ``by``, it has only the overall column."""
+    baseline = result.baseline or Baseline()
     sizes = {names.level(name_key(by or ""), group.level): group.rows for group in baseline.groups}
-    arms, events = _Arms(sizes, total, least), None
-    if baseline.events is not None:
-        yes = [baseline.events, *(group.events for group in baseline.groups if group.events is not None)]
-        no = [rows - count for rows, count in zip([total, *sizes.values()], yes, strict=False)]
-        events = arms.counted([("events", yes), ("others", no)])[0]
+    arms = _Arms(sizes, result.flow.analysed, min_count)
+    events = arms.event_row(baseline)
+
     variables = []
-    for each in sorted(baseline.characteristics, key=lambda each: _ROLES.index(each.role)):
-        variable = arms.variable(each, [names.level(each.column, key) for key in each.levels], names)
-        is_repeated = each.variable == result.outcome.variable and len(each.levels) <= 2
-        # The events less the levels that are shown would give the others.
-        if not (events and each.role == "Outcome" and (is_repeated or any(map(has_hidden, variable.levels)))):
-            variables.append(variable)
-    groups = {name: ArmCell(count=count) for name, count in zip(sizes, arms.shown, strict=False)}
-    rows = ArmRow(name="rows", groups=groups, overall=ArmCell(count=total))
-    return ArmTable(by=by and names.variable(by), rows=rows, events=events, variables=tuple(variables))
+    for described in sorted(baseline.characteristics, key=lambda described: _ROLES.index(described.role)):
+        variable = arms.variable(described, names)
+        if events and described.role == "Outcome":
+            repeats_events = described.variable == result.outcome.variable and len(described.levels) <= 2
+            # The events less the levels that are shown would give the hidden ones.
+            if repeats_events or any(map(has_hidden, variable.levels)):
+                continue
+        variables.append(variable)
+    by_name = names.variable(by) if by else by
+    return ArmTable(by=by_name, rows=arms.size_row(), events=events, variables=tuple(variables))
 
 
 def has_hidden(row: ArmRow) -> bool:
     """Return whether a line has a hidden cell."""
-    return ArmCell() in (row.overall, *row.groups.values())
+    return HIDDEN_CELL in (row.overall, *row.groups.values())
 
 
-def tells_small_count(rows: int, mean: float, deviation: float, least: int) -> bool:
-    """Return whether some numbers are few, or are two codes such as 1 and 2 of which one is rare."""
-    if rows < least:
+def tells_small_count(rows: int, mean: float, deviation: float, min_count: int) -> bool:
+    """Return whether a mean and a standard deviation describe few rows, or two codes of which one is rare.
+
+    Suppose that k rows differ from the usual code by d. The differences then add up to k·d and their squares to k·d²,
+    so (k·d)² / (k·d²) is the whole number k. For 97 ones and 3 twos, that is 3² / 3 = 3. Both sums follow from mean
+    and deviation. For other data, the quotient is almost never whole.
+    """
+    if rows < min_count:
         return True
     for usual in (0, math.floor(mean), math.ceil(mean)):
-        # If k rows differ from the usual value by d, these sums are k d and k d².
-        total = rows * (mean - usual)
-        squares = (rows - 1) * deviation**2 + total**2 / rows
-        others = total**2 / squares if squares else 0.0
-        if 0 < round(others) < least and abs(others - round(others)) < 1e-7:
+        differences = rows * (mean - usual)
+        squares = (rows - 1) * deviation**2 + differences**2 / rows
+        if not squares:
+            continue
+        unusual_rows = differences**2 / squares
+        is_whole = abs(unusual_rows - round(unusual_rows)) < 1e-7
+        if is_whole and is_small(round(unusual_rows), min_count):
             return True
     return False
 
 
 class _Arms:
-    def __init__(self, sizes: dict[str, int], total: int, least: int) -> None:
-        self.sizes, self.total, self.least = sizes, total, least
-        self.shown = suppressed([*sizes.values(), total - sum(sizes.values())], least)
+    """The true sizes of the arms, from which the lines of the table are built."""
 
-    def variable(self, found: Characteristic, levels: Sequence[str], names: Names) -> ArmVariable:
-        parts = [found.overall, *found.groups]
-        present = [rows - part.missing for rows, part in zip([self.total, *self.sizes.values()], parts, strict=False)]
-        lines = [(name, [part.counts[at] for part in parts]) for at, name in enumerate(levels)]
-        if len(lines) > 2 and (rare := [counts for _, counts in lines if counts[0] < self.least]):
-            lines = [*(line for line in lines if line[1] not in rare), (OTHER, [*map(sum, zip(*rare, strict=True))])]
-        *rows, missing = self.counted([*(lines or [("", present)]), ("missing", [part.missing for part in parts])])
-        numbers = None if levels else self._numbers(parts, present, is_coarse=has_hidden(rows[0]))
-        is_whole = not any(map(has_hidden, [numbers] if numbers else rows)) and len(lines) == len(levels)
-        difference = found.standardised_difference if is_whole and found.role == "Baseline" else None
+    def __init__(self, sizes: dict[str, int], total: int, min_count: int) -> None:
+        self._sizes = sizes
+        self._total = total
+        self._min_count = min_count
+
+    def size_row(self) -> ArmRow:
+        """Return the line of the numbers of rows."""
+        without_arm = self._total - sum(self._sizes.values())
+        *shown, _ = suppressed([*self._sizes.values(), without_arm], self._min_count)
+        groups = {arm: ArmCell(count=count) for arm, count in zip(self._sizes, shown, strict=True)}
+        return ArmRow(name="rows", groups=groups, overall=ArmCell(count=self._total))
+
+    def event_row(self, baseline: Baseline) -> ArmRow | None:
+        """Return the line of the events. Few rows without an event are protected like few with one."""
+        if baseline.events is None:
+            return None
+        by_arm = [group.events for group in baseline.groups if group.events is not None]
+        events = _Counts("events", baseline.events, by_arm)
+        row, _ = self._count_rows([events, self._complement(events)])
+        return row
+
+    def variable(self, described: Characteristic, names: Names) -> ArmVariable:
+        """Return the lines of a variable. Its standardised difference is shown only if all that it is made of is."""
+        missing = _Counts("missing", described.overall.missing, [group.missing for group in described.groups])
+        numbers = None
+        level_rows: list[ArmRow] = []
+        if described.levels:
+            levels = self._with_rare_joined(_level_counts(described, names))
+            *level_rows, missing_row = self._count_rows([*levels, missing])
+            is_all_shown = len(levels) == len(described.levels) and not any(map(has_hidden, level_rows))
+        else:
+            present = self._complement(missing)
+            present_row, missing_row = self._count_rows([present, missing])
+            numbers = self._number_row(described, present, is_coarse=has_hidden(present_row))
+            is_all_shown = not has_hidden(numbers)
+
+        difference = None
+        if is_all_shown and described.role == "Baseline" and described.standardised_difference is not None:
+            difference = round(described.standardised_difference, 3)
         return ArmVariable(
-            name=names.variable(found.variable),
-            role=found.role,
+            name=names.variable(described.variable),
+            role=described.role,
             numbers=numbers,
-            levels=tuple(rows) if levels else (),
-            missing=missing,
-            standardised_difference=difference and round(difference, 3),
+            levels=tuple(level_rows),
+            missing=missing_row,
+            standardised_difference=difference,
         )
 
-    def counted(self, lines: Sequence[tuple[str, Sequence[int]]]) -> list[ArmRow]:
-        """Return lines that add up to all rows. Each has its total, then the arms unless a site withholds them."""
+    def _complement(self, line: _Counts) -> _Counts:
+        """Count the rows that are not in a line."""
+        by_arm = [size - count for size, count in zip(self._sizes.values(), line.by_arm, strict=False)]
+        return _Counts("others", self._total - line.total, by_arm)
 
-        def cell(count: int | None, rows: int) -> ArmCell:
-            return ArmCell() if count is None else ArmCell(count=count, percent=round(100 * count / rows, 1))
+    def _with_rare_joined(self, levels: list[_Counts]) -> list[_Counts]:
+        """Join the rare ones of more than two levels, since even the name of one could identify a patient."""
+        rare = [level for level in levels if level.total < self._min_count]
+        if len(levels) <= 2 or not rare:
+            return levels
+        frequent = [level for level in levels if level.total >= self._min_count]
+        total = sum(level.total for level in rare)
+        by_arm = [sum(counts) for counts in zip(*(level.by_arm for level in rare), strict=True)]
+        return [*frequent, _Counts(OTHER, total, by_arm)]
 
-        table = [[*counts, total - sum(counts)] for _, (total, *counts) in lines]
-        hidden, totals = hidden_cells(table, self.least), suppressed([*map(sum, table)], self.least)
+    def _count_rows(self, lines: Sequence[_Counts]) -> list[ArmRow]:
+        """Hide the small cells of lines that add up to all rows."""
+        table = [[*line.by_arm, line.total - sum(line.by_arm)] for line in lines]  # the last column has no arm
+        hidden = hidden_cells(table, self._min_count)
+        totals = suppressed([line.total for line in lines], self._min_count)
         rows = []
-        for i, (name, (_, *counts)) in enumerate(lines):
-            groups = {
-                arm: cell(counts[j] if counts and (i, j) not in hidden else None, size)
-                for j, (arm, size) in enumerate(self.sizes.items())
-            }
-            rows.append(ArmRow(name=name, groups=groups, overall=cell(totals[i], self.total)))
+        for row, line in enumerate(lines):
+            groups = dict.fromkeys(self._sizes, HIDDEN_CELL)
+            for column, (arm, size) in enumerate(self._sizes.items()):
+                if line.by_arm and (row, column) not in hidden:
+                    groups[arm] = count_cell(line.by_arm[column], size)
+            rows.append(ArmRow(name=line.name, groups=groups, overall=count_cell(totals[row], self._total)))
         return rows
 
-    def _numbers(self, parts: Sequence[Summary], present: Sequence[int], *, is_coarse: bool) -> ArmRow:
-        """Return means and quartiles. Exact ones would give away their denominators, which may be hidden."""
-        width = parts[0].standard_deviation or abs(parts[0].mean or 1)
-        decimals = max(0, 1 - math.floor(math.log10(width / 3)))
+    def _number_row(self, described: Characteristic, present: _Counts, *, is_coarse: bool) -> ArmRow:
+        """Return the means and quartiles of a variable, of which ``present`` counts the values."""
+        decimals = decimals_for_spread(described.overall.mean or 0, described.overall.standard_deviation or 0)
+        overall = self._number_cell(described.overall, present.total, decimals, is_coarse=is_coarse)
+        cells = dict.fromkeys(self._sizes, HIDDEN_CELL)
+        if overall == HIDDEN_CELL:
+            return ArmRow(name="mean (SD)", groups=cells, overall=overall, decimals=decimals)
 
-        def cell(part: Summary, rows: int) -> ArmCell:
-            mean, deviation = part.mean, part.standard_deviation
-            if mean is None or deviation is None or tells_small_count(rows, mean, deviation, self.least):
-                return ArmCell()
-            figures = {"mean": round(mean, decimals) + 0.0, "standard_deviation": round(deviation, decimals)}
-            if part.quartiles and rows >= 2 * self.least:
-                quartiles = (round(each, max(decimals - 1, 0)) if is_coarse else each for each in part.quartiles)
-                figures |= dict(zip(("lower_quartile", "median", "upper_quartile"), quartiles, strict=True))
-            return ArmCell.model_validate(figures)
-
-        overall, *cells = map(cell, parts, present)
-        counts = {arm: rows for arm, rows in zip(self.sizes, present[1:], strict=False) if rows}
-        groups = dict(zip(self.sizes, cells, strict=False)) if overall.mean is not None else {}
-        few = [arm for arm, own in groups.items() if own.mean is None and arm in counts]
-        hidden = with_cover([*few, *[""] * (0 < present[0] - sum(present[1:]) < self.least)], counts)
-        groups = {arm: groups[arm] if arm in groups and arm not in hidden else ArmCell() for arm in self.sizes}
+        value_counts = {}
+        for arm, summary, rows in zip(self._sizes, described.groups, present.by_arm, strict=False):
+            cells[arm] = self._number_cell(summary, rows, decimals, is_coarse=is_coarse)
+            if rows:
+                value_counts[arm] = rows
+        # The overall mean and those of all other arms would reveal a single hidden one.
+        sensitive = [arm for arm in value_counts if cells[arm] == HIDDEN_CELL]
+        if is_small(present.total - sum(present.by_arm), self._min_count):
+            sensitive.append(_NO_ARM)
+        hidden = with_cover(sensitive, value_counts)
+        groups = {arm: HIDDEN_CELL if arm in hidden else cell for arm, cell in cells.items()}
         return ArmRow(name="mean (SD)", groups=groups, overall=overall, decimals=decimals)
+
+    def _number_cell(self, summary: Summary, rows: int, decimals: int, *, is_coarse: bool) -> ArmCell:
+        """Round the figures of one arm. Exact quartiles hint at the number of rows; ``is_coarse`` if that is hidden."""
+        mean = summary.mean
+        deviation = summary.standard_deviation
+        if mean is None or deviation is None or tells_small_count(rows, mean, deviation, self._min_count):
+            return HIDDEN_CELL
+        figures = {
+            "mean": round(mean, decimals) + 0.0,  # adding zero turns -0.0 into 0.0
+            "standard_deviation": round(deviation, decimals),
+        }
+        if summary.quartiles and rows >= 2 * self._min_count:
+            for name, value in zip(("lower_quartile", "median", "upper_quartile"), summary.quartiles, strict=True):
+                figures[name] = round(value, max(decimals - 1, 0)) if is_coarse else value
+        return ArmCell.model_validate(figures)
+
+
+def _level_counts(described: Characteristic, names: Names) -> list[_Counts]:
+    lines = []
+    for index, key in enumerate(described.levels):
+        by_arm = [group.counts[index] for group in described.groups]
+        lines.append(_Counts(names.level(described.column, key), described.overall.counts[index], by_arm))
+    return lines
+
+
+def count_cell(count: int | None, rows: int) -> ArmCell:
+    """Return a count with its percentage of ``rows``; ``None`` is a hidden count."""
+    if count is None:
+        return HIDDEN_CELL
+    return ArmCell(count=count, percent=round(100 * count / rows, 1))

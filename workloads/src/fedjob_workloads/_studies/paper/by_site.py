@@ -1,16 +1,20 @@
-"""Give the survey's table by site the totals of the table by arm, and hide what their difference would tell.
+"""Make a study's Table 1 by site agree with its Table 1 by arm, and hide what their difference would reveal.
 
-Members leave small counts out of the survey, but the study's totals have them.
+The table by site comes from the survey, in which a site may withhold its small counts (those below ``min_count``). The
+table by arm comes from the study's sums, whose totals are true. A true total less the sites that are shown would give
+the withheld count. So the table by site gets the true totals, and hides further sites until no such difference is left.
 """
 
 from collections.abc import Collection, Iterator, Mapping
 
+from fedjob_operator._report.columns import is_categorical
 from fedjob_operator._report.document import ArmCell, ArmRow, ArmTable, ArmVariable, Cell, Report, Row, Variable
+from fedjob_operator._report.suppression import is_small
 from fedjob_protocol._schemas.study_result import StudyResult
-from fedjob_protocol._tables.columns import spread
+from fedjob_protocol._tables.columns import BySite, spread
 from fedjob_protocol._tables.keys import name_key, value_key
-from fedjob_protocol._tables.summary import NO, YES, Kind
-from fedjob_workloads._studies.paper.by_arm import tells_small_count
+from fedjob_protocol._tables.summary import NO, YES
+from fedjob_workloads._studies.paper.by_arm import HIDDEN_CELL, count_cell, tells_small_count
 from fedjob_workloads._studies.paper.names import Names
 
 
@@ -18,33 +22,48 @@ def site_table(
     report: Report, arms: ArmTable, result: StudyResult, names: Names, sizes: Mapping[str, int]
 ) -> Iterator[Variable]:
     """Yield the variables of the survey, in the order of the table by arm; ``sizes`` are the rows by site."""
-    table, least = report.table1, report.min_cell
-    known = {each.name: each for each in (*_implied(arms, result, names), *arms.variables)}
-    order = {name: at for at, name in enumerate([arms.by, *(each.name for each in arms.variables)])}
-    for surveyed in sorted(table, key=lambda each: order.get(each.name, len(order))):
-        column, variable = names.columns.get(name_key(surveyed.name), {}), surveyed
-        if variable.levels and column and all(part.kind is not Kind.CATEGORY for part in column.values()):
-            spelt = (names.level(name_key(variable.name), key) for key in (NO, YES))
-            levels = (row.model_copy(update={"name": name}) for row, name in zip(variable.levels, spelt, strict=False))
-            variable = variable.model_copy(update={"levels": tuple(levels)})
-        if variable.name not in known and any(row.overall.count is None for row in variable.levels):
-            continue  # the events, or a variable that is computed from it, could give its hidden levels
-        if variable.name not in known and any(part.is_masked and part.has_unknown for part in column.values()):
-            continue  # a site has withheld all its figures, so even its count of gaps is unknown
-        few = {
-            site
-            for site, part in column.items()
-            if variable.numbers and part.counted
-            if tells_small_count(part.counted, *spread([part], is_sample=True), least)
-        }
-        present = {site: sizes[site] for site, part in column.items() if sizes.get(site, 0) > part.missing}
-        yield _reconciled(variable, known.get(variable.name), few, present, least)
+    min_count = report.min_cell
+    with_true_totals = {variable.name: variable for variable in (*_implied(arms, result, names), *arms.variables)}
+    listed = [arms.by, *(variable.name for variable in arms.variables)]
+    order = {name: index for index, name in enumerate(listed)}
+    for surveyed in sorted(report.table1, key=lambda variable: order.get(variable.name, len(order))):
+        column = names.columns.get(name_key(surveyed.name), {})
+        variable = _with_names_of_study(surveyed, column, names)
+        by_arm = with_true_totals.get(variable.name)
+        if by_arm is None and not _can_stand_alone(variable, column):
+            continue
+        sensitive = _sites_with_revealing_mean(column, min_count) if variable.numbers else set()
+        with_values = {site: sizes[site] for site, summary in column.items() if sizes.get(site, 0) > summary.missing}
+        yield _reconciled(variable, by_arm, sensitive, with_values, min_count)
 
 
-def hidden_sites(variable: Variable) -> set[str]:
-    """Return the sites that have a hidden level or mean."""
-    rows = filter(None, (variable.numbers, *variable.levels))
-    return {site for row in rows for site, cell in row.sites.items() if cell == Cell()}
+def _with_names_of_study(variable: Variable, column: BySite, names: Names) -> Variable:
+    """Spell the two levels of a yes-or-no column as the table by arm does."""
+    if not variable.levels or not column or is_categorical(column):
+        return variable
+    levels = []
+    for row, key in zip(variable.levels, (NO, YES), strict=False):
+        name = names.level(name_key(variable.name), key)
+        levels.append(row.model_copy(update={"name": name}))
+    return variable.model_copy(update={"levels": tuple(levels)})
+
+
+def _can_stand_alone(variable: Variable, column: BySite) -> bool:
+    """Return whether a column may be shown although the table by arm lacks it."""
+    if any(row.overall.count is None for row in variable.levels):
+        return False  # the events, or a variable that is computed from it, could give its hidden levels
+    # If a site has withheld all its figures, even the count of missing values is unknown.
+    return not any(summary.is_masked and summary.has_unknown for summary in column.values())
+
+
+def _sites_with_revealing_mean(column: BySite, min_count: int) -> set[str]:
+    sites = set()
+    for site, summary in column.items():
+        if summary.counted:
+            mean, deviation = spread([summary], is_sample=True)
+            if tells_small_count(summary.counted, mean, deviation, min_count):
+                sites.add(site)
+    return sites
 
 
 def _implied(arms: ArmTable, result: StudyResult, names: Names) -> Iterator[ArmVariable]:
@@ -52,47 +71,82 @@ def _implied(arms: ArmTable, result: StudyResult, names: Names) -> Iterator[ArmV
     total = result.flow.analysed
 
     def line(name: str, count: int | None) -> ArmRow:
-        return ArmRow(
-            name=name, groups={}, overall=ArmCell(count=count, percent=count and round(100 * count / total, 1))
-        )
+        return ArmRow(name=name, groups={}, overall=count_cell(count, total))
 
     if arms.by:
+        levels = tuple(line(arm, cell.count) for arm, cell in arms.rows.groups.items())
         sizes = [cell.count for cell in arms.rows.groups.values()]
-        missing = line("missing", None if None in sizes else total - sum(filter(None, sizes)))
-        yield ArmVariable(name=arms.by, role="", levels=tuple(map(line, arms.rows.groups, sizes)), missing=missing)
-    if arms.events and (key := result.outcome.column) and len(result.events) == len(result.other_levels) == 1:
-        values, events = (*result.events, *result.other_levels), arms.events.overall.count
-        levels = map(line, (names.level(key, value) for value in values), (events, events and total - events))
-        yield ArmVariable(name=names.variable(key), role="", levels=tuple(levels), missing=line("missing", 0))
+        without_arm = None if None in sizes else total - sum(filter(None, sizes))
+        yield ArmVariable(name=arms.by, role="", levels=levels, missing=line("missing", without_arm))
+
+    outcome = result.outcome.column
+    has_two_levels = len(result.events) == len(result.other_levels) == 1
+    if arms.events and outcome and has_two_levels:
+        events = arms.events.overall.count
+        others = total - events if events else events
+        levels = (
+            line(names.level(outcome, result.events[0]), events),
+            line(names.level(outcome, result.other_levels[0]), others),
+        )
+        yield ArmVariable(name=names.variable(outcome), role="", levels=levels, missing=line("missing", 0))
 
 
 def _reconciled(
-    variable: Variable, true: ArmVariable | None, few: Collection[str], sizes: Mapping[str, int], least: int
+    variable: Variable, by_arm: ArmVariable | None, sensitive: Collection[str], sizes: Mapping[str, int], min_count: int
 ) -> Variable:
-    totals = {value_key(row.name): row.overall for row in true.levels} if true else {}
-    pairs = [(row, totals.get(value_key(row.name), ArmCell() if totals else None)) for row in variable.levels]
-    if variable.numbers:  # codes such as 1 and 2 have levels in the other table
-        total = true.numbers.overall if true and true.numbers else ArmCell() if ArmCell() in totals.values() else None
-        pairs.append((variable.numbers, total))
-    pairs.append((variable.missing, true.missing.overall if true else None))
-    covers = sorted((site for site in sizes if site not in few), key=sizes.__getitem__)
-    for count in range(len(covers) + 1):
-        rows = [_with_total(row, total, {*few, *covers[:count]}) for row, total in pairs]
-        if not any(_is_exposed(row, sizes, least) for row in rows):
+    """Set the true totals, and hide the ``sensitive`` sites, then others from the smallest up, until all is safe.
+
+    ``sizes`` has only the sites with some value, since no other can cover a hidden one.
+    """
+    lines = _with_true_totals(variable, by_arm)
+    rows = [_without_sites(line, sensitive) for line in lines]
+    covers = sorted((site for site in sizes if site not in sensitive), key=sizes.__getitem__)
+    for site in covers:
+        if not any(_is_exposed(row, sizes, min_count) for row in rows):
             break
-    parts = {"numbers": rows[0]} if variable.numbers else {"levels": tuple(rows[:-1])}
-    return variable.model_copy(update={**parts, "missing": rows[-1]})
+        rows = [_without_sites(row, [site]) for row in rows]
+    *figures, missing = rows
+    if variable.numbers:
+        return variable.model_copy(update={"numbers": figures[0], "missing": missing})
+    return variable.model_copy(update={"levels": tuple(figures), "missing": missing})
 
 
-def _with_total(row: Row, total: ArmCell | None, hidden: Collection[str]) -> Row:
-    overall = row.overall if total is None else Cell(**total.model_dump(include={*Cell.model_fields}, by_alias=False))
-    sites = {site: Cell() if site in hidden or total == ArmCell() else cell for site, cell in row.sites.items()}
-    return row.model_copy(update={"sites": sites, "overall": overall})
+def _with_true_totals(variable: Variable, by_arm: ArmVariable | None) -> list[Row]:
+    """Return the lines of a variable, with that of missing values last, and the totals that the table by arm has."""
+    lines = [variable.numbers] if variable.numbers else list(variable.levels)
+    if by_arm is None:
+        return [*lines, variable.missing]
+    level_totals = {value_key(row.name): row.overall for row in by_arm.levels}
+    if variable.numbers is None:
+        if level_totals:
+            lines = [_with_total(row, level_totals.get(value_key(row.name), HIDDEN_CELL)) for row in lines]
+    elif by_arm.numbers:
+        lines = [_with_total(variable.numbers, by_arm.numbers.overall)]
+    elif HIDDEN_CELL in level_totals.values():  # the mean of codes such as 1 and 2 would give their hidden counts
+        lines = [_with_total(variable.numbers, HIDDEN_CELL)]
+    return [*lines, _with_total(variable.missing, by_arm.missing.overall)]
 
 
-def _is_exposed(row: Row, present: Collection[str], least: int) -> bool:
+def _with_total(row: Row, total: ArmCell) -> Row:
+    if total == HIDDEN_CELL:  # the sites would add up to it
+        row = _without_sites(row, row.sites)
+    overall = Cell(
+        count=total.count, percent=total.percent, mean=total.mean, standard_deviation=total.standard_deviation
+    )
+    return row.model_copy(update={"overall": overall})
+
+
+def _without_sites(row: Row, hidden: Collection[str]) -> Row:
+    sites = {site: Cell() if site in hidden else cell for site, cell in row.sites.items()}
+    return row.model_copy(update={"sites": sites})
+
+
+def _is_exposed(row: Row, sites_with_values: Collection[str], min_count: int) -> bool:
     """Return whether the total less the cells that are shown is a single hidden cell, or a small count."""
-    hidden = sum(row.sites.get(site) == Cell() for site in present)  # a site without values covers no other
-    if not hidden or row.overall.is_partial or row.overall == Cell() or row.overall.count == 0:
+    total = row.overall
+    hidden = [site for site, cell in row.sites.items() if cell.is_hidden and site in sites_with_values]
+    if not hidden or total.is_hidden or total.is_partial or total.count == 0:
         return False
-    return hidden == 1 or 0 < (row.overall.count or 0) - sum(cell.count or 0 for cell in row.sites.values()) < least
+    shown_rows = sum(cell.count or 0 for cell in row.sites.values())
+    hidden_rows = (total.count or 0) - shown_rows
+    return len(hidden) == 1 or is_small(hidden_rows, min_count)

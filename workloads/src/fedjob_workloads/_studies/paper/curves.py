@@ -1,27 +1,40 @@
-"""The survival curves, without the counts that Table 1 hides."""
+"""Copy a study's Kaplan-Meier curves into its report, without the counts that Table 1 by arm hides.
+
+A curve comes with numbers at risk and events. At time 0, the number at risk is the size of the arm, and the events add
+up to its total. So each is left out wherever the table hides that figure.
+"""
 
 from collections.abc import Iterator
 from typing import Final
 
-from fedjob_operator._report.document import ArmTable, AtRisk, CurvePoint, GroupSurvival
-from fedjob_protocol._schemas.study_result import StudyResult, Survival
+from fedjob_operator._report.document import ArmRow, ArmTable, AtRisk, CurvePoint, GroupSurvival
+from fedjob_protocol._schemas.study_result import Baseline, StudyResult, Survival
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.names import Names
 
 ALL: Final = "all"
+"""The name of the curve of all rows."""
 
 
-def group_curves(result: StudyResult, arms: ArmTable, names: Names, least: int) -> Iterator[GroupSurvival]:
-    """Yield each curve. That of a few rows would be a list of their times, so it has no points."""
+def group_curves(result: StudyResult, arms: ArmTable, names: Names, min_count: int) -> Iterator[GroupSurvival]:
+    """Yield each curve. A curve of a few rows would be a list of their times, so it has no points."""
     survival = result.survival or Survival()
-    sizes: dict[str | None, int] = {each.level: each.rows for each in result.baseline.groups} if result.baseline else {}
+    baseline = result.baseline or Baseline()
+    true_sizes: dict[str | None, int] = {group.level: group.rows for group in baseline.groups}
+    by = name_key(arms.by or "")
     for curve in survival.curves:
-        name = ALL if curve.group is None else names.level(name_key(arms.by or ""), curve.group)
-        if sizes.get(curve.group, result.flow.analysed) < least:
+        name = ALL if curve.group is None else names.level(by, curve.group)
+        if true_sizes.get(curve.group, result.flow.analysed) < min_count:
             yield GroupSurvival(group=name)
             continue
-        rows, events = (row.groups.get(name, row.overall).count if row else None for row in (arms.rows, arms.events))
-        hidden = {field for field, count in (("at_risk", rows), ("events", events)) if count is None}
+        is_size_shown = _shown_count(arms.rows, name) is not None
+        events = _shown_count(arms.events, name)
+        hidden_fields = set()
+        if not is_size_shown:
+            hidden_fields.add("at_risk")
+        if events is None:
+            hidden_fields.add("events")
+        points = (point.model_dump(by_alias=False, exclude=hidden_fields) for point in curve.points)
         at_risk = zip(survival.ticks, curve.at_risk, strict=False)
         yield GroupSurvival(
             group=name,
@@ -29,7 +42,13 @@ def group_curves(result: StudyResult, arms: ArmTable, names: Names, least: int) 
             median_low=curve.median_low,
             median_high=curve.median_high,
             events=events,
-            time_at_risk=rows and curve.time_at_risk,  # over the mean time, it gives the rows
-            points=tuple(CurvePoint(**point.model_dump(by_alias=False, exclude=hidden)) for point in curve.points),
-            at_risk=tuple(AtRisk(time=time, count=rows and count) for time, count in at_risk),
+            time_at_risk=curve.time_at_risk if is_size_shown else None,  # divided by the mean time, it gives the size
+            points=tuple(CurvePoint(**fields) for fields in points),
+            at_risk=tuple(AtRisk(time=time, count=count if is_size_shown else None) for time, count in at_risk),
         )
+
+
+def _shown_count(row: ArmRow | None, arm: str) -> int | None:
+    if row is None:
+        return None
+    return row.groups.get(arm, row.overall).count

@@ -1,104 +1,160 @@
-"""The estimates of a formula, with their intervals."""
+"""Copy a study's estimates into its report, with names, intervals and p values.
+
+An *adjusted* estimate is from the whole formula, and is always shown. A *crude* one is from its variable alone, so it
+restates the table of that variable against the outcome, and is hidden if that table has a count below ``min_count``.
+A term consists of *parts*: one for a main effect, several for an interaction.
+"""
 
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
+from fedjob_operator._report.coefficients import wald_figures
 from fedjob_operator._report.document import HIDDEN, Coefficient, SiteEffects
-from fedjob_protocol._numerics.distributions import critical_value, p_value
+from fedjob_operator._report.suppression import is_small
 from fedjob_protocol._schemas.study_parameters import COX
 from fedjob_protocol._schemas.study_result import Effect, Heterogeneity, Part, SiteEffect, StudyResult
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
 
+_HIDDEN_EFFECT: Final = Effect(reason=HIDDEN)
+_BISECTIONS: Final = 60
+
 
 def coefficient(parts: Sequence[Part], effect: Effect, names: Names) -> Coefficient:
-    """Return the estimate of a column of the model."""
-    main = names.spelt(parts[0]) if len(parts) == 1 else Part(variable="")
+    """Return the estimate of a term. The intercept has no parts."""
+    level = None
+    reference = None
+    if len(parts) == 1:
+        main_effect = names.spelt(parts[0])
+        level = main_effect.level
+        reference = main_effect.reference
+        contrast = names.contrast(parts[0])
+    else:
+        contrast = " and ".join(names.spelt(part).level or names.contrast(part) for part in parts)
+    column = ":".join(names.shown(part.variable) for part in parts)
     return Coefficient(
         term=names.term(parts),
-        column=":".join(names.shown(part.variable) for part in parts) or None,
-        contrast=" and ".join((len(parts) > 1 and names.spelt(part).level) or names.contrast(part) for part in parts),
+        column=column or None,
+        contrast=contrast,
         is_spline=any(part.basis for part in parts),
-        level=main.level,
-        reference=main.reference,
-        **_wald(effect, names),
+        level=level,
+        reference=reference,
+        **_figures(effect, names),
     )
 
 
 def threshold(name: str, effect: Effect, names: Names) -> Coefficient:
     """Return a threshold of an ordinal model."""
-    return Coefficient(term=name, **_wald(effect, names))
+    return Coefficient(term=name, **_figures(effect, names))
+
+
+def _figures(effect: Effect, names: Names) -> dict[str, Any]:
+    degrees = effect.degrees_of_freedom
+    has_no_freedom = degrees is not None and degrees < 1
+    if effect.estimate is None or effect.standard_error is None or has_no_freedom:
+        reason = None if effect.reason is None else names.text(effect.reason)
+        return {"estimate": effect.estimate, "reason": reason}
+    return wald_figures(effect.estimate, effect.standard_error, degrees)
 
 
 def crude_estimates(
-    result: StudyResult, names: Names, sizes: Mapping[str, Mapping[str, int]], hidden: Collection[str], least: int
+    result: StudyResult, names: Names, sizes: Mapping[str, Mapping[str, int]], hidden: Collection[str], min_count: int
 ) -> Iterator[Coefficient]:
     """Yield the crude estimates, but not those from which the totals would give a small count.
 
     Args:
-        result: The study.
-        names: Its names.
+        result: The stored result.
+        names: The names for its keys.
         sizes: The true rows of each level, by the key of a column or else by the text of an expression.
         hidden: The variables, named alike, whose outcomes another part of the report hides.
-        least: The smallest count to show.
+        min_count: The smallest count to show.
     """
-    fitted = [each for each in result.regression.coefficients if each.crude] if result.regression else []
-    for variable in dict.fromkeys(each.parts[0].variable for each in fitted):
-        own = [(each.parts[0], each.crude, each.adjusted) for each in fitted if each.parts[0].variable == variable]
-        effects, key = {part: crude for part, crude, _ in own if crude}, own[0][0].column or variable
-        is_hidden = key in hidden or _has_small_cell(result, effects, sizes.get(key, {}), least)
-        is_model = all(crude == adjusted for _, crude, adjusted in own)
+    if result.regression is None:
+        return
+    main_effects = [term for term in result.regression.coefficients if term.crude]
+    for variable in dict.fromkeys(term.parts[0].variable for term in main_effects):
+        terms = [term for term in main_effects if term.parts[0].variable == variable]
+        effects = {term.parts[0]: term.crude for term in terms if term.crude}
+        key = terms[0].parts[0].column or variable
+        is_revealing = key in hidden or _has_small_cell(result, effects, sizes.get(key, {}), min_count)
+        is_shown_as_adjusted = all(term.crude == term.adjusted for term in terms)
+        if is_revealing and not is_shown_as_adjusted:
+            effects = dict.fromkeys(effects, _HIDDEN_EFFECT)
         for part, effect in effects.items():
-            yield coefficient([part], Effect(reason=HIDDEN) if is_hidden and not is_model else effect, names)
+            yield coefficient([part], effect, names)
 
 
-def _has_small_cell(result: StudyResult, effects: Mapping[Part, Effect], sizes: Mapping[str, int], least: int) -> bool:
-    """Work out the table of a variable and the outcome, as a reader could."""
-    if any(0 < rows < least for rows in sizes.values()):
+def _has_small_cell(
+    result: StudyResult, effects: Mapping[Part, Effect], sizes: Mapping[str, int], min_count: int
+) -> bool:
+    """Work out the table of a variable against the outcome, as a reader could; ``sizes`` are the rows by level."""
+    if any(is_small(rows, min_count) for rows in sizes.values()):
         return True
     is_number = next(iter(effects)).level is None
-    if not result.events or result.model == COX or (is_number and len(sizes) != 2):
+    is_continuous = is_number and len(sizes) != 2
+    if not result.events or result.model == COX or is_continuous:
         return False
+
+    shifts = {}
+    for part, effect in effects.items():
+        if effect.estimate is not None:
+            level = part.level or list(sizes)[1]  # the coefficient of a yes-or-no number belongs to its second value
+            shifts[level] = effect.estimate
     events = result.baseline.events if result.baseline else None
-    shifts = {part.level or [*sizes][1]: each.estimate for part, each in effects.items() if each.estimate is not None}
-    if events is None or len(shifts) < len(effects) or not shifts.keys() <= sizes.keys():
-        # The variance of a log odds ratio is the sum of the inverse cells.
-        return any((each.standard_error or 0) ** 2 * least > 1 for each in effects.values())
-    low, high, cells = -50.0, 50.0, list[float]()
-    for _ in range(60):
+    are_all_known = len(shifts) == len(effects) and shifts.keys() <= sizes.keys()
+    if events is None or not are_all_known:
+        # The variance of a log odds ratio is 1/a + 1/b + 1/c + 1/d, so one above 1/min_count may have a small cell.
+        variances = [(effect.standard_error or 0) ** 2 for effect in effects.values()]
+        return any(variance * min_count > 1 for variance in variances)
+
+    by_level = zip(_events_by_level(result.model, shifts, sizes, events), sizes.values(), strict=True)
+    smaller_cells = [min(with_event, rows - with_event) for with_event, rows in by_level]
+    return any(is_small(round(cell), min_count) for cell in smaller_cells)
+
+
+def _events_by_level(model: str, shifts: Mapping[str, float], sizes: Mapping[str, int], events: int) -> list[float]:
+    """Return the events at each level, given the coefficient of each level against the reference.
+
+    Only the intercept is unknown. The expected events grow with it, so bisection finds the one that gives their total.
+    For example, two levels of 50 rows, 12 events and an odds ratio of 6 can only mean 2 and 10 events.
+    """
+    low = -50.0
+    high = 50.0
+    expected: list[float] = []
+    for _ in range(_BISECTIONS):
         intercept = (low + high) / 2
-        cells = [rows * _risk(result.model, intercept + shifts.get(level, 0)) for level, rows in sizes.items()]
-        low, high = (intercept, high) if sum(cells) < events else (low, intercept)
-    return any(0 < round(min(cell, rows - cell)) < least for cell, rows in zip(cells, sizes.values(), strict=True))
+        expected = [rows * _risk(model, intercept + shifts.get(level, 0)) for level, rows in sizes.items()]
+        if sum(expected) < events:
+            low = intercept
+        else:
+            high = intercept
+    return expected
 
 
 def _risk(model: str, predictor: float) -> float:
+    """Apply the inverse of a model's link function."""
+    if model == "linear":
+        return predictor
     power = math.exp(min(predictor, 100))
-    return {"linear": predictor, "poisson": power}.get(model, power / (1 + power))
+    return power if model == "poisson" else power / (1 + power)
 
 
-def site_effects(found: Heterogeneity, names: Names, hidden: Collection[str]) -> SiteEffects:
-    """Return the estimates by site. Means and test leave out the ``hidden`` sites, or they would give them away."""
-    if lost := {each.client for each in found.sites if names.site(each.client) in hidden and not each.effect.reason}:
-        blank = Effect(reason=HIDDEN)
-        sites = [SiteEffect(client=each.client, effect=blank) if each.client in lost else each for each in found.sites]
-        found = meta_analysis(found.parts, sites)
-    term = names.term(found.parts)
+def site_effects(stored: Heterogeneity, names: Names, hidden: Collection[str]) -> SiteEffects:
+    """Return the estimates of one term by site. Means and test leave out the ``hidden`` sites, or would reveal them."""
+    parts = stored.parts
+    sites = []
+    for site in stored.sites:
+        must_hide = names.site(site.client) in hidden and not site.effect.reason
+        sites.append(SiteEffect(client=site.client, effect=_HIDDEN_EFFECT) if must_hide else site)
+    shown = stored if sites == list(stored.sites) else meta_analysis(parts, sites)
+    term = names.term(parts)
     return SiteEffects(
         term=term,
-        sites={names.site(each.client): coefficient(found.parts, each.effect, names) for each in found.sites},
-        common=coefficient(found.parts, found.common, names) if found.common else None,
-        random=coefficient(found.parts, found.random, names) if found.random else None,
-        test=found.test and found.test.model_copy(update={"name": term}),
-        i_squared=found.i_squared,
-        tau_squared=found.tau_squared,
+        sites={names.site(site.client): coefficient(parts, site.effect, names) for site in shown.sites},
+        common=coefficient(parts, shown.common, names) if shown.common else None,
+        random=coefficient(parts, shown.random, names) if shown.random else None,
+        test=shown.test.model_copy(update={"name": term}) if shown.test else None,
+        i_squared=shown.i_squared,
+        tau_squared=shown.tau_squared,
     )
-
-
-def _wald(effect: Effect, names: Names) -> dict[str, Any]:
-    value, error, degrees = effect.estimate, effect.standard_error, effect.degrees_of_freedom
-    if value is None or error is None or (degrees is not None and degrees < 1):
-        return {"estimate": value, "reason": effect.reason and names.text(effect.reason)}
-    margin, p = critical_value(degrees) * error, p_value(value / error, degrees) if error else None
-    return {"estimate": value, "standard_error": error, "low": value - margin, "high": value + margin, "p": p}

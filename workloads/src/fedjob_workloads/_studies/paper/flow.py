@@ -1,30 +1,41 @@
-"""The flow of rows. The analysed rows are always true, so a small loss also hides the stages before it."""
+"""Count the rows at each stage of a study for its report, without the counts below ``min_count``.
+
+The files *offer* rows, those in the subset are *eligible*, and the complete ones among these are *analysed*. The
+analysed rows are always shown. So if few rows leave at some stage, the counts of the earlier stages are hidden too.
+"""
 
 from fedjob_operator._report.document import RowFlow
+from fedjob_operator._report.suppression import is_small
 from fedjob_protocol._schemas.study_result import Flow
 from fedjob_workloads._studies.paper.names import Names
 
 
-def row_flow(flow: Flow, events: int | None, names: Names, least: int) -> RowFlow:
-    """Return the flow without its small counts."""
-
-    def shown(count: int) -> int | None:
-        return None if 0 < count < least else count
-
-    outside, incomplete = shown(flow.offered - flow.eligible), shown(flow.eligible - flow.analysed)
-    gaps = sorted((name for name, rows in flow.missing.items() if rows >= least), key=flow.missing.__getitem__)
-    # The rest of the incomplete rows would be those of the hidden variables.
-    if shown(flow.eligible - flow.analysed - sum(flow.missing[name] for name in gaps)) is None:
-        del gaps[:1]
-    titles = {name: names.shown(name) for name in flow.missing}
-    if len({*titles.values()}) < len(titles):
-        titles = {name: names.variable(name) for name in flow.missing}
+def row_flow(flow: Flow, events: int | None, names: Names, min_count: int) -> RowFlow:
+    """Return the flow with ``None`` for each hidden count; ``events`` is their total as Table 1 shows it."""
+    outside_subset = flow.offered - flow.eligible
+    incomplete = flow.eligible - flow.analysed
+    are_few_outside = is_small(outside_subset, min_count)
+    are_few_incomplete = is_small(incomplete, min_count)
     return RowFlow(
-        offered=None if outside is None or incomplete is None else flow.offered,
-        outside_subset=outside,
-        eligible=None if incomplete is None else flow.eligible,
-        incomplete=incomplete,
-        missing={titles[name]: rows if name in gaps else None for name, rows in flow.missing.items()},
+        offered=None if are_few_outside or are_few_incomplete else flow.offered,
+        outside_subset=None if are_few_outside else outside_subset,
+        eligible=None if are_few_incomplete else flow.eligible,
+        incomplete=None if are_few_incomplete else incomplete,
+        missing=_missing_by_variable(flow, names, min_count),
         analysed=flow.analysed,
         events=events,
     )
+
+
+def _missing_by_variable(flow: Flow, names: Names, min_count: int) -> dict[str, int | None]:
+    shown = {variable: rows for variable, rows in flow.missing.items() if rows >= min_count}
+    # The incomplete rows less the shown counts would be those of the hidden variables.
+    remainder = flow.eligible - flow.analysed - sum(shown.values())
+    if shown and is_small(remainder, min_count):
+        smallest = min(shown, key=shown.__getitem__)
+        del shown[smallest]
+
+    titles = {variable: names.shown(variable) for variable in flow.missing}
+    if len(set(titles.values())) < len(titles):
+        titles = {variable: names.variable(variable) for variable in flow.missing}
+    return {title: shown.get(variable) for variable, title in titles.items()}

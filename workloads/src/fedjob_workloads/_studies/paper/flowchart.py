@@ -1,35 +1,66 @@
-"""Lay out the flow of rows, as in a CONSORT diagram."""
+"""Lay out the flow of a study's rows as in a CONSORT diagram, for the macro ``flow`` in ``templates/study.svg``.
+
+The stages stand one below the other on a *trunk*. The rows that leave after a stage are in a box to its right, and the
+arms branch off at the bottom. Lengths are in pixels from the top left. A hidden count is shown as its possible range.
+"""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 
 from fedjob_operator._report.document import ArmTable, Report, RowFlow
 from fedjob_operator._report.numerals import count_text
 from fedjob_operator._report.templating import wrapped
 
-_LINE: Final = 16
-_GAP: Final = 14
-_TRUNK: Final = 360
-"""The middle of the figure."""
-_ARMS_ACROSS: Final = 4
-_MAX_GAPS: Final = 8
+_WIDTH: Final = 720
+_TRUNK: Final = _WIDTH // 2
+_STAGE_WIDTH: Final = 250
+_LOSS_MIDDLE: Final = _TRUNK + 200
+_LOSS_WIDTH: Final = 300
+_MAX_ARM_DISTANCE: Final = 260
+_LINE_HEIGHT: Final = 16
+_LETTER_WIDTH: Final = 6.5
+_PADDING: Final = 12
+_SPACING: Final = 14
+_MAX_ARMS: Final = 4
+"""With more arms, the diagram shows none; Table 1 has them."""
+_MAX_VARIABLES: Final = 8
+"""The most variables whose missing values are listed."""
+
+
+class Box(NamedTuple):
+    """A frame around lines of text."""
+
+    middle: int
+    top: int
+    width: int
+    height: int
+    lines: list[str]
+
+
+class Arrow(NamedTuple):
+    """An arrow that points down or to the right."""
+
+    x: int
+    y: int
+    to_x: int
+    to_y: int
 
 
 @dataclass(slots=True)
 class Flowchart:
-    """Boxes and arrows, from top to bottom."""
+    """A diagram, which grows from top to bottom."""
 
-    boxes: list[tuple[int, int, int, int, list[str]]] = field(default_factory=list)
-    """Middle, top, width, height and lines."""
-    arrows: list[tuple[int, int, int, int]] = field(default_factory=list)
+    boxes: list[Box] = field(default_factory=list)
+    arrows: list[Arrow] = field(default_factory=list)
     height: int = 1
 
-    def add(self, middle: int, top: int, width: int, texts: Sequence[str]) -> int:
-        """Add a box; return its bottom."""
-        lines = [line for text in texts for line in wrapped(text, (width - 12) * 2 // 13)]
-        height = _LINE * len(lines) + 12
-        self.boxes.append((middle, top, width, height, lines))
+    def add_box(self, middle: int, top: int, width: int, texts: Sequence[str]) -> int:
+        """Add a box that is high enough for its texts, and return its bottom."""
+        letters = int((width - _PADDING) / _LETTER_WIDTH)
+        lines = [line for text in texts for line in wrapped(text, letters)]
+        height = _LINE_HEIGHT * len(lines) + _PADDING
+        self.boxes.append(Box(middle, top, width, height, lines))
         self.height = max(self.height, top + height)
         return top + height
 
@@ -38,41 +69,58 @@ def flowchart(report: Report, flow: RowFlow) -> Flowchart:
     """Return the diagram."""
     chart = Flowchart()
     for stage, loss in _stages(report, flow):
-        top = chart.add(_TRUNK, chart.height, 250, [stage])
-        bottom = chart.add(_TRUNK + 200, top + _GAP, 300, loss)
-        middle, chart.height = (top + _GAP + bottom) // 2, bottom + _GAP
-        chart.arrows += [(_TRUNK, top, _TRUNK, chart.height), (_TRUNK, middle, _TRUNK + 50, middle)]
-    events = [] if flow.events is None else [f"Events: {flow.events:,}"]
-    top = chart.add(_TRUNK, chart.height, 250, [f"Analysed: {flow.analysed:,}", *events])
-    arms = [*_arms(report.baseline)] if report.baseline else []
-    if len(arms) > _ARMS_ACROSS:  # Table 1 has them
-        return chart
-    for at, texts in enumerate(arms):
-        pitch = min(2 * _TRUNK // len(arms), 260)
-        middle = _TRUNK + pitch * (2 * at + 1 - len(arms)) // 2
-        chart.add(middle, top + 2 * _GAP, pitch - _GAP, texts)
-        chart.arrows.append((_TRUNK, top, middle, top + 2 * _GAP))
+        stage_bottom = chart.add_box(_TRUNK, chart.height, _STAGE_WIDTH, [stage])
+        loss_top = stage_bottom + _SPACING
+        loss_bottom = chart.add_box(_LOSS_MIDDLE, loss_top, _LOSS_WIDTH, loss)
+        chart.height = loss_bottom + _SPACING
+        branch = (loss_top + loss_bottom) // 2
+        chart.arrows.append(Arrow(_TRUNK, stage_bottom, _TRUNK, chart.height))
+        chart.arrows.append(Arrow(_TRUNK, branch, _LOSS_MIDDLE - _LOSS_WIDTH // 2, branch))
+
+    analysed = [f"Analysed: {flow.analysed:,}"]
+    if flow.events is not None:
+        analysed.append(f"Events: {flow.events:,}")
+    chart.add_box(_TRUNK, chart.height, _STAGE_WIDTH, analysed)
+    if report.baseline and 0 < len(report.baseline.rows.groups) <= _MAX_ARMS:
+        _add_arms(chart, report.baseline)
     return chart
 
 
-def _stages(report: Report, flow: RowFlow) -> Iterator[tuple[str, list[str]]]:
-    """Yield each stage before the analysis, with the rows that leave after it."""
+def _add_arms(chart: Flowchart, table: ArmTable) -> None:
+    arms = table.rows.groups
+    trunk_end = chart.height
+    top = trunk_end + 2 * _SPACING
+    distance = min(_WIDTH // len(arms), _MAX_ARM_DISTANCE)
+    for index, (name, size) in enumerate(arms.items()):
+        texts = [f"{table.by} = {name}", f"Analysed: {count_text(size.count)}"]
+        if table.events:
+            texts.append(f"Events: {count_text(table.events.groups[name].count)}")
+        half_steps = 2 * index + 1 - len(arms)  # from the trunk: -2, 0 and 2 for three arms
+        middle = _TRUNK + distance * half_steps // 2
+        chart.add_box(middle, top, distance - _SPACING, texts)
+        chart.arrows.append(Arrow(_TRUNK, trunk_end, middle, top))
 
-    def total(*parts: int | None) -> str:
-        known, small = sum(filter(None, parts)), parts.count(None)
-        return f"{known + small:,} to {known + small * (report.min_cell - 1):,}" if small else f"{known:,}"
+
+def _stages(report: Report, flow: RowFlow) -> Iterator[tuple[str, list[str]]]:
+    """Yield the text of each stage before the analysis, with the texts on the rows that leave after it."""
+
+    def total(*counts: int | None) -> str:
+        shown = sum(filter(None, counts))
+        hidden = counts.count(None)  # each is from 1 to just below the limit
+        if not hidden:
+            return f"{shown:,}"
+        return f"{shown + hidden:,} to {shown + hidden * (report.min_cell - 1):,}"
 
     stage = f"Rows in the files: {total(flow.analysed, flow.incomplete, flow.outside_subset)}"
     if report.model and report.model.subset:
         yield stage, [f"Not in the subset: {total(flow.outside_subset)}", f"(subset: {report.model.subset})"]
         stage = f"Eligible: {total(flow.analysed, flow.incomplete)}"
-    ranked = sorted(flow.missing.items(), key=lambda item: -(item[1] or 0))
-    gaps = [f"{name}: {rows:,}" if rows else f"{name}: hidden" for name, rows in ranked[:_MAX_GAPS]]
-    gaps += [f"and {len(ranked) - _MAX_GAPS} more"] * (len(ranked) > _MAX_GAPS)
-    yield stage, [f"Left out for missing values: {total(flow.incomplete)}", *gaps]
 
-
-def _arms(table: ArmTable) -> Iterator[list[str]]:
-    for name, cell in table.rows.groups.items():
-        events = [f"Events: {count_text(table.events.groups[name].count)}"] if table.events else []
-        yield [f"{table.by} = {name}", f"Analysed: {count_text(cell.count)}", *events]
+    loss = [f"Left out for missing values: {total(flow.incomplete)}"]
+    variables = sorted(flow.missing, key=lambda variable: flow.missing[variable] or 0, reverse=True)
+    for variable in variables[:_MAX_VARIABLES]:
+        rows = flow.missing[variable]
+        loss.append(f"{variable}: {rows:,}" if rows else f"{variable}: hidden")
+    if len(variables) > _MAX_VARIABLES:
+        loss.append(f"and {len(variables) - _MAX_VARIABLES} more")
+    yield stage, loss

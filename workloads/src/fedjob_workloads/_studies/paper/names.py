@@ -1,4 +1,9 @@
-"""Spell the keys of a study's result as the files and the manifest do."""
+"""Spell the sites, variables and values of a study's result for its report, as the files and the manifest do.
+
+The stored result has only *keys*, which ignore case and spacing, and the numbers of clients. The spellings are in the
+survey, each site's summary of its file. A *label* is a variable as the formula writes it, such as ``factor(arm)``. A
+`Part` is one variable of a coefficient, with the level and reference that it compares.
+"""
 
 import re
 from collections import Counter
@@ -6,7 +11,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from fedjob_operator._core.state.clients import site_name
-from fedjob_operator._report.characteristics import has_levels, name_of, spelling
+from fedjob_operator._report.columns import has_levels, is_categorical, name_of, spelling
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._schemas.study_result import HypothesisTest, Part, StudyResult, term_name, with_site_names
 from fedjob_protocol._tables.columns import by_column
@@ -19,26 +24,34 @@ _WORDS: Final = {NO: "no", YES: "yes"}
 class Names:
     """The names of a job's sites, columns and values."""
 
-    def __init__(self, study: JobResults, result: StudyResult) -> None:
-        self.columns = by_column(study.survey.sites)
-        self._job = study.job
-        self._sites = {site.client: site.name for site in study.survey.sites if study.survey.basis is None}
-        described = result.baseline.characteristics if result.baseline else ()
-        self._worded = {each.column for each in described if each.column and each.levels == (*_WORDS.values(),)}
-        fitted = result.regression.coefficients if result.regression else ()
-        self._factors = self._factor_names(result)
-        self._levels = {
-            term_name([at]): self.term([at]) for each in fitted for at in each.parts if at.level is not None
+    def __init__(self, job_results: JobResults, result: StudyResult) -> None:
+        survey = job_results.survey
+        characteristics = result.baseline.characteristics if result.baseline else ()
+        terms = result.regression.coefficients if result.regression else ()
+        parts = [part for term in terms for part in term.parts]
+
+        self.columns = by_column(survey.sites)
+        """The sites' summaries of each column, by its key."""
+        self._job = job_results.job
+        named_sites = survey.sites if survey.basis is None else ()  # a survey of totals names no site
+        self._sites = {site.client: site.name for site in named_sites}
+        self._worded_columns = {
+            described.column for described in characteristics if described.column and described.levels == ("no", "yes")
         }
+        """The keys of the columns whose files say "no" and "yes" in place of 0 and 1."""
+        self._factors = self._factor_names(parts)
+        self._term_names = {term_name([part]): self.term([part]) for part in parts if part.level is not None}
 
     def site(self, client: int) -> str:
-        """Return the name of a site. A survey of totals has none."""
+        """Return the name of a client's site."""
         return self._sites.get(client) or site_name(self._job, client)
 
     def text(self, line: str) -> str:
         """Return a message with the names of its sites, and with the levels of its terms as the tables have them."""
-        if keys := "|".join(map(re.escape, sorted(self._levels, key=len, reverse=True))):
-            line = re.sub(rf"(?<![\w.])(?:{keys})(?!\w)", lambda match: self._levels[match[0]], line)
+        if self._term_names:
+            longest_first = sorted(self._term_names, key=len, reverse=True)
+            any_term = "|".join(map(re.escape, longest_first))
+            line = re.sub(rf"(?<![\w.])(?:{any_term})(?!\w)", lambda match: self._term_names[match[0]], line)
         return with_site_names(line, self.site)
 
     def variable(self, label: str) -> str:
@@ -52,27 +65,32 @@ class Names:
 
     def test(self, test: HypothesisTest) -> HypothesisTest:
         """Return the test of a term with `shown` names."""
-        name = test.name
+        name = f":{test.name}:"  # so that each variable of an interaction stands between colons
         for label, column in self._factors.items():
-            name = f":{name}:".replace(f":{label}:", f":{column}:")[1:-1]
-        return test.model_copy(update={"name": name})
+            name = name.replace(f":{label}:", f":{column}:")
+        return test.model_copy(update={"name": name[1:-1]})
 
-    def _factor_names(self, result: StudyResult) -> dict[str, str]:
+    def _factor_names(self, parts: Sequence[Part]) -> dict[str, str]:
         """Return the column of each expression that only codes it, unless two variables would get one name."""
-        parts = [at for each in (result.regression.coefficients if result.regression else ()) for at in each.parts]
-        sources = {at.variable: at.column for at in parts}
-        uses = Counter(sources.values())
-        return {
-            label: name_of(self.columns[key])
-            for label, key in sources.items()
-            if key is not None and key in self.columns and uses[key] == 1 and name_key(label) != key
-        }
+        column_of = {part.variable: part.column for part in parts}
+        uses = Counter(column_of.values())
+        factors = {}
+        for label, key in column_of.items():
+            if key is None or key not in self.columns:
+                continue
+            is_expression = name_key(label) != key
+            if is_expression and uses[key] == 1:
+                factors[label] = name_of(self.columns[key])
+        return factors
 
     def level(self, column: str | None, key: str) -> str:
         """Return a value of a column, of an expression, or of ``.site``."""
-        if any(part.kind is Kind.CATEGORY for part in self.columns.get(column or "", {}).values()):
-            return spelling(self.columns[column or ""], key)
-        return _WORDS.get(key, key) if column in self._worded else with_site_names(key, self.site)
+        summaries = self.columns.get(column or "", {})
+        if is_categorical(summaries):
+            return spelling(summaries, key)
+        if column in self._worded_columns:
+            return _WORDS.get(key, key)
+        return with_site_names(key, self.site)
 
     def term(self, parts: Sequence[Part]) -> str:
         """Return the name of a coefficient."""
@@ -89,6 +107,9 @@ class Names:
 
     def spelt(self, part: Part) -> Part:
         """Return a part with names in place of its keys."""
-        keys = {"level": part.level, "reference": part.reference}
-        levels = {field: self.level(part.column, key) for field, key in keys.items() if key is not None}
-        return part.model_copy(update={"variable": self.shown(part.variable), **levels})
+        fields = {"variable": self.shown(part.variable)}
+        if part.level is not None:
+            fields["level"] = self.level(part.column, part.level)
+        if part.reference is not None:
+            fields["reference"] = self.level(part.column, part.reference)
+        return part.model_copy(update=fields)

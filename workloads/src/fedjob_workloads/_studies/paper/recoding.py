@@ -1,4 +1,8 @@
-"""The rules of a manifest that change a site's values, in words."""
+"""Describe a manifest's ``recode`` and ``missingValues`` in words, for the methods of a study's report.
+
+These data parameters harmonise the sites' files before the analysis, so a paper has to state them. An example is
+"At north, weight was harmonised (multiplied by 0.454)."
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
@@ -30,24 +34,37 @@ _RULES: Final = {
 
 def recoding(job: FederatedJob) -> Iterator[str]:
     """Yield a sentence for each rule, with the sites that have it."""
-    groups, places = job.spec.client_groups, dict[str, list[str]]()
+    groups = job.spec.client_groups
+    sites_by_clause: dict[str, list[str]] = {}
     for group in groups:
         for clause in _clauses(united_parameters(job.spec.data, group.data or DataOverride())):
-            places.setdefault(clause, []).append(group.name)
-    for clause, sites in places.items():
-        yield f"At {'all sites' if len(sites) == len(groups) else ', '.join(sites)}, {clause}."
+            sites_by_clause.setdefault(clause, []).append(group.name)
+    for clause, sites in sites_by_clause.items():
+        where = "all sites" if len(sites) == len(groups) else ", ".join(sites)
+        yield f"At {where}, {clause}."
     if any(group.external is not None for group in groups):
         yield "Any recoding in a site's own policy is not listed here."
 
 
 def _clauses(parameters: Mapping[str, Any]) -> Iterator[str]:
-    if gaps := parameters.get("missingValues"):
-        yield f"{_listed(gaps)} counted as missing in every column"
-    for name, rule in (parameters.get("recode") or {}).items():
-        given = {key: rule[key] for key in _RULES if rule.get(key) or (key == "missing" and rule.get(key) == 0)}
-        given |= {key: _LIMITS.get(given[key], given[key]) for key in ("below", "above") if key in given}
-        if given:
-            yield f"{name} was harmonised ({'; '.join(_RULES[key].format(_listed(given[key])) for key in given)})"
+    if missing_codes := parameters.get("missingValues"):
+        yield f"{_listed(missing_codes)} counted as missing in every column"
+    rules = parameters.get("recode") or {}
+    for column, rule in rules.items():
+        if steps := list(_steps(rule)):
+            yield f"{column} was harmonised ({'; '.join(steps)})"
+
+
+def _steps(rule: Mapping[str, Any]) -> Iterator[str]:
+    """Describe each setting in the rule of one column."""
+    for key, phrase in _RULES.items():
+        value = rule.get(key)
+        is_zero_missing = key == "missing" and value == 0
+        if not value and not is_zero_missing:
+            continue
+        if key in ("below", "above"):
+            value = _LIMITS.get(rule[key], value)
+        yield phrase.format(_listed(value))
 
 
 def _listed(value: object) -> str:

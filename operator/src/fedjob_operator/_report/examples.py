@@ -1,0 +1,47 @@
+"""Adapt the tables of a report to a job on images or texts, whichever trainer it has.
+
+The sites summarise such examples like a table whose only column is the class. So the report begins with the usual
+tables, and this module renames and shortens them. It also lists the metrics by round, which only these jobs show.
+"""
+
+from collections.abc import Collection
+
+from fedjob_operator._api.examples import spelt_classes
+from fedjob_operator._report.document import RoundMetrics, Row, Variable
+from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.performance import evenly_spaced, round_metrics
+from fedjob_operator._report.suppression import min_cell
+
+
+def example_tables(
+    results: JobResults, rows: tuple[Row, ...], table1: tuple[Variable, ...]
+) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
+    """Keep the numbers of examples of ``rows``, and the classes of ``table1`` if there are any."""
+    if not rows:
+        return (), ()
+    training, held_out, left_out, *_ = rows
+    counts = [_renamed(training, "Used for training"), held_out]
+    if any(site.summary.without_label for site in results.survey.sites):
+        counts.append(_renamed(left_out, "Left out: no class"))
+    if not results.classes:
+        return tuple(counts), ()
+    names = spelt_classes(results.job, results.survey.sites)
+    outcome = table1[-1]
+    levels = tuple(_renamed(row, names.get(row.name, row.name)) for row in outcome.levels)
+    classes = outcome.model_copy(update={"name": "Class", "levels": levels})
+    return tuple(counts), (classes,)
+
+
+def _renamed(row: Row, name: str) -> Row:
+    return row.model_copy(update={"name": name})
+
+
+def history(results: JobResults, names: Collection[str]) -> tuple[RoundMetrics, ...]:
+    """Return the overall metrics by round; ``names`` are those that the report shows for the final model."""
+    min_count = min_cell(results.survey.sites)
+    rounds = []
+    for record in results.records:
+        metrics = round_metrics(record, names, min_count)
+        if metrics:
+            rounds.append(RoundMetrics(round=record.round, metrics=metrics))
+    return evenly_spaced(rounds)

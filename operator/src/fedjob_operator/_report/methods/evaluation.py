@@ -1,0 +1,87 @@
+"""The sentences of a report's methods that say on which rows the final model was evaluated, and what its metrics mean.
+
+Overall metrics are *combined* if they come from several sites in place of one evaluator. They are then computed from
+the sites' sums if the final record has those, and otherwise from the sites' metrics.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.performance import overall_figures
+from fedjob_operator._report.roc import auc_interval
+from fedjob_protocol._messages.group_data import united_parameters
+from fedjob_protocol._tables.summary import Outcome
+from fedjob_protocol.config import DataOverride
+
+
+def evaluation(
+    results: JobResults,
+    metrics: Mapping[str, float],
+    *,
+    is_binary: bool,
+    optimism: Iterable[str] = (),
+    definitions: Iterable[str] = (),
+) -> Iterator[str]:
+    """Describe the evaluation.
+
+    Args:
+        results: The job.
+        metrics: The overall metrics that the report shows.
+        is_binary: The model has two classes.
+        optimism: A workload's sentences on why the metrics flatter the model, although it was not trained on their rows.
+        definitions: A workload's sentences on the meaning of its metrics.
+    """
+    if not results.final.metrics:
+        yield "The final model was not evaluated."
+        return
+    yield f"The final model was evaluated on the {results.measured_on}."
+    if "held-out" in results.measured_on:
+        yield from _choice_of_held_out(results)
+    if "training" in results.measured_on:
+        yield f"Metrics on training {results.unit} are optimistic."
+    else:
+        yield from optimism
+    if results.is_combined and results.preparation and not results.final.sums:
+        yield f"The overall metrics are combined from those of the sites, not computed over all {results.unit}."
+    if results.is_built_in:  # the metrics of a custom trainer may mean anything
+        yield from definitions
+        yield from _common_definitions(results, metrics, is_binary=is_binary)
+
+
+def _choice_of_held_out(results: JobResults) -> Iterator[str]:
+    """Describe the data parameters ``split`` and ``group``.
+
+    A site may also name its patients in its own policy. That shows only in its summary, if they have several rows.
+    """
+    spec = results.job.spec
+    settings = [united_parameters(spec.data, group.data or DataOverride()) for group in spec.client_groups]
+    has_split = [data.get("split") is not None and not data.get("testPath") for data in settings]
+    if any(has_split):
+        where = "" if all(has_split) else " at some sites"
+        yield f"The held-out {results.unit} were given by a column of the data{where}."
+    if any(data.get("user") is not None for data in settings):  # a share of each user is held out
+        return
+    has_group = [data.get("group", data.get("groupPattern")) is not None for data in settings]
+    survey = results.survey
+    all_know_patients = survey.basis is None and all(site.summary.patient_rows for site in survey.sites)
+    if all(has_group) or all_know_patients:
+        yield "Whole patients were held out."
+    elif any(has_group) or results.has_dependent_rows:
+        yield "Whole patients were held out at the sites that identify them."
+
+
+def _common_definitions(results: JobResults, metrics: Mapping[str, float], *, is_binary: bool) -> Iterator[str]:
+    is_from_sums = results.is_combined and bool(results.final.sums)
+    if "sensitivity" in metrics and is_binary:
+        yield "Accuracy, sensitivity and specificity use a threshold of 0.5."
+    elif "auc" in metrics and len(results.classes) > 2:
+        overall = ", and overall are means over the sites" if is_from_sums else ""
+        yield f"AUC, sensitivity and specificity are means over each class against the rest{overall}."
+    if "auc" in metrics and is_binary and is_from_sums:
+        unit = results.unit
+        yield f"The overall AUC compares {unit} of different sites by grouped predictions, so it is approximate."
+    _, sums = overall_figures(results)
+    if not results.has_dependent_rows and auc_interval(metrics.get("auc"), sums):
+        yield "The 95 % interval of the AUC is DeLong's, from grouped predictions."
+    if "concordance" in metrics and results.preparation and results.preparation.design.outcome is Outcome.SURVIVAL:
+        yield "The concordance compares pairs within a site."

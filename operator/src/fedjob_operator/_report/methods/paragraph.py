@@ -1,0 +1,31 @@
+"""Compose the section "Methods" of a report, for a job whose workload does not write its own.
+
+The paragraph describes the data, the training, the privacy measures and the evaluation, in this order.
+"""
+
+from collections.abc import Mapping
+
+from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.methods import data
+from fedjob_operator._report.methods.evaluation import evaluation
+from fedjob_operator._report.methods.protection import protection
+from fedjob_operator._report.methods.regression import limitations
+from fedjob_operator._report.methods.training import training
+from fedjob_protocol._tables.summary import Outcome
+
+
+def methods_paragraph(results: JobResults, metrics: Mapping[str, float]) -> str:
+    """Return the paragraph; ``metrics`` are the overall metrics that the report shows."""
+    preparation = results.preparation
+    computation = [*training(results), *protection(results)]
+    evaluated = evaluation(results, metrics, is_binary=results.is_binary)
+    if results.has_examples:
+        sentences = [*data.examples(results), *computation, *evaluated]
+    elif preparation is None:  # nothing is known about the data
+        sentences = [*computation, *evaluated]
+    elif results.model.outcome is Outcome.NONE:
+        sentences = [*data.tables(results), *data.analysed_rows(results, preparation), *computation]
+    else:
+        inputs = data.standardised_inputs(results, preparation)
+        sentences = [*data.tables(results), *inputs, *computation, *limitations(results), *evaluated]
+    return " ".join(sentences)

@@ -1,0 +1,89 @@
+"""The sentences of a report that say how far to trust the coefficients of a built-in regression.
+
+Such a job is made to predict: it holds rows out, fills missing values, and may shrink its estimates. A reader who takes
+the coefficients for effects has to know that, so it is said in the methods and again below their table.
+"""
+
+from collections.abc import Iterator
+
+from fedjob_operator._api.resolve import built_in_parameter
+from fedjob_operator._report.columns import name_of
+from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.methods.data import filled_columns, held_out_rows, input_columns
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.columns import BySite, spread
+from fedjob_protocol._tables.fit import FitState
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import Basis, ColumnSummary
+
+
+def caveats(results: JobResults) -> Iterator[str]:
+    """Yield the lines below the coefficients: how they differ from those of all complete rows, and their limits."""
+    if not results.regression or results.preparation is None:
+        return
+    yield from held_out_rows(results)
+    if filled := filled_columns(results, results.preparation):
+        yield f"Gaps in {shortened(filled, 8)} were filled with the mean or the most frequent category."
+    yield from limitations(results)
+    if results.survey.basis is not Basis.MANIFEST:
+        yield "To estimate effects from all complete rows, with nothing filled or shrunk, use fedjob init --formula."
+
+
+def limitations(results: JobResults) -> Iterator[str]:
+    """Yield the reasons why the estimates or their intervals may be wrong."""
+    if not results.regression or results.preparation is None:
+        return
+    spec = results.job.spec
+    fit = results.final.fit
+    if spec.privacy and spec.privacy.differential:
+        yield "Clipping biases the estimates, and they include random noise. They have no intervals or p values."
+    elif fit is None:
+        yield (
+            "The estimates are those of the last round and may not have converged. They have no intervals or p values, "
+            "which need the strategy Newton."
+        )
+    elif fit.state is FitState.CONVERGED:
+        if ridge := built_in_parameter(spec.strategy, "ridge"):
+            yield (
+                f"A ridge penalty of {ridge} on the standardised coefficients shrinks the estimates, so intervals and "
+                "p values are approximate."
+            )
+        if filled_columns(results, results.preparation):
+            yield "Filled values count as observed, which can bias the estimates and makes the intervals too narrow."
+    has_real_sites = results.site_count > 1 and not results.is_simulated
+    was_checked = any(record.confounded is not None for record in results.records)
+    if results.regression.has_intercept and has_real_sites and not was_checked:
+        yield "It was not checked whether leaving out the site changes the estimates."
+
+
+def assumptions(results: JobResults) -> Iterator[str]:
+    """Yield what a regression assumes about the rows and the sites."""
+    regression = results.regression
+    if regression is None:
+        return
+    if regression.assumptions:
+        yield regression.assumptions
+    if regression.has_intercept and results.site_count > 1 and results.preparation:
+        yield f"{_intercepts(results, results.preparation)}, and rows were taken as independent."
+
+
+def _intercepts(results: JobResults, preparation: Preparation) -> str:
+    if results.survey.basis is not None:  # totals do not tell whether a column is the site
+        return "No term for the site was added to the columns"
+    names = [name_of(column) for column in input_columns(results, preparation) if _is_site_level(results, column)]
+    if names:
+        return f"The sites' intercepts differ by {shortened(names, 4)} (constant within each site)"
+    return "All sites share one intercept"
+
+
+def _is_site_level(results: JobResults, column: BySite) -> bool:
+    """Return whether a column has one value at each site that is large enough to describe it."""
+    summaries = [column[site.name] for site in results.survey.sites if site.summary.rows >= site.summary.min_cell]
+    return bool(summaries) and all(map(_is_constant, summaries))
+
+
+def _is_constant(summary: ColumnSummary) -> bool:
+    if summary.has_rare or summary.is_masked or len(summary.levels) > 1:
+        return False
+    mean, deviation = spread([summary])
+    return deviation <= 1e-12 * abs(mean)

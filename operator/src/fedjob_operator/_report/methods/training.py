@@ -1,0 +1,62 @@
+"""The sentences of a report's methods that say how the result was computed.
+
+There are three cases: an analysis without a model, a model that was *trained* for a number of rounds, and one that was
+*fitted* until it converged, whose final record has estimates with standard errors.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.methods.phrases import counted, model_title
+from fedjob_operator._report.methods.regression import assumptions
+from fedjob_protocol._tables.fit import NEWTON, Fit, FitState
+
+_NEWTON: Final = (
+    "Newton's method on the sums of the sites' scores and information matrices, which are those of the pooled rows"
+)
+
+
+def training(results: JobResults) -> Iterator[str]:
+    """Describe the algorithm with its rounds, its assumptions, and the intervals that it gives."""
+    fit = results.final.fit
+    if results.is_analysis:
+        yield f"The results were computed with {_algorithm(results)} in {counted(results.final.round, 'step')}."
+    elif fit is None:
+        yield _trained(results)
+    else:
+        yield _fitted(results, fit)
+    if results.job.spec.model.init_from:
+        yield "Training started from an earlier model."
+    yield from assumptions(results)
+    if fit and fit.estimates:
+        law = "the normal distribution" if fit.degrees_of_freedom is None else "Student's t"
+        is_weighted = results.preparation is not None and bool(results.preparation.class_weights)
+        errors = " and sandwich standard errors" if is_weighted else ""
+        yield f"Wald 95 % intervals and two-sided p values use {law}{errors}, without correction for multiple tests."
+
+
+def _algorithm(results: JobResults) -> str:
+    strategy = results.job.spec.strategy
+    settings = ", ".join(f"{name} {value}" for name, value in strategy.parameters.items())
+    return f"{strategy.name} ({settings})" if settings else strategy.name
+
+
+def _trained(results: JobResults) -> str:
+    updates = [len(record.contributors) for record in results.records[1:]]
+    fewest = min(updates, default=0)
+    most = max(updates, default=0)
+    clients = counted(most, "client")
+    if fewest < most:
+        clients = f"{fewest} to {clients}"
+    model = "The model" if results.has_examples else model_title(results)
+    return (
+        f"{model} was trained with {_algorithm(results)} for {counted(results.final.round, 'round')}, "
+        f"each with the updates of {clients} (seed {results.job.spec.seed})."
+    )
+
+
+def _fitted(results: JobResults, fit: Fit) -> str:
+    method = _NEWTON if results.job.spec.strategy.name == NEWTON else _algorithm(results)
+    end = "converged in" if fit.state is FitState.CONVERGED else "had not converged after"
+    return f"{model_title(results)} was fitted by {method}; it {end} {counted(results.final.round, 'step')}."

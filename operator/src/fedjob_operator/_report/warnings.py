@@ -1,0 +1,118 @@
+"""The warnings at the top of a report, and the notes on patients at its end.
+
+They tell a reader where the figures may mislead: a fit that did not converge, sites that are in the tables but not in
+the model, or a suspiciously good AUC. They are derived from the job's records when the report is built.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from fedjob_operator._core.diagnostics.regression import regression_warnings
+from fedjob_operator._core.state.sites import site_indices
+from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.suppression import min_cell
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._records.provenance import Discrepancy
+from fedjob_protocol._statistics.comparison import Comparison
+from fedjob_protocol._tables.fit import FitState
+from fedjob_protocol._tables.summary import Basis
+
+_SUSPICIOUS_AUC: Final = 0.999
+_MIN_ROWS_FOR_SUSPICION: Final = 100
+"""With fewer rows, a good model may order all of them rightly by chance."""
+_FEW_ROWS: Final = re.compile(r"DataError: fewer than \d+ (rows|patients) (are held out|to evaluate)")
+"""A message that is reworded, as the data have no fault. Older sites say "held out" even of training rows."""
+
+
+def round_warnings(results: JobResults) -> Iterator[str]:
+    """Yield the warnings about the course of the job, and about the sites that took part in it."""
+    final = results.final
+    if final.fit is None:
+        yield from _better_round(results)
+    elif final.fit.state is not FitState.CONVERGED:
+        yield "the job stopped before the fit had converged, so there are no coefficients"
+    for record in results.records:
+        for _, message in regression_warnings(record):
+            yield message
+    if final.evaluation_problem:
+        problem = _FEW_ROWS.sub(f"too few {results.unit} to evaluate", final.evaluation_problem)
+        yield f"the evaluation is incomplete: {problem}"
+    for warning in results.job.status.warnings or ():
+        if warning.reason in set(Discrepancy):
+            yield warning.message
+    yield from _absent_sites(results)
+    if results.survey.basis is None:
+        yield from _partly_included_sites(results)
+    elif results.survey.basis is Basis.TOTALS:
+        yield from _total_warnings(results)
+
+
+def _better_round(results: JobResults) -> Iterator[str]:
+    final = results.final
+    best = results.job.status.best
+    if best is None or best.round == final.round:
+        return
+    objective = results.job.spec.objective
+    final_metrics = final.metrics or {}
+    is_tied = objective is not None and final_metrics.get(objective.metric) == best.value
+    if not (results.has_examples and is_tied):
+        yield f"this report describes the model of round {final.round}; the objective was best in round {best.round}"
+
+
+def _absent_sites(results: JobResults) -> Iterator[str]:
+    trained = results.trained_examples
+    if not trained:
+        return
+    absent = [name for name, client in site_indices(results.job).items() if client not in trained]
+    if absent:
+        yield f"{shortened(absent, 10)}: asked, but in no round of this job"
+
+
+def _partly_included_sites(results: JobResults) -> Iterator[str]:
+    """Name the sites that took part in only some of survey, training and evaluation."""
+
+    def names(clients: set[int]) -> str:
+        return shortened([results.name_of(client) for client in sorted(clients)], 10)
+
+    surveyed = {site.client for site in results.survey.sites}
+    trained = set(results.trained_examples)
+    evaluated = results.evaluated_clients
+    if surveyed - trained:
+        yield f"{names(surveyed - trained)}: in Table 1, but in no round of the training"
+    if surveyed and trained - surveyed:
+        yield f"{names(trained - surveyed)}: joined after the survey, so in the model but not in Table 1"
+    if evaluated and surveyed - evaluated:
+        yield f"{names(surveyed - evaluated)}: sent no metrics of the final model"
+
+
+def _total_warnings(results: JobResults) -> Iterator[str]:
+    """Check a survey under secure aggregation. It does not name its sites, so only numbers of rows can be compared."""
+    survey = results.survey
+    surveyed_rows = sum(site.summary.rows for site in survey.sites)
+    trained_rows = sum(results.trained_examples.values())
+    if surveyed_rows != trained_rows:
+        yield f"Table 1 describes {surveyed_rows} {results.unit}, but the sites that trained have {trained_rows}"
+    were_compared = Comparison.purpose in (survey.checks or ())
+    if not results.has_examples and not were_compared:
+        yield f"an older version of fedjob has surveyed the tables, so {Comparison.omission}"
+
+
+def auc_warnings(results: JobResults, metrics: Mapping[str, float]) -> Iterator[str]:
+    """Warn if a model of two classes is so good that a column probably gives the outcome away."""
+    has_columns = bool(results.survey.sites) and not results.has_examples
+    has_enough_rows = (results.final.evaluation_examples or 0) >= _MIN_ROWS_FOR_SUSPICION
+    if has_columns and has_enough_rows and metrics.get("auc", 0) >= _SUSPICIOUS_AUC:
+        yield "the AUC is nearly perfect; check that no column, nor a gap in one, is known only after the outcome"
+
+
+def patient_notes(results: JobResults, metrics: Mapping[str, float]) -> Iterator[str]:
+    """Explain how the report differs if patients have several rows."""
+    sites = results.survey.sites
+    unit = results.unit
+    patient_rows = max((site.summary.patient_rows or 0 for site in sites), default=0)
+    if patient_rows:
+        interval = ", and the AUC has no interval" if "auc" in metrics else ""
+        yield f"patients have several {unit}; the tables count {unit}{interval}"
+    if patient_rows > 1:
+        yield f"some groups have few patients with many {unit}, so all counts below {min_cell(sites)} are hidden"

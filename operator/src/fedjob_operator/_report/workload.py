@@ -1,0 +1,93 @@
+"""The questions that the report asks a workload, which answers them with the object ``REPORT`` in its ``report.py``.
+
+A workload is a kind of job with its own folder in `fedjob_workloads`. It takes part twice. While a report is built, it
+adds its content to the document, with small counts already hidden. When a document is formatted, it gives the
+template, figures and CSV lines of that content. Both the operator and the command line load it.
+"""
+
+from fedjob_operator._api.workload import built_in_model_name
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Literal, NamedTuple, TypeAlias
+
+from jinja2 import Template
+
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._report.csv_lines import Line
+from fedjob_operator._report.document import Report
+from fedjob_operator._report.drawing import Figure, forest_figures, performance_figures
+from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.methods.paragraph import methods_paragraph
+from fedjob_operator._report.methods.phrases import title
+from fedjob_operator._report.templating import templates
+from fedjob_protocol._registry.workloads import all_parts, part_of_job
+
+CsvSection: TypeAlias = Literal["results", "coefficients", "metrics", "tables", "history", "localBaseline", "privacy", "curves", "texts"]
+"""A group of lines that every spreadsheet may have, in the order of the file."""
+
+
+class Page(NamedTuple):
+    """The template of a report's web page, with the values that it needs besides the common ones."""
+
+    template: Template
+    values: Mapping[str, Any]
+
+
+class WorkloadReport:
+    """A workload's share of a report. These defaults describe a job that belongs to no workload."""
+
+    def detailed_rounds(self, final_round: int) -> set[int] | None:  # noqa: ARG002
+        """Return the rounds whose records the report needs in full, or ``None`` for all.
+
+        Of the other rounds, the operator keeps only the overall metrics, so that thousands fit into its memory.
+        """
+        return None
+
+    def is_binary(self, results: JobResults) -> bool:
+        """Return whether the model tells two classes apart. A site's rates then reveal the sizes of its classes."""
+        return results.is_binary
+
+    def warnings(self, results: JobResults) -> Iterable[str]:  # noqa: ARG002
+        """Return warnings about the model. They follow those about the rounds, and precede those about the files."""
+        return ()
+
+    def completed(self, report: Report, results: JobResults) -> Report:
+        """Return the report with its title, its methods, and the workload's own content.
+
+        Args:
+            report: The content that all jobs share. Any of it may be replaced. To add a field, return an instance of
+                a subclass: ``MyReport(**dict(report), my_field=...)``. The JSON then has that field, too.
+            results: The stored facts, with true counts. Hide those below ``report.min_cell`` here, since every format
+                shows all that the returned document has.
+        """
+        methods = methods_paragraph(results, report.metrics.overall)
+        return report.model_copy(update={"title": title(results), "methods": methods})
+
+    def has_completed(self, report: Report) -> bool:  # noqa: ARG002
+        """Return whether a report has this workload's content. A pickled report is formatted without its job."""
+        return False
+
+    def page(self, report: Report) -> Page:  # noqa: ARG002
+        """Return the web page. A workload's template extends ``report.html``, and puts its sections into its blocks."""
+        return Page(templates().get_template("report.html"), {})
+
+    def figures(self, report: Report) -> Iterator[Figure]:
+        """Yield the figures of the data and the model. A template shows one with ``{% call figure(name) %}``."""
+        yield from forest_figures(report, report.terms)
+        yield from performance_figures(report)
+
+    def csv_lines(self, report: Report) -> Mapping[CsvSection, Iterable[Line]]:  # noqa: ARG002
+        """Return further lines for the spreadsheet, by the common section that they follow."""
+        return {}
+
+
+def report_part_of(job: FederatedJob) -> WorkloadReport:
+    """Return the part that builds a job's report."""
+    return part_of_job("report", WorkloadReport, built_in_model_name(job.spec), job.spec.strategy.name)
+
+
+def author_of(report: Report) -> WorkloadReport:
+    """Return the part that has built a report, and so can format it."""
+    for part in all_parts("report", WorkloadReport):
+        if part.has_completed(report):
+            return part
+    return WorkloadReport()

@@ -1,0 +1,67 @@
+"""Write the footnotes below a study's table of estimates, which keep a reader from misreading them.
+
+A term consists of *parts*, each a variable with perhaps a level: one for a main effect, several for an interaction.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from fedjob_operator._report.document import HIDDEN, Report
+from fedjob_protocol._schemas.study_parameters import ORDINAL
+from fedjob_protocol._schemas.study_result import Part
+from fedjob_workloads._studies.paper.names import Names
+from fedjob_workloads._studies.paper.wording import Wording
+
+
+def caveats(words: Wording, report: Report) -> Iterator[str]:
+    """Yield the footnotes that apply to the estimates in a report."""
+    if report.crude and len(words.formula.terms) > 1:
+        yield "A crude estimate is from the same rows, without the other terms."
+    if any(term.reason == HIDDEN for term in report.crude or ()):
+        yield f"It is hidden if it would give away a count below {report.min_cell}."
+    yield from _interactions(words)
+    estimated = [term for term in report.coefficients if term.estimate is not None]
+    if any(term.level and not term.reference for term in estimated):
+        yield "Without an intercept, a level that has no reference shows its own baseline, not a comparison."
+    if any(term.is_spline for term in report.coefficients):
+        yield "The coefficients of a spline have no meaning one by one."
+    if words.result.model == ORDINAL:
+        yield f"A ratio above 1 means higher values of {words.outcome}."
+
+
+def _interactions(words: Wording) -> Iterator[str]:
+    """Explain interactions: in ``arm * sex``, the estimate of ``arm`` holds only at the reference of ``sex``."""
+    fit = words.result.regression
+    if fit is None:
+        return
+    terms = [[words.names.spelt(part) for part in term.parts] for term in fit.coefficients]
+    main_effects = dict.fromkeys(parts[0].variable for parts in terms if len(parts) == 1)
+    interactions = [parts for parts in terms if len(parts) > 1]
+
+    clauses = []
+    for variable in main_effects:
+        partners = _partners(variable, interactions)
+        have_references = all(part.level is None or part.reference for part in partners)
+        if partners and have_references:
+            condition = " and ".join(_at_reference(part, words.names) for part in partners)
+            clauses.append(f"of {variable} holds where {condition}")
+    if clauses:
+        yield f"Because of the interaction, the adjusted estimate {', and that '.join(clauses)}."
+
+    has_all_main_effects = all(part.variable in main_effects for parts in interactions for part in parts)
+    if interactions and has_all_main_effects:
+        meaning = f"ratio of {words.ratio}s" if words.ratio else "difference between effects"
+        yield f"An interaction's estimate is a {meaning}."
+
+
+def _partners(variable: str, interactions: Sequence[Sequence[Part]]) -> list[Part]:
+    """Return one part for each other variable that a variable interacts with."""
+    partners: dict[str, Part] = {}
+    for parts in interactions:
+        if any(part.variable == variable for part in parts):
+            partners |= {part.variable: part for part in parts if part.variable != variable}
+    return list(partners.values())
+
+
+def _at_reference(part: Part, names: Names) -> str:
+    reference = part.reference or names.level(part.column, "0")
+    return f"{part.variable} is {reference}"

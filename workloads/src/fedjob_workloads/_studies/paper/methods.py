@@ -1,0 +1,158 @@
+"""Write the section "Methods" of a study's report, which authors copy into their paper.
+
+It is written last, from the finished report: each sentence appears only if the report has what it describes, and takes
+its counts from there, so that it reveals none that the tables hide.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from fedjob_operator._report.document import Report
+from fedjob_operator._report.methods.phrases import counted
+from fedjob_operator._report.methods.protection import protection
+from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_workloads._studies.paper.recoding import recoding
+from fedjob_workloads._studies.paper.wording import Wording
+
+_TEST_NAMES: Final = {"F": "F tests", "LikelihoodRatio": "likelihood-ratio tests"}
+
+
+def methods(words: Wording, report: Report) -> str:
+    """Return a line for each paragraph: the data, the analysis, and the computation."""
+    data = [*_rows(words, report), _outcome(words, report), *recoding(words.job_results.job)]
+    analysis = [*_table_one(report), *_fit(words), *_standard_errors(words), *_further_analyses(words, report)]
+    computation = list(_software(words, report))
+    return "\n".join(" ".join(sentences) for sentences in (data, analysis, computation))
+
+
+def omissions(words: Wording) -> tuple[str, ...]:
+    """Return the sentences on how secure aggregation affects the report."""
+    return ("With secure aggregation, there is no table of characteristics by site.", *_unmasked(words))
+
+
+def _unmasked(words: Wording) -> Iterator[str]:
+    has_site_term = any(node.is_constant(SITE) for term in words.formula.terms for node in term)
+    if has_site_term or words.result.heterogeneity:
+        yield "The study asked for effects of single sites, which masks do not hide."
+
+
+def _rows(words: Wording, report: Report) -> Iterator[str]:
+    sites = counted(report.site_count, "simulated site" if words.job_results.is_simulated else "site")
+    yield f"We analysed {words.result.flow.analysed:,} observations from {sites}."
+    clusters = report.model.clusters if report.model else None
+    if clusters is not None and clusters >= report.min_cell:
+        yield f"They formed {clusters:,} clusters; the tables count observations."
+    if words.settings.subset:
+        yield f"Observations were eligible if {words.settings.subset.text}."
+    incomplete = report.flow.incomplete if report.flow else 0
+    if incomplete == 0:
+        yield "None was excluded for missing values."
+    else:
+        excluded = f"fewer than {report.min_cell}" if incomplete is None else f"{incomplete:,}"
+        yield f"We excluded {excluded} others with a missing value in the model (complete-case analysis)."
+
+
+def _outcome(words: Wording, report: Report) -> str:
+    other_levels = words.result.other_levels
+    events = f" ({report.flow.events:,} events)" if report.flow and report.flow.events else ""
+    if words.time:
+        entry = f", with entry at {words.name_of(words.formula.start)}" if words.formula.start else ""
+        return f"The outcome was the time ({words.time}{entry}) to {words.event}{events}; other times were censored."
+    if words.event and words.result.outcome.column:
+        return f"The event was {words.event}{events}, as opposed to {words.outcome_values(other_levels, ' or ')}."
+    if words.event:
+        return f"The event was {words.event}{events}."
+    if other_levels:
+        return f"The outcome was {words.outcome}, ordered as {words.outcome_values(other_levels, ' < ')}."
+    return f"The outcome was {words.outcome}."
+
+
+def _table_one(report: Report) -> Iterator[str]:
+    table = report.baseline
+    if table is None or not table.variables:
+        return
+    numbers = [variable.numbers for variable in table.variables if variable.numbers]
+    statistics = []
+    if numbers:
+        statistics.append("mean (standard deviation)")
+    if any(row.overall.median is not None for row in numbers):
+        statistics.append("median (quartiles)")
+    if any(variable.levels for variable in table.variables):
+        statistics.append("number (percentage)")
+    *others, last = statistics
+    listed = f"{', '.join(others)} or {last}" if others else last
+    yield f"Characteristics are given as {listed}."
+    if any(variable.standardised_difference is not None for variable in table.variables):
+        pairs = ", averaged over all pairs" if len(table.rows.groups) > 2 else ""
+        yield f"The groups of {table.by} were compared by standardised mean differences{pairs}."
+
+
+def _fit(words: Wording) -> Iterator[str]:
+    formula = words.formula
+    settings = words.settings
+    if words.time and not formula.terms:
+        yield f"The formula {settings.formula.text} has no covariates."
+        return
+    yield f"{words.model} was fitted by {_estimator(words)}; in R's notation, the model was {settings.formula.text}."
+    if settings.has_dot:
+        terms = [":".join(map(words.name_of, term)) for term in formula.terms]
+        yield f"Its terms were {', '.join(terms)}."
+    if formula.strata:
+        yield f"The baseline hazard was stratified by {' and '.join(map(words.name_of, formula.strata))}."
+    if any(len(term) == 1 and term[0].is_constant(SITE) for term in formula.terms):
+        yield "The site (.site) was a fixed effect."
+    if settings.time_grid:
+        yield f"Wherever sites added sums by time, times were rounded up to multiples of {settings.time_grid:g}."
+
+
+def _estimator(words: Wording) -> str:
+    if words.time:
+        return "maximum partial likelihood, with Efron's method for ties"
+    is_linear = model_traits(words.result.model).has_dispersion
+    if not words.formula.has_random_intercept:
+        return "least squares" if is_linear else "maximum likelihood"
+    method = "restricted maximum likelihood" if is_linear else "maximum likelihood with adaptive quadrature"
+    return f"{method}, with a random intercept for each site"
+
+
+def _standard_errors(words: Wording) -> Iterator[str]:
+    fit = words.result.regression
+    if fit is None or not fit.coefficients:
+        return
+    if cluster := words.formula.cluster:
+        yield f"Standard errors were robust to clustering by {words.name_of(cluster)} (sandwich estimator, HC0)."
+    elif fit.errors == "Robust":
+        yield "Standard errors were robust (sandwich estimator, HC0)."
+    else:
+        yield "Standard errors were model-based."
+    has_degrees = any(term.adjusted.degrees_of_freedom for term in fit.coefficients)
+    distribution = "t" if has_degrees else "normal"
+    yield (
+        f"We report {words.ratio or 'coefficient'}s with Wald 95 % confidence intervals and two-sided p values "
+        f"from the {distribution} distribution, without correction for multiple tests."
+    )
+
+
+def _further_analyses(words: Wording, report: Report) -> Iterator[str]:
+    if report.tests:
+        tests = _TEST_NAMES.get(report.tests[0].method, "Wald tests")
+        yield f"Interactions and terms with several coefficients were tested jointly by {tests}."
+    if report.survival:
+        comparison = ", and compared by the log-rank test" if report.log_rank else ""
+        yield f"Survival was estimated by the Kaplan\N{EN DASH}Meier method with Greenwood's variance{comparison}."
+    if report.proportional_hazards:
+        yield "Proportional hazards were checked by score tests of a linear change of each effect with time."
+    if any(effects.test for effects in report.site_effects or ()):
+        yield (
+            f"The effect of {words.settings.by} was also estimated at each site; these estimates were combined by "
+            "inverse variance and by the method of DerSimonian and Laird, and compared by Cochran's Q and I²."
+        )
+
+
+def _software(words: Wording, report: Report) -> Iterator[str]:
+    yield f"The analysis used fedjob {words.result.version}, which fits the pooled model from the sites' sums."
+    yield from protection(words.job_results)
+    if report.omissions:
+        yield from _unmasked(words)
+    yield f"The tables omit counts below {report.min_cell}, and the cells that would reveal them."

@@ -1,0 +1,87 @@
+"""The lines that a study adds to `fedjob report -o csv`.
+
+Each line has one figure, in the columns section, name, level, site, measure and value. In Table 1 by arm, whose
+sections begin with ``baseline``, the arm stands in the place of the site.
+"""
+
+from collections.abc import Iterable, Iterator
+from itertools import chain
+
+from fedjob_operator._report.csv_lines import Line, cell_lines, field_lines, text_line
+from fedjob_operator._report.document import ArmRow, Report
+from fedjob_operator._report.workload import CsvSection
+
+
+def study_lines(report: Report) -> dict[CsvSection, Iterable[Line]]:
+    """Return the lines by the common section that they follow."""
+    analyses = (_model_and_flow, _table_by_arm, _tests, _site_effects, _survival)
+    return {
+        "coefficients": _further_estimates(report),
+        "curves": chain.from_iterable(lines_of(report) for lines_of in analyses),
+        "texts": [text_line(caveat, "caveats", report.job) for caveat in report.caveats],
+    }
+
+
+def _further_estimates(report: Report) -> Iterator[Line]:
+    for coefficient in report.crude or ():
+        yield from field_lines(coefficient, "crude", coefficient.term)
+    for threshold in report.thresholds or ():
+        yield from field_lines(threshold, "thresholds", threshold.term)
+
+
+def _model_and_flow(report: Report) -> Iterator[Line]:
+    if report.model is None or report.flow is None:
+        return
+    yield from field_lines(report.model, "model", report.model.name)
+    yield from field_lines(report.flow, "flow", report.job)
+    for variable, rows in report.flow.missing.items():
+        if rows is None:
+            yield "flow", variable, "", "", "isHidden", True
+        else:
+            yield "flow", variable, "", "", "missing", rows
+
+
+def _table_by_arm(report: Report) -> Iterator[Line]:
+    table = report.baseline
+    if table is None:
+        return
+    yield from _row(table.rows, "baselineRows", table.rows.name)
+    if table.events:
+        yield from _row(table.events, "baselineRows", table.events.name)
+    for variable in table.variables:
+        yield from field_lines(variable, "baseline", variable.name)
+        if variable.numbers:
+            yield from _row(variable.numbers, "baseline", variable.name)
+        for level in variable.levels:
+            yield from _row(level, "baseline", variable.name, level.name)
+        yield from _row(variable.missing, "baselineMissing", variable.name)
+
+
+def _row(row: ArmRow, section: str, name: str, level: str = "") -> Iterator[Line]:
+    return cell_lines(row.groups, row.overall, section, name, level)
+
+
+def _tests(report: Report) -> Iterator[Line]:
+    for section, tests in report.all_tests.items():
+        for test in tests:
+            yield from field_lines(test, section, test.name)
+
+
+def _site_effects(report: Report) -> Iterator[Line]:
+    for effects in report.site_effects or ():
+        yield from field_lines(effects, "siteEffects", effects.term)
+        for site, effect in effects.sites.items():
+            yield from field_lines(effect, "siteEffects", effects.term, site=site)
+        if effects.common:
+            yield from field_lines(effects.common, "siteEffects", effects.term, "common")
+        if effects.random:
+            yield from field_lines(effects.random, "siteEffects", effects.term, "random")
+
+
+def _survival(report: Report) -> Iterator[Line]:
+    for curve in report.survival:
+        yield from field_lines(curve, "survival", curve.group)
+        for number, point in enumerate(curve.points, 1):
+            yield from field_lines(point, "survival", curve.group, str(number))
+        for number, at_risk in enumerate(curve.at_risk, 1):
+            yield from field_lines(at_risk, "atRisk", curve.group, str(number))

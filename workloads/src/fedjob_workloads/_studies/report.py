@@ -1,0 +1,52 @@
+"""The report of a study, laid out as a paper: the flow of rows, Table 1 by arm, survival curves and estimates.
+
+The operator and the command line load `REPORT` when a job with a formula is complete. The folder `paper` does the work.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from typing_extensions import override
+
+from fedjob_operator._report.csv_lines import Line
+from fedjob_operator._report.document import Report
+from fedjob_operator._report.drawing import Figure
+from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.workload import CsvSection, Page, WorkloadReport
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._schemas.study_result import StudyResult
+from fedjob_workloads._studies.paper.assembly import with_result
+from fedjob_workloads._studies.paper.figures import study_figures
+from fedjob_workloads._studies.paper.spreadsheet import study_lines
+from fedjob_workloads._studies.paper.webpage import study_page
+
+
+class StudyReport(WorkloadReport):
+    """The content and the formats of a study's report."""
+
+    @override
+    def completed(self, report: Report, results: JobResults) -> Report:
+        for result in results.final.results or ():
+            if isinstance(result, StudyResult):
+                settings = StudyParameters.model_validate(results.job.spec.strategy.parameters)
+                return with_result(report, results, settings, result)
+        return super().completed(report, results)
+
+    @override
+    def has_completed(self, report: Report) -> bool:
+        return report.model is not None
+
+    @override
+    def page(self, report: Report) -> Page:
+        return study_page(report)
+
+    @override
+    def figures(self, report: Report) -> Iterator[Figure]:
+        return study_figures(report)
+
+    @override
+    def csv_lines(self, report: Report) -> Mapping[CsvSection, Iterable[Line]]:
+        return study_lines(report)
+
+
+REPORT: Final = StudyReport()
