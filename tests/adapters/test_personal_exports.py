@@ -10,7 +10,7 @@ import torch
 import transformers
 
 import fedjob
-from fedjob_client._federation.export import export_own_model
+from fedjob_client._federation.export import export_model
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._tables.example_table import ExampleTable
 from fedjob_client._training.final_model import keep_final_model
@@ -98,6 +98,6 @@ def test_a_folder_has_the_personal_head_and_is_the_same_at_a_site(tmp_path):
 
     final = read_model_file(str(run.dir / "aggregator" / run.status.model.path), run.digest)
     keep_final_model(state / job.training_uid / "client-1", config, final)
-    export_own_model(AgentFolder(state), "job", tmp_path / "at-site", is_alone=False, as_folder=True, force=False)
+    export_model(AgentFolder(state), "job", tmp_path / "at-site", kind="pretrained", is_alone=False, force=False)
     for name in ("model.safetensors", "config.json"):
         assert (tmp_path / "at-site" / name).read_bytes() == (tmp_path / "tuned" / name).read_bytes()

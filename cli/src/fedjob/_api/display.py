@@ -1,4 +1,7 @@
-"""HTML for notebooks. All text is escaped, and kept from the notebook's formula renderer."""
+"""Build the HTML with which a notebook shows runs, models and records, in their ``_repr_html_`` methods.
+
+All text is escaped, and marked so that the notebook does not take dollar signs in it for mathematics.
+"""
 
 import html
 import importlib
@@ -11,7 +14,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._results.description import describe_source, facts
 from fedjob._results.progress import rounded
 from fedjob._results.source import Source
-from fedjob_operator._api.resolve import has_formula
+from fedjob_operator._api.resolve import planned_rounds
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.conditions import TERMINAL
@@ -27,8 +30,11 @@ _TEXT: Final = 'class="tex2jax_ignore mathjax_ignore" style="text-align:left"'
 
 def running_cell() -> int | None:
     """Return the number of the running cell; ``None`` outside a notebook."""
-    shell = ipython.get_ipython() if (ipython := sys.modules.get("IPython")) else None
-    return int(shell.execution_count) if shell and getattr(shell, "kernel", None) else None
+    ipython = sys.modules.get("IPython")
+    shell = ipython.get_ipython() if ipython else None
+    if not shell or not getattr(shell, "kernel", None):
+        return None
+    return int(shell.execution_count)
 
 
 def live_output() -> Callable[[str], None] | None:
@@ -46,7 +52,9 @@ def cell_text(value: object) -> str:
         return printable(shortened(value, MAX_ROWS // 4))
     if isinstance(value, str) and value.startswith("sha256:"):
         return f"{value[:19]}…"
-    return "" if value is None else f"{value:.5g}" if isinstance(value, float) else printable(str(value))
+    if isinstance(value, float):
+        return f"{value:.5g}"
+    return "" if value is None else printable(str(value))
 
 
 def shortened_rows(rows: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
@@ -92,26 +100,29 @@ def framed(page: str) -> str:
 
 def run_view(source: Source, job: FederatedJob, curves: Mapping[str, Mapping[int, float]]) -> str:
     """Return the state of a job, with a curve for each metric."""
-    found = describe_source(source, job)
+    description = describe_source(source, job)
     hidden = {"job", "next"} if job.status.phase is Phase.COMPLETE else {"job"}
-    lines = [(name, value) for name, value in facts(job, found) if value and name not in hidden]
+    lines = [(name, value) for name, value in facts(job, description) if value and name not in hidden]
     if isinstance(source, RunFolder):
         written = job.model_dump(mode="json", by_alias=True, exclude={"status"}, exclude_defaults=True)
         lines += [("note", str(note)) for note in local_notes(FederatedJob.from_document(written))]
     rows = "".join(f"<tr><th>{name}</th><td {_TEXT}>{html.escape(value)}</td></tr>" for name, value in lines)
-    last = job.status.rounds.committed if job.status.phase in TERMINAL or has_formula(job.spec) else job.spec.rounds
+    last = planned_rounds(job.spec)
+    if last is None or job.status.phase in TERMINAL:
+        last = job.status.rounds.committed
     charts = "".join(_chart(name, curves[name], last) for name in sorted(curves)[:MAX_CURVES])
     return f"{heading(f'Run {job.metadata.name}: {source.target}')}<table>{rows}</table><div>{charts}</div>"
 
 
 def _chart(name: str, values: Mapping[int, float], last: int) -> str:
     points = sorted(values.items())
-    points = points[:: -math.ceil(len(points) / MAX_POINTS)]
+    points = points[:: -math.ceil(len(points) / MAX_POINTS)]  # evenly spaced, with the newest first
     low, high = min(values.values()), max(values.values())
-    places = [
-        (56 + 214 * (number - 1) / max(last - 1, 1), 130 - 100 * ((value - low) / (high - low) if high > low else 0.5))
-        for number, value in points
-    ]
+    places = []
+    for number, value in points:
+        height = (value - low) / (high - low) if high > low else 0.5
+        x = 56 + 214 * (number - 1) / max(last - 1, 1)
+        places.append((x, 130 - 100 * height))
     title = html.escape(f"{printable(name)} {rounded(points[0][1])}")
     return (
         f'<svg width="290" height="160" role="img" aria-label="{title}" fill="currentColor" font-size="11">'

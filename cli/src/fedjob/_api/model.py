@@ -1,8 +1,12 @@
-"""A committed model."""
+"""The public class `Model`: the tensors of one committed round, with its card and the ways to save it.
+
+It is either the job's shared model, or one client's *own*: the shared one with that client's personal layers, or the
+one that it has trained alone. Every model can be saved as safetensors, npz or pt; workloads add further formats.
+"""
 
 import json
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
@@ -14,19 +18,16 @@ from typing_extensions import override
 from fedjob._api.arguments import StrPath
 from fedjob._api.display import heading, table
 from fedjob._errors import UsageError
-from fedjob._local.locations import local_path, location, written
+from fedjob._local.locations import Location, local_path, location, written
 from fedjob._observer import observer, option
 from fedjob._results.adapter import adapter_bytes, is_adapter_file, write_config
 from fedjob._results.card import card_inputs, model_card, own_card
 from fedjob._results.models import as_tensors, check_has_model, choose_round, read_model, restored, write_model
 from fedjob._results.own_model import read_own_model, wanted_model
 from fedjob._results.source import Source
-from fedjob_operator._api.examples import pretrained_settings
+from fedjob._results.workload import FileFormat, FolderFormat, export_of, workload_formats
 from fedjob_protocol._numerics.tensors import decode, sha256_of
 from fedjob_protocol._storage.own_model import OwnModel
-from fedjob_workloads._finetuning.export import PRETRAINED, write_pretrained
-from fedjob_workloads._trees.export import xgboost_file
-from fedjob_workloads._trees.xgboost_format import XGBOOST
 
 FORMATS: Final = {".safetensors": "safetensors", ".npz": "npz", ".pt": "pt", ".pth": "pt"}
 
@@ -53,20 +54,24 @@ class Model(Mapping[str, NDArray[Any]]):
 
     def _become_own(self, source: Source, client: str | int, state_dir: Path | None, *, is_alone: bool) -> None:
         """Turn the job's model into that of a client after the same round."""
-        self._own = own = wanted_model(self._job, client, self.digest, is_alone=is_alone)
+        self._own = wanted_model(self._job, client, self.digest, is_alone=is_alone)
         records = [record for record in self._records if record.round <= self.round]
-        self._data = read_own_model(source, self._job, own, self._data, records, state_dir)
+        self._data = read_own_model(source, self._job, self._own, self._data, records, state_dir)
         self.digest = sha256_of(self._data)
 
     @property
     def _name(self) -> str:
-        own = f"-{self._own.client}{'-alone' * self._own.is_alone}" if self._own else ""
-        return f"{self._job.metadata.name}{own}-round-{self.round}"
+        name = self._job.metadata.name
+        if self._own:
+            name += f"-{self._own.client}-alone" if self._own.is_alone else f"-{self._own.client}"
+        return f"{name}-round-{self.round}"
 
     @property
     def _title(self) -> str:
-        own = f", {self._own.client}{' alone' * self._own.is_alone}" if self._own else ""
-        return f"Model of {self._job.metadata.name}{own}, round {self.round}"
+        owner = self._job.metadata.name
+        if self._own:
+            owner += f", {self._own.client} alone" if self._own.is_alone else f", {self._own.client}"
+        return f"Model of {owner}, round {self.round}"
 
     def _as(self, kind: str) -> Mapping[str, NDArray[Any]]:
         arrays: Mapping[str, NDArray[Any]] = decode(self._data)[0]
@@ -101,34 +106,50 @@ class Model(Mapping[str, NDArray[Any]]):
             force: Replace an existing file.
         """
         kind = format or FORMATS.get(Path(file or "").suffix.lower(), "safetensors")
-        if kind == PRETRAINED:
-            return self.save_pretrained(file, force=force)
-        if kind not in (*FORMATS.values(), XGBOOST):
-            others = "or pretrained for a folder, or xgboost for trees"
-            raise UsageError(f"there is no format {kind!r}; use safetensors, npz or pt, {others}")
-        exported = xgboost_file(self._job, self._data, self._records) if kind == XGBOOST else None
-        if exported and Path(file or "").suffix.lower() == ".ubj":
-            raise UsageError(
-                f"{file}: the file is JSON, and XGBoost goes by the ending; name it {Path(file or '').stem}.json"
-            )
-        path = location(file or f"{self._name}.{kind}{'.json' if exported else ''}")
-        is_tuned = pretrained_settings(self._job) is not None
-        if isinstance(path, Path) and (path.is_dir() or (is_tuned and os.fspath(file or "").endswith("/"))):
-            other = f", or use {option('--format', 'pretrained')}" * is_tuned
-            raise UsageError(f"{path} is a folder; name a file{other}")
-        refusal = UsageError(f"{path} exists; use {option('--force', 'True')} to replace it, or another file")
+        added_format = _workload_format(kind)
+        if isinstance(added_format, FolderFormat):
+            return self._save_folder(added_format, file, force=force)
+        content = self._data
+        notes: Sequence[str] = ()
+        suffix = f".{kind}"
+        if added_format is not None:
+            content, notes = added_format.convert(self._job, self._data, self._records, os.fspath(file or ""))
+            suffix = added_format.suffix
+        path = self._file_location(file or f"{self._name}{suffix}")
+
         arrays = self._as(kind)
-        description = self._records[0].description if self._records and kind == "safetensors" else None
-        adapter = description if description and is_adapter_file(path, description) else None
-        content = adapter_bytes(self._data, arrays, adapter) if adapter else self._data
+        description = self._records[0].description if self._records else None
+        adapter = None
+        if kind == "safetensors" and description and is_adapter_file(path, description):
+            adapter = description
+            content = adapter_bytes(self._data, arrays, adapter)
+        refusal = UsageError(f"{path} exists; use {option('--force', 'True')} to replace it, or another file")
         with written(path, if_exists=None if force else refusal) as model:
-            write_model(model, kind, exported.content if exported else content, arrays)
-        for note in exported.notes if exported else ():
+            write_model(model, kind, content, arrays)
+        for note in notes:
             observer().notify(f"note: {note}")
         if adapter:
             write_config(path, adapter, force=force)
         with written(location(f"{path}.json")) as card:
             card.write_text(json.dumps(self._card(arrays), indent=1) + "\n", encoding="utf-8")
+        return str(path)
+
+    def _file_location(self, file: StrPath) -> Location:
+        """Return the place of a model file; raise `UsageError` if the user means a folder."""
+        path = location(file)
+        if not isinstance(path, Path):
+            return path
+        folder = export_of(self._job).suggested_folder(self._job)
+        if folder and (path.is_dir() or os.fspath(file).endswith("/")):
+            raise UsageError(f"{path} is a folder; name a file, or use {option('--format', folder.format)}")
+        if path.is_dir():
+            raise UsageError(f"{path} is a folder; name a file")
+        return path
+
+    def _save_folder(self, folder_format: FolderFormat, folder: StrPath | None, *, force: bool) -> str:
+        path = local_path(folder or self._name)
+        card = self._card(self._as("safetensors"))
+        folder_format.write(self._job, self._data, self.digest, card, path, force=force, is_own=self._own is not None)
         return str(path)
 
     def save_pretrained(self, folder: StrPath | None = None, *, force: bool = False) -> str:
@@ -141,10 +162,7 @@ class Model(Mapping[str, NDArray[Any]]):
             folder: A new or empty folder on this machine. Default: `JOB-round-N`.
             force: Replace a folder that this method has written, if it has no other files.
         """
-        path = local_path(folder or self._name)
-        card = self._card(self._as("safetensors"))
-        write_pretrained(self._job, self._data, self.digest, card, path, force=force, is_own=self._own is not None)
-        return str(path)
+        return self.save(folder, format="pretrained", force=force)
 
     @override
     def __getitem__(self, name: str) -> NDArray[Any]:
@@ -173,3 +191,14 @@ class Model(Mapping[str, NDArray[Any]]):
     def _repr_html_(self) -> str:
         rows = [{"tensor": name, "type": array.dtype, "shape": array.shape} for name, array in self.items()]
         return heading(self._title) + table([*rows[0]], rows)
+
+
+def _workload_format(kind: str) -> FileFormat | FolderFormat | None:
+    """Return a workload's format, or ``None`` for one that every model has; raise `UsageError` if it is unknown."""
+    if kind in FORMATS.values():
+        return None
+    formats = workload_formats()
+    if kind not in formats:
+        others = "".join(f", or {name} {other.purpose}" for name, other in formats.items())
+        raise UsageError(f"there is no format {kind!r}; use safetensors, npz or pt{others}")
+    return formats[kind]

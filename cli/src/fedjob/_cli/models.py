@@ -1,4 +1,4 @@
-"""``fedjob model`` and ``verify``."""
+"""The commands `fedjob model show`, `model pull` and `verify`: they call the library, and print text or JSON."""
 
 import sys
 from pathlib import Path
@@ -11,10 +11,9 @@ from fedjob._results.adapter import WEIGHTS
 from fedjob._results.models import best_round, check_has_model, choose_round, read_model
 from fedjob._results.source import Source
 from fedjob._results.verification import verification
+from fedjob._results.workload import FolderFormat, all_exports, workload_formats
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import PARENT_KEY, STATE_KEY, state_name
-from fedjob_workloads._finetuning.export import CARD, PRETRAINED
-from fedjob_workloads._trees.export import forest_summary
 
 
 def show_model(source: Source) -> None:
@@ -39,10 +38,19 @@ def show_model(source: Source) -> None:
     ]
     if STATE_KEY in metadata:
         lines.append(f"state: {metadata[STATE_KEY]} (state of the strategy, in {Path(state_name(number)).name})")
-    forest, described = forest_summary(data)
-    lines += described
+    document: dict[str, Any] = {
+        "round": number,
+        "digest": digest,
+        "path": path,
+        "metadata": metadata,
+        "tensors": shapes,
+    }
+    for workload in all_exports():
+        fields, summary = workload.model_summary(data)
+        document |= fields
+        lines += summary
     lines += [f"  {item.name}  {item.dtype}  {'x'.join(map(str, item.shape)) or 'scalar'}" for item in tensors]
-    answer({"round": number, "digest": digest, "path": path, "metadata": metadata, "tensors": shapes} | forest, *lines)
+    answer(document, *lines)
     _name_best(job, "`fedjob model pull --checkpoint best` exports it")
 
 
@@ -55,7 +63,8 @@ def pull(source: Source, *, which: str | None, kind: str, file: Location | None,
     """Write a model and its card; see `Run.model`, which takes ``whose``, and `Model.save`."""
     model = Run(source).model(which, **whose)
     path, number = model.save(file, format=kind, force=force), model.round
-    card = str(Path(path, CARD)) if kind == PRETRAINED else f"{path}.json"
+    added_format = workload_formats().get(kind)
+    card = str(Path(path, added_format.card)) if isinstance(added_format, FolderFormat) else f"{path}.json"
     is_checkpoint = kind == "safetensors" and Path(path).name != WEIGHTS  # an adapter gains its frozen tensors
     answer(
         {"round": number, "digest": model.digest, "path": path, "card": card},
@@ -69,15 +78,15 @@ def pull(source: Source, *, which: str | None, kind: str, file: Location | None,
 
 def verify(source: Source) -> None:
     """Check the rounds of a job and the models that it keeps, and print the result."""
-    found = verification(source)
-    document = {"job": found.job, "rounds": found.rounds, "digest": found.digest, "problems": found.problems}
-    document["models"] = found.models
+    checked = verification(source)
+    document = {"job": checked.job, "rounds": checked.rounds, "digest": checked.digest, "problems": checked.problems}
+    document["models"] = checked.models
     answer(document)
-    found.check()
-    lines = [f"rounds 0 to {found.rounds}: none is missing or repeated, each starts from the model before it"]
-    if kept := found.models:
+    checked.check()
+    lines = [f"rounds 0 to {checked.rounds}: none is missing or repeated, each starts from the model before it"]
+    if kept := checked.models:
         lines.append(f"models of the rounds {', '.join(map(str, kept))}: their digests are those in the round log")
     else:
         lines.append("models: not checked, since the job has not finished; `fedjob model pull` checks the latest")
     if not wants_json():
-        answer(document, *lines, f"digest: {found.digest}")
+        answer(document, *lines, f"digest: {checked.digest}")

@@ -1,4 +1,8 @@
-"""``fedjob predict``."""
+"""The command `fedjob predict`: apply a job's model, and print the predictions as lines, JSON or CSV.
+
+A client process or a model server computes them. Its ``reply`` is the JSON of the route ``/predict``, with a list of
+``outputs``, and perhaps the ``probabilities`` of the classes and the true ``labels``.
+"""
 
 import json
 import math
@@ -15,7 +19,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import LOG_HAZARD_RATIO, prediction
 from fedjob._results.source import Source, results_of
-from fedjob_operator._api.resolve import has_trees
+from fedjob._results.workload import export_of
 from fedjob_protocol._storage.prediction_table import prediction_table, write_csv
 from fedjob_protocol.wire import printable
 
@@ -57,23 +61,26 @@ def _predict(
     source: Source, inputs: Inputs, which: str | None, trainer_path: Path | None, model: Path | None, *, as_csv: bool
 ) -> None:
     code = Code(trainer_path.resolve()) if trainer_path else None
-    if which == "final" and not has_trees(source.load().spec):  # as released: model servers or a file may answer
-        which = None
-    found, names = prediction(source, inputs, which=which, code=code, model=model)
-    for note in (*(found.get("notes") or ()), *[_NO_RISK] * (found.get("scale") == LOG_HAZARD_RATIO)):
+    if which == "final":
+        which = export_of(source.load()).final_checkpoint
+    reply, names = prediction(source, inputs, which=which, code=code, model=model)
+    notes: list[str] = list(reply.get("notes") or ())
+    if reply.get("scale") == LOG_HAZARD_RATIO:
+        notes.append(_NO_RISK)
+    for note in notes:
         say(f"note: {printable(note)}", stream=sys.stderr)
-    if as_csv:
-        leading = (
-            {"row": range(1, len(found["outputs"]) + 1), "input": found["inputs"]} if found.get("inputs") else None
-        )
-        write_csv(prediction_table(found, names, leading), sys.stdout)
-    else:
-        _show(found, names)
+    if not as_csv:
+        _show(reply, names)
+        return
+    first_columns = None
+    if reply.get("inputs"):
+        first_columns = {"row": range(1, len(reply["outputs"]) + 1), "input": reply["inputs"]}
+    write_csv(prediction_table(reply, names, first_columns), sys.stdout)
 
 
-def _show(found: dict[str, Any], names: Mapping[str, str]) -> None:
+def _show(reply: dict[str, Any], names: Mapping[str, str]) -> None:
     """Print an answer of ``/predict``, for tables with the name and probability of each class."""
-    outputs, labels, chances = found["outputs"], found.get("labels"), found.get("probabilities")
+    outputs, labels, probabilities = reply["outputs"], reply.get("labels"), reply.get("probabilities")
 
     @lru_cache(maxsize=1024, typed=True)
     def spelt(value: int | str) -> str:
@@ -82,30 +89,40 @@ def _show(found: dict[str, Any], names: Mapping[str, str]) -> None:
     def text(value: object) -> str:
         return spelt(value) if has_names and isinstance(value, int | str) else _text(value)
 
-    has_names = bool(names) or "classes" in found
-    if has_names and chances:
-        found["classNames"] = list(map(text, found.get("classes") or range(len(chances[0]))))
-    lines, inputs = [f"model of round {found.get('round')}"], found.get("inputs")
-    titles = inputs or found.get("ids")
+    has_names = bool(names) or "classes" in reply
+    if has_names and probabilities:
+        reply["classNames"] = list(map(text, reply.get("classes") or range(len(probabilities[0]))))
+    lines, inputs = [f"model of round {reply.get('round')}"], reply.get("inputs")
+    titles = inputs or reply.get("ids")
+    shows_probabilities = has_names or "notes" in reply
     for number, output in enumerate(outputs):
-        chance = f"  (probability {max(chances[number]):.3f})" if chances and (has_names or "notes" in found) else ""
-        label = "" if labels is None else f"  (true: {text(labels[number])})"
-        meaning = ""
-        if chances and chance and not inputs and len(chances[number]) == 2:
-            meaning = f"  P({text((found.get('classes') or (0, 1))[1])}) = {chances[number][1]:.3f}"
-        elif found.get("scale") == LOG_HAZARD_RATIO:
-            meaning = f"  (log hazard ratio; hazard ratio {math.exp(output) if output < 700 else math.inf:.3g})"
         title = _title(titles[number]) if titles else number
-        lines.append(f"  {title}: {text(output)}{chance}{label}{meaning}")
-    is_continued = inputs is not None and not has_names
-    if labels is not None and not is_continued and all(isinstance(value, int | str) for value in [*outputs, *labels]):
+        line = f"  {title}: {text(output)}"
+        by_class = probabilities[number] if probabilities and shows_probabilities else ()
+        if by_class:
+            line += f"  (probability {max(by_class):.3f})"
+        if labels is not None:
+            line += f"  (true: {text(labels[number])})"
+        if len(by_class) == 2 and not inputs:
+            classes = reply.get("classes") or (0, 1)
+            line += f"  P({text(classes[1])}) = {by_class[1]:.3f}"
+        elif reply.get("scale") == LOG_HAZARD_RATIO:
+            ratio = math.exp(output) if output < 700 else math.inf
+            line += f"  (log hazard ratio; hazard ratio {ratio:.3g})"
+        lines.append(line)
+    is_generated_text = inputs is not None and not has_names
+    if (
+        labels is not None
+        and not is_generated_text
+        and all(isinstance(value, int | str) for value in [*outputs, *labels])
+    ):
         right = sum(output == label for output, label in zip(outputs, labels, strict=True))
         lines.append(f"{right} of {len(labels)} right")
-    answer(found, *lines)
+    answer(reply, *lines)
 
 
 def _title(entry: Any) -> str:
-    """Return the name of a picture, or the ends of a text or of a chat's last message."""
+    """Return the name of an image, or the ends of a text or of a chat's last message."""
     if isinstance(entry, list):
         return _title(entry[-1].get("content"))
     if isinstance(entry, dict):

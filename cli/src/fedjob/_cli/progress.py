@@ -19,7 +19,7 @@ from fedjob._results.progress import (
     seconds_left,
     slow_round,
 )
-from fedjob_operator._api.resolve import has_formula
+from fedjob_operator._api.resolve import planned_rounds
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -28,8 +28,8 @@ from fedjob_protocol.wire import printable
 
 NARROW: Final = 100
 """On terminals with fewer columns, the live line has rounds and metrics only."""
-STUDY_PERIOD: Final = 10
-"""A study has many rounds without metrics, so one line stands for this many."""
+UNPLANNED_PERIOD: Final = 10
+"""A job without a planned number of rounds has many short ones, so one line stands for this many."""
 
 
 class Display:
@@ -70,21 +70,24 @@ class Display:
         self._status = job.status
         for line in notices(job, before):
             self._print(line)
+        total = planned_rounds(job.spec)
         if not self._is_live:
+            period = UNPLANNED_PERIOD if total is None else 1
             for row in committed_rows(job, before):
-                if row.number > 0 and (row.number % STUDY_PERIOD == 0 or not has_formula(job.spec)):
+                if row.number > 0 and row.number % period == 0:
                     say(round_line(job, row))
             return
         status = job.status
         metrics = [f"{metric.name} {rounded(metric.value)}" for metric in status.metrics]
+        left = seconds_left(job)
         self._bar.update(
             self._task,
             description=str(status.phase) if status.phase is not Phase.RUNNING else "round",
             completed=max(status.rounds.committed, 0),
-            total=None if has_formula(job.spec) else job.spec.rounds,
+            total=total,
             metrics="  ".join([*metrics, *budget_parts(job)]),
             clients=f"{status.clients.ready}/{status.clients.desired} clients",
-            left="" if (left := seconds_left(job)) is None else f"{timedelta(seconds=round(left))} left",
+            left="" if left is None else f"{timedelta(seconds=round(left))} left",
         )
 
     def _print(self, notice: str) -> None:
@@ -98,7 +101,7 @@ class Display:
         reported = None
         while not self._has_ended.wait(SLOW_SECONDS / 2):
             status = self._status
-            started = status.current_round and status.current_round.started_at
+            started = status.current_round.started_at if status.current_round else None
             if started != reported and (slow := slow_round(status, utc_now())):
                 reported = started
                 self._print(f"{status.message}; {slow}")

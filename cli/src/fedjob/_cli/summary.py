@@ -1,4 +1,4 @@
-"""The lines after a run: its result, and the next commands."""
+"""The lines that `fedjob run` prints at its end: the job's result, and commands that the user can copy next."""
 
 import shlex
 import shutil
@@ -11,19 +11,17 @@ from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._results.algorithm_results import final_results
 from fedjob._results.loading import loading_lines
 from fedjob._results.models import best_round
-from fedjob._results.report import read_study
-from fedjob._results.source import Source
+from fedjob._results.report import read_report
+from fedjob._results.workload import export_of
 from fedjob_operator._adapters.local import leader_folder, trainer_libraries
-from fedjob_operator._api.examples import job_traits
-from fedjob_operator._api.resolve import has_formula
+from fedjob_operator._api.resolve import yields_model
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.local_baseline import baseline_line
 from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_operator._core.steps.stopping import resulting_model
-from fedjob_operator._report.assembly import report_of
+from fedjob_operator._report.algorithm_results import result_lines
 from fedjob_operator._report.privacy import privacy_line
-from fedjob_operator._report.results import estimate_lines, result_lines
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import Outcome
 
@@ -40,28 +38,32 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
     lines += [f"warning: {warning}" for warning in warnings[:MAX_WARNINGS]]
     if has_failed or len(warnings) > MAX_WARNINGS:
         lines.append(f"logs: {folder.path / 'logs'}")
-    if has_formula(job.spec):
+    if not yields_model(job.spec):
         if has_failed or status.model is None:
             return lines
-        report = shlex.join([program_name(), "report", str(folder.path)])
-        return [*lines, *study_lines(folder), f"digest: {status.model.digest}", "next:", f"  {report}"]
+        lines += export_of(job).result_lines(read_report(folder))
+        return [*lines, f"digest: {status.model.digest}", "next:", f"  {_command(folder, 'report')}"]
     if status.model is None or status.model.path is None or (has_failed and status.rounds.committed <= 0):
         return lines
     model = folder.path / leader_folder(job) / status.model.path
     results = final_results(folder, job)
-    lines += [*result_lines(results), *[f"model: {model}"] * _has_model(job), f"digest: {status.model.digest}"]
-    if (chosen := resulting_model(job)) and chosen.round != status.model.round:
-        lines.append(f"best: round {chosen.round}; report, predict and model pull leave out the later trees")
+    lines += result_lines(results)
+    if _has_model(job):
+        lines.append(f"model: {model}")
+    lines.append(f"digest: {status.model.digest}")
+    chosen = resulting_model(job)
+    if chosen and chosen.round != status.model.round:
+        later = export_of(job).later_rounds
+        lines.append(f"best: round {chosen.round}; report, predict and model pull leave out {later}")
     elif _has_model(job) and (best := best_round(job)):
         last = f"the model above is from the last round, {status.model.round}"
         lines.append(f"best: {best}, which --checkpoint best selects; {last}")
-    page = f"page: {shlex.join([program_name(), 'open', str(folder.path)])}"
+    page = f"page: {_command(folder, 'open')}"
     return [*lines, page, "next:", *_next_steps(job, folder, has_results=bool(results))]
 
 
-def study_lines(source: Source) -> list[str]:
-    """Return the estimates of a complete study. Its warnings were printed when they reached the status."""
-    return [*estimate_lines(report_of(read_study(source)))]
+def _command(folder: RunFolder, *arguments: str) -> str:
+    return shlex.join([program_name(), *arguments, str(folder.path)])
 
 
 def _has_model(job: FederatedJob) -> bool:
@@ -70,42 +72,55 @@ def _has_model(job: FederatedJob) -> bool:
 
 def _next_steps(job: FederatedJob, folder: RunFolder, *, has_results: bool) -> list[str]:
     """Return commands that show the rounds and use the model."""
-    commands = [["rounds"], ["model", "show"]]
-    if (job.status.survey or job.status.local_baseline or has_results) and job.status.phase is Phase.COMPLETE:
-        commands.insert(0, ["report"])
-    load: list[str] = []
-    trainer = job.spec.client_groups[0].trainer
-    home = Path(job.metadata.annotations[MANIFEST_FOLDER_ANNOTATION])
-    description = next((record.description for record in folder.rounds(job, limit=1)), None) if trainer else None
+    status = job.status
+    lines = []
+    has_report = status.survey or status.local_baseline or has_results
+    if has_report and status.phase is Phase.COMPLETE:
+        lines.append(f"  {_command(folder, 'report')}")
+    lines.append(f"  {_command(folder, 'rounds')}")
+    if _has_model(job):
+        lines += _model_steps(job, folder)
+    return lines
+
+
+def _model_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
+    """Return the commands that suit the job's kind of model, for its best round if that is not the default."""
+    checkpoint = ["--checkpoint", "best"] if best_round(job) else []
+    show = f"  {_command(folder, 'model', 'show')}"
+    predict = f"  {_command(folder, 'predict', *checkpoint)}"
+
+    def pull(*options: str) -> str:
+        return f"  {_command(folder, 'model', 'pull', *options, *checkpoint)}"
+
+    group = job.spec.client_groups[0]
+    has_data = needs_evaluator(job) or group.external is None
+    unique_name = f"{folder.path.resolve().name}-{job.metadata.uid[:8]}"
+    suggested = export_of(job).suggested_folder(job)
+    if suggested and not job.spec.model.exclude:
+        name = unique_name if Path(suggested.name).exists() else suggested.name
+        pull_folder = pull("--format", suggested.format, "--file", f"{name}/")
+        return [predict, pull_folder] if has_data else [pull_folder]
+    if group.trainer is None:
+        return [show, predict if has_data else pull()]
+
+    description = next((record.description for record in folder.rounds(job, limit=1)), None)
     is_module = description is not None and description.loading is not None
-    has_torch = is_module or (trainer is not None and "torch" in trainer_libraries(job, home))
-    has_data = needs_evaluator(job) or job.spec.client_groups[0].external is None
-    if not _has_model(job):
-        commands.remove(["model", "show"])
-    elif job_traits(job).data_set and not job.spec.model.exclude:
-        name = f"{folder.path.resolve().name}-{job.metadata.uid[:8]}/" if Path("tuned").exists() else "tuned/"
-        commands += [*[["predict"]] * has_data, ["model", "pull", "--format", "pretrained", "--file", name]]
-        commands.remove(["model", "show"])
-    elif trainer is None and has_data:
-        commands.append(["predict"])
-    elif trainer is None or trainer == FLOWER_TRAINER or not has_torch:
-        commands.append(["model", "pull", *(["--format", "pt"] if has_torch else [])])
-    else:
-        file = f"{job.metadata.name}.pt"
-        file = f"{folder.path.resolve().name}-{job.metadata.uid[:8]}.pt" if Path(file).exists() else file
-        commands.append(["model", "pull", "--format", "pt", "--file", file])
-        load = ["then in PyTorch, with your module as net:"]
-        load += [f"  {line}" for line in loading_lines(job.spec, description, file)]
-    for command in commands if best_round(job) else ():
-        if command[0] == "predict" or "pull" in command:
-            command += ["--checkpoint", "best"]
-    return [*(f"  {shlex.join([program_name(), *command, str(folder.path)])}" for command in commands), *load]
+    home = Path(job.metadata.annotations[MANIFEST_FOLDER_ANNOTATION])
+    if not is_module and "torch" not in trainer_libraries(job, home):
+        return [show, pull()]
+    if group.trainer == FLOWER_TRAINER:
+        return [show, pull("--format", "pt")]
+    file = f"{job.metadata.name}.pt"
+    if Path(file).exists():
+        file = f"{unique_name}.pt"
+    code = [f"  {line}" for line in loading_lines(job.spec, description, file)]
+    return [show, pull("--format", "pt", "--file", file), "then in PyTorch, with your module as net:", *code]
 
 
 def program_name() -> str:
     """Return the command that runs this program."""
     called = Path(sys.argv[0])
-    found = shutil.which("fedjob")
-    if called.name != "fedjob" or (found and Path(found).resolve() == called.resolve()):
+    on_path = shutil.which("fedjob")
+    if called.name != "fedjob" or (on_path and Path(on_path).resolve() == called.resolve()):
         return "fedjob"
     return str(called)

@@ -1,16 +1,18 @@
-"""``fedjob watch``."""
+"""The command `fedjob watch`: follow a job that runs elsewhere until it ends, and print its result."""
 
 from contextlib import closing
 
 from fedjob._cli.output import answer, say
 from fedjob._cli.progress import Display
-from fedjob._cli.summary import study_lines
 from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_FAILED, FedjobError, JobStoppedError
+from fedjob._results.report import read_report
 from fedjob._results.source import Source, source_of
-from fedjob_operator._api.resolve import has_formula
+from fedjob._results.workload import export_of
+from fedjob_operator._api.resolve import yields_model
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.conditions import TERMINAL
 from fedjob_operator._report.privacy import privacy_line
 
@@ -36,15 +38,16 @@ def watch(target: str, cluster: Cluster | None) -> int:
     say(f"{job.status.phase}: {job.status.message}")
     if privacy := privacy_line(job):
         say(f"privacy: {privacy}")
-    if job.status.phase is Phase.COMPLETE and has_formula(job.spec):
-        _show_estimates(source)
+    if job.status.phase is Phase.COMPLETE and not yields_model(job.spec):
+        _show_results(source, job)
     return 0 if job.status.phase is Phase.COMPLETE else EXIT_FAILED
 
 
-def _show_estimates(source: Source) -> None:
+def _show_results(source: Source, job: FederatedJob) -> None:
+    workload = export_of(job)
     try:
-        lines = study_lines(source)
+        lines = workload.result_lines(read_report(source))
     except FedjobError as error:  # a user who may watch a job need not be allowed to read its results
-        lines = [f"note: the estimates cannot be read: {error.message}"]
+        lines = [f"note: {workload.results_name} cannot be read: {error.message}"]
     for line in (*lines, "next:", f"  fedjob report {source.target}"):
         say(line)

@@ -11,13 +11,12 @@ from fedjob._errors import FedjobError
 from fedjob._manifest.fields import fields_of
 from fedjob._results.description import description, hosts, timeline, with_evidence
 from fedjob._results.models import choose_round
-from fedjob._results.report import read_study
+from fedjob._results.report import read_report
 from fedjob._results.source import Source
-from fedjob_operator._api.resolve import client_privacy, has_formula
+from fedjob_operator._api.resolve import client_privacy, planned_rounds
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_indices, client_name
-from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.privacy import epsilon_text, privacy_line
 from fedjob_operator._report.webpage import as_html
 from fedjob_protocol._runtime.process import utc_now
@@ -82,7 +81,7 @@ class JobPage:
                 "uid": self._uid,
                 "target": source.target,
                 **asdict(with_evidence(source, job, found, reads_log=False)),
-                "total": None if has_formula(job.spec) else job.spec.rounds,
+                "total": planned_rounds(job.spec),
                 "committed": max(status.rounds.committed, 0),
                 "objective": dump(job.spec.objective) if job.spec.objective else None,
                 "summary": dump(status.summary) if status.summary else {},
@@ -113,7 +112,7 @@ class JobPage:
             FedjobError: If the job is not complete, or cannot be read.
         """
         with self._lock:
-            return as_html(report_of(read_study(self._source)))
+            return as_html(read_report(self._source))
 
     def model(self, which: str) -> tuple[str, bytes]:
         """Return file name and content of the ``best`` or ``final`` model.

@@ -19,8 +19,13 @@ from fedjob._results.models import best_round
 from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_round
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
-from fedjob_operator._api.examples import job_traits
-from fedjob_operator._api.resolve import algorithm_name, group_size, has_formula, rounds_text
+from fedjob._results.workload import export_of
+from fedjob_operator._api.resolve import (
+    algorithm_name,
+    group_size,
+    rounds_text,
+    yields_model,
+)
 from fedjob_operator._api.status import Summary
 from fedjob_operator._api.types import ConditionStatus, ConditionType, Document, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -104,14 +109,8 @@ def description(
     elif slow := slow_round(status, now):
         cause = f"{cause}; {slow}"
         remedy = remedy or _slow_remedy(job, target, now)
-    elif not remedy and not (status.phase is Phase.COMPLETE and has_formula(job.spec)):
-        remedy = _NEXT.get(status.phase, "")
-        if job_traits(job).data_set and not job.spec.model.exclude:
-            remedy = remedy.replace("model pull NAME", "model pull NAME --format pretrained")
-        best = best_round(job) if status.phase is Phase.COMPLETE else None
-        if best:
-            remedy = remedy.replace("`.", " --checkpoint best`.")
-        remedy = remedy.replace("NAME", target) + (f" The best is from {best}." if best else "")
+    elif not remedy:
+        remedy = _next_step(job, target)
     if is_running and status.phase in WITH_CLIENTS:
         cause, remedy = with_disruptions(job, cause, remedy)
     if (status.survey or status.local_baseline) and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
@@ -141,6 +140,22 @@ def _cause(job: FederatedJob) -> str:
         return message
     is_held_up = root_cause(clients.reason, clients.message) is Reason.WAITING_FOR_CONTAINER
     return f"{message}; {clients.message}" if is_held_up else message
+
+
+def _next_step(job: FederatedJob, target: str) -> str:
+    """Return the command that usually follows in a job's phase, if nothing is wrong."""
+    is_complete = job.status.phase is Phase.COMPLETE
+    if is_complete and not yields_model(job.spec):
+        return ""
+    step = _NEXT.get(job.status.phase, "")
+    folder = export_of(job).suggested_folder(job)
+    if folder and not job.spec.model.exclude:
+        step = step.replace("model pull NAME", f"model pull NAME --format {folder.format}")
+    best = best_round(job) if is_complete else None
+    if best is None:
+        return step.replace("NAME", target)
+    step = step.replace("`.", " --checkpoint best`.").replace("NAME", target)
+    return f"{step} The best is from {best}."
 
 
 def _slow_remedy(job: FederatedJob, target: str, now: datetime) -> str:
@@ -330,7 +345,7 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("hosts", hosts(job)),
         ("GPUs", summary.gpus),
         (
-            "digest" if has_formula(job.spec) else "model",
+            "model" if yields_model(job.spec) else "digest",
             f"round {status.model.round}, {status.model.digest}{better}" if status.model else "",
         ),
         *(("warning", warning) for warning in found.warnings),

@@ -1,4 +1,8 @@
-"""Read, convert and write the models of a job."""
+"""Choose a round of a job, read its checkpoint, and write it in the formats that every model has.
+
+`fedjob model`, `predict` and `report` start here. A checkpoint is a safetensors file, which is checked against the
+digest that was committed. Round 0 may describe the trainer's own types and constant tensors, which `restored` applies.
+"""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -11,23 +15,21 @@ from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION
 from fedjob._observer import option
 from fedjob._results.progress import rounded
 from fedjob._results.source import Source
-from fedjob_operator._api.resolve import has_formula
+from fedjob._results.workload import export_of
+from fedjob_operator._api.resolve import yields_model
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.steps.stopping import better_model, resulting_model
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._numerics.state_dict import as_type, unpacked
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol._numerics.tensors import Header, read_header, sha256_of
-from fedjob_workloads._trees.xgboost_format import XGBOOST
+from fedjob_protocol._storage.durable import DEFAULT_MODE, replacing
 
 
 def check_has_model(source: Source, job: FederatedJob) -> None:
-    """Raise `UsageError` for a study, whose checkpoints only record the progress of its sums."""
-    if has_formula(job.spec):
-        raise UsageError(
-            f"job {job.metadata.name} estimates a formula, and has no model to save or apply; its coefficients are in "
-            f"`fedjob report {source.target} -o json`. To predict, draft a job with {option('--label')}"
-        )
+    """Raise `UsageError` for a job whose checkpoints only record the progress of an analysis."""
+    if not yields_model(job.spec):
+        raise UsageError(export_of(job).no_model_message(job, source.target))
 
 
 def manifest_folder(job: FederatedJob) -> Path:
@@ -74,8 +76,8 @@ def read_model(source: Source, job: FederatedJob, number: int, digest: str | Non
         FedjobError: If it cannot be read, or has another digest.
     """
     data, path = source.model(job, number)
-    if digest is not None and (found := sha256_of(data)) != digest:
-        raise ResultError(f"{path} is damaged: its digest is {found}, but {digest} was committed")
+    if digest is not None and (actual := sha256_of(data)) != digest:
+        raise ResultError(f"{path} is damaged: its digest is {actual}, but {digest} was committed")
     try:
         return data, path, read_header(data)
     except Refusal as error:
@@ -92,20 +94,15 @@ def restored(arrays: Mapping[str, Any], description: ModelDescription, *, with_c
 
 
 def write_model(path: Path, kind: str, data: bytes, arrays: Mapping[str, Any]) -> None:
-    """Write a model atomically."""
-    fresh = path.with_name(f"{path.name}.new")
-    try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        if kind in ("safetensors", XGBOOST):
-            fresh.write_bytes(data)
-        elif kind == "npz":
-            with fresh.open("wb") as file:
-                np.savez(file, allow_pickle=False, **arrays)
+    """Write a model atomically: the ``arrays`` for the formats npz and pt, and the finished ``data`` for any other."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with replacing(path, mode=DEFAULT_MODE) as file:
+        if kind == "npz":
+            np.savez(file, allow_pickle=False, **arrays)
+        elif kind == "pt":
+            import_torch().save(as_tensors(arrays), file.name)  # given a path, PyTorch names its archive after it
         else:
-            import_torch().save(as_tensors(arrays), fresh)
-        fresh.replace(path)
-    finally:
-        fresh.unlink(missing_ok=True)
+            file.write(data)
 
 
 def import_torch() -> Any:

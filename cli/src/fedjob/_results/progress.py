@@ -1,4 +1,8 @@
-"""Describe the progress of a job in words and figures. Pure."""
+"""Describe the progress of a job in words and figures, for `fedjob run`, `watch` and notebooks.
+
+The functions are pure. Those that take ``before`` compare the job's status with the one that was shown last, so that
+each event is printed once.
+"""
 
 import statistics
 from collections.abc import Sequence
@@ -6,7 +10,7 @@ from datetime import datetime
 from itertools import groupby
 from typing import Final
 
-from fedjob_operator._api.resolve import has_formula
+from fedjob_operator._api.resolve import planned_rounds
 from fedjob_operator._api.status import FederatedJobStatus, RecentRound
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -31,8 +35,12 @@ SLOW_WITHOUT_HISTORY: Final = 30.0
 
 def round_line(job: FederatedJob, row: RecentRound) -> str:
     """Format a committed round."""
-    total = job.spec.rounds
-    parts = [f"round {row.number:>{len(str(total))}}/{total}" if not has_formula(job.spec) else f"round {row.number}"]
+    total = planned_rounds(job.spec)
+    if total is None:
+        parts = [f"round {row.number}"]
+    else:
+        width = len(str(total))
+        parts = [f"round {row.number:>{width}}/{total}"]
     parts += [f"{metric.name} {rounded(metric.value)}" for metric in row.metrics]
     if row.number == job.status.rounds.committed:  # the status knows only the newest figure
         parts += budget_parts(job)
@@ -46,8 +54,11 @@ def round_line(job: FederatedJob, row: RecentRound) -> str:
 
 def budget_parts(job: FederatedJob) -> list[str]:
     """Return the spent epsilon with its budget, or nothing without differential privacy."""
-    settings, spent = job.spec.privacy and job.spec.privacy.differential, job.status.privacy
-    return [f"epsilon {epsilon_text(spent.epsilon)}/{settings.max_epsilon:g}"] if settings and spent else []
+    settings = job.spec.privacy.differential if job.spec.privacy else None
+    spent = job.status.privacy
+    if settings is None or spent is None:
+        return []
+    return [f"epsilon {epsilon_text(spent.epsilon)}/{settings.max_epsilon:g}"]
 
 
 def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
@@ -55,34 +66,43 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     status = job.status
     known = _findings(before)
     lines = [line for line in _findings(status) if line not in known]
-    changed = (status.phase, status.reason) != (before.phase, before.reason)
-    changed |= not _client_problems(status).issubset(_client_problems(before))
-    if status.reason == Reason.AWAITING_APPROVAL:
-        changed |= status.message != before.message
-    elif status.phase is Phase.STARTING and _has_few_members(job):
-        changed |= status.message != before.message and NOT_LISTED not in (status.message or "")
-    elif NOT_LISTED in (status.message or ""):
-        changed = False
-    if changed and status.phase not in TERMINAL and status.reason and status.reason not in ROUTINE:
+    is_unusual = status.phase not in TERMINAL and status.reason and status.reason not in ROUTINE
+    if is_unusual and _has_news(job, before):
         lines.append(f"{status.phase}: {status.message}")
-        lines += _way_on(status)
+        lines += _resume_notes(status)
     lines += _lost(job, sorted(set(status.clients.lost_indices) - set(before.clients.lost_indices)))
     lines += [
         f"round {row.number} has no complete evaluation: {row.evaluation_problem}"
         for row in committed_rows(job, before)
         if row.evaluation_problem
     ]
-    leader, previous = status.aggregator, before.aggregator
-    is_new = leader is not None and leader.boot_id is not None and (not previous or previous.boot_id != leader.boot_id)
-    if leader and is_new and status.start_time is not None:
+    leader = status.aggregator
+    previous_boot = before.aggregator.boot_id if before.aggregator else None
+    if leader and leader.boot_id not in (None, previous_boot) and status.start_time is not None:
         lines.append(f"{leader.leader} is the leader now")
-    now, then = status.current_round, before.current_round
-    if now and then and now.number == then.number and now.attempt > then.attempt:
-        lines.append(f"retrying round {now.number}: attempt {now.attempt}")
+    current = status.current_round
+    earlier = before.current_round
+    if current and earlier and current.number == earlier.number and current.attempt > earlier.attempt:
+        lines.append(f"retrying round {current.number}: attempt {current.attempt}")
     return lines
 
 
-def _way_on(status: FederatedJobStatus) -> list[str]:
+def _has_news(job: FederatedJob, before: FederatedJobStatus) -> bool:
+    """Return whether the status message is worth a line. Most changes of it only count the clients that are ready."""
+    status = job.status
+    has_new_state = (status.phase, status.reason) != (before.phase, before.reason)
+    has_new_problem = not _client_problems(status).issubset(_client_problems(before))
+    has_changed = has_new_state or has_new_problem
+    has_new_message = status.message != before.message
+    awaits_listing = NOT_LISTED in (status.message or "")
+    if status.reason == Reason.AWAITING_APPROVAL:
+        return has_changed or has_new_message
+    if status.phase is Phase.STARTING and _has_few_members(job):
+        return has_changed or (has_new_message and not awaits_listing)
+    return has_changed and not awaits_listing
+
+
+def _resume_notes(status: FederatedJobStatus) -> list[str]:
     """Return a note if a local run waits for something that will not come by itself."""
     if status.images is not None:
         return []
@@ -114,10 +134,15 @@ def index_ranges(indices: Sequence[int]) -> str:
 
 def _findings(status: FederatedJobStatus) -> list[str]:
     """Return the notes and warnings about the clients' tables, and the warnings about the result."""
+    lines = []
     survey = status.survey or status.columns
-    warnings = [*(survey.warnings if survey else ()), *(item.message for item in status.warnings or ())]
-    warnings += [status.federation.message] if status.federation and status.federation.message else []
-    return [*(f"note: {note}" for note in (survey.notes if survey else ())), *(f"warning: {text}" for text in warnings)]
+    if survey:
+        lines += [f"note: {note}" for note in survey.notes]
+        lines += [f"warning: {warning}" for warning in survey.warnings]
+    lines += [f"warning: {warning.message}" for warning in status.warnings or ()]
+    if status.federation and status.federation.message:
+        lines.append(f"warning: {status.federation.message}")
+    return lines
 
 
 def _has_few_members(job: FederatedJob) -> bool:
@@ -162,9 +187,11 @@ def seconds_left(job: FederatedJob) -> float | None:
     """Estimate the time until the last round from the time between the last commits."""
     status = job.status
     times = [row.committed_at for row in status.recent_rounds if row.committed_at]
-    if status.phase is not Phase.RUNNING or len(times) < 2 or has_formula(job.spec):
+    total = planned_rounds(job.spec)
+    if status.phase is not Phase.RUNNING or len(times) < 2 or total is None:
         return None
-    return (times[-1] - times[0]).total_seconds() / (len(times) - 1) * (job.spec.rounds - status.rounds.committed)
+    seconds_per_round = (times[-1] - times[0]).total_seconds() / (len(times) - 1)
+    return seconds_per_round * (total - status.rounds.committed)
 
 
 def rounded(value: float) -> str:

@@ -7,7 +7,7 @@ import re
 from typing import Final
 
 from fedjob._results.scheduling import scheduling_remedy
-from fedjob_operator._api.resolve import has_formula
+from fedjob._results.workload import export_of
 from fedjob_operator._api.types import Phase, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.transfers import REMEDIES
@@ -148,7 +148,6 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
     },
 }
 _OF_SITES: Final = "An external client logs at its site: check the address, the token and the certificate there."
-_OF_FORMULAS: Final = (Reason.STRATEGY_FAILED, Reason.DATA_ERROR)
 _NO_FILE: Final = re.compile(r"(?:^| )([^\s:]+): there is no such file")
 _NEVER_SERVED: Final = re.compile(r"(?:Crashed|Terminated): |(?::| is) starting")
 
@@ -172,8 +171,8 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
         remedy = f"{remedy} {_OF_SITES}"
     if cause in (Reason.UNSCHEDULABLE, Reason.GPU_UNAVAILABLE):
         remedy = scheduling_remedy(cause, message).replace("NAME", target)
-    if has_formula(job.spec) and cause in _OF_FORMULAS:
-        remedy = "Correct the formula, its settings or the tables as the message says, and start a new job."
+    if cause is not None:
+        remedy = export_of(job).remedies.get(cause, remedy)
     is_on_cluster = status.images is not None or cause is Reason.INVALID_POD_TEMPLATE
     if not remedy or not is_on_cluster:
         return remedy

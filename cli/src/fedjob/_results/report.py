@@ -1,4 +1,4 @@
-"""Read a complete job for its report."""
+"""Read the round log and the final model of a complete job, here or on a cluster, and build its report."""
 
 from fedjob._errors import ResultError
 from fedjob._results.models import read_model
@@ -6,17 +6,25 @@ from fedjob._results.source import Source
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.conditions import TERMINAL
 from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._report.assembly import report_of
+from fedjob_operator._report.document import Report
 from fedjob_operator._report.job_results import JobResults
 
 
-def read_study(source: Source) -> JobResults:
-    """Read what a report needs.
+def read_report(source: Source) -> Report:
+    """Return the report of a job, with its small counts hidden.
 
     Raises:
         FedjobError: If the job is not complete, or its final round cannot be read.
     """
+    return report_of(read_study(source))
+
+
+def read_study(source: Source) -> JobResults:
+    """Return the stored facts of a job."""
     job = source.load()
-    status, name = job.status, job.metadata.name
+    status = job.status
+    name = job.metadata.name
     if status.phase is not Phase.COMPLETE or status.model is None:
         state = status.phase if status.phase in TERMINAL or source.is_running() else "Interrupted"
         why = f" ({status.message})" if status.phase is Phase.FAILED else ""
@@ -25,5 +33,7 @@ def read_study(source: Source) -> JobResults:
     if not records or records[-1].digest != status.model.digest:
         raise ResultError(f"the round log of job {name} lacks its final model; see fedjob verify {source.target}")
     final = resulting_model(job) or status.model
-    model = read_model(source, job, final.round, final.digest)[0] if records[0].survey else None
+    model = None
+    if records[0].survey:
+        model, _, _ = read_model(source, job, final.round, final.digest)
     return JobResults.of(job, records, model)

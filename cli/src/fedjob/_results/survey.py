@@ -1,9 +1,13 @@
-"""Describe a survey of tables."""
+"""Describe a survey as lines for `fedjob survey`, and as records for `Job.survey`.
+
+The survey is the summary of its data that each site sends before round 1, with the differences that were found between
+the sites. Its `Design` says how the job reads them.
+"""
 
 from collections.abc import Iterator
 from typing import Any, Final
 
-from fedjob_operator._report.characteristics import has_levels, name_of, spelling
+from fedjob_operator._report.columns import has_levels, name_of, spelling
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
 from fedjob_protocol._tables.summary import Basis, Outcome, TableSurvey
@@ -13,9 +17,11 @@ _WITHOUT_FIGURES: Final = "with differential privacy, the sites tell only their 
 
 def findings(survey: TableSurvey) -> list[str]:
     """Return the notes, warnings and errors."""
-    notes = (*[_WITHOUT_FIGURES] * (survey.basis is Basis.MANIFEST), *survey.notes)
-    kinds = {"note": notes, "warning": survey.warnings, "error": survey.errors}
-    return [f"{kind}: {line}" for kind, lines in kinds.items() for line in lines]
+    lines = [f"note: {_WITHOUT_FIGURES}"] if survey.basis is Basis.MANIFEST else []
+    lines += [f"note: {note}" for note in survey.notes]
+    lines += [f"warning: {warning}" for warning in survey.warnings]
+    lines += [f"error: {error}" for error in survey.errors]
+    return lines
 
 
 def data_set_of(survey: TableSurvey) -> str | None:
@@ -39,11 +45,13 @@ def contents(survey: TableSurvey) -> Iterator[str]:
 
 
 def _example_contents(survey: TableSurvey) -> Iterator[str]:
-    """Yield a line for each site with pictures or texts, with the training examples of its classes."""
+    """Yield a line for each site with images or texts, with the training examples of its classes."""
     for site in survey.sites:
         summary, label = site.summary, site.summary.label
         levels = {level.key: f"{level.name} {level.rows}" for level in label.levels}
-        classes = [*(levels[key] for key in in_order(levels)), *["rare classes"] * label.has_rare]
+        classes = [levels[key] for key in in_order(levels)]
+        if label.has_rare:
+            classes.append("rare classes")
         listed = f" ({shortened(classes, 20)})" if classes and summary.design.outcome is Outcome.CLASSES else ""
         yield f"site {site.name}: {summary.rows} training examples{listed}, {summary.held_out} held out"
 
@@ -51,8 +59,8 @@ def _example_contents(survey: TableSurvey) -> Iterator[str]:
 def survey_rows(survey: TableSurvey) -> list[dict[str, Any]]:
     """Return a row for each column of the files, with a cell for each site."""
     rows: list[dict[str, Any]] = []
-    has_formula = any(site.summary.design.has_formula for site in survey.sites)
-    fields = {"analysed rows": "rows"} if has_formula else {"training rows": "rows", "held out": "held_out"}
+    uses_all_rows = any(site.summary.design.has_formula for site in survey.sites)
+    fields = {"analysed rows": "rows"} if uses_all_rows else {"training rows": "rows", "held out": "held_out"}
     for title, field in fields.items():
         counts = {site.name: getattr(site.summary, field) for site in survey.sites}
         rows.append({"column name": f"({title})", **counts, "all sites": sum(counts.values())})
@@ -79,10 +87,14 @@ def _content(column: BySite) -> str:
     parts = column.values()
     if has_levels(column):
         values = [spelling(column, key) for key in in_order(level_rows(parts))]
-        content = shortened([*values, *["rare values"] * any(part.has_unknown for part in parts)], 8)
+        if any(part.has_unknown for part in parts):
+            values.append("rare values")
+        content = shortened(values, 8)
     elif any(part.counted for part in parts):
         mean, deviation = spread(parts, is_sample=True)
         content = f"mean {mean:.4g}, standard deviation {deviation:.3g}"
     else:
         content = "too few numbers to describe"
-    return f"{content}{'; has gaps' * any(part.missing for part in parts)}"
+    if any(part.missing for part in parts):
+        content += "; has gaps"
+    return content

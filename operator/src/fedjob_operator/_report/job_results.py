@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Self
 
 from fedjob_operator._api.examples import examples_kind
-from fedjob_operator._api.resolve import client_privacy, evaluation_modes, has_trees, traits
+from fedjob_operator._api.resolve import client_privacy, evaluation_modes, traits
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_name, needs_evaluator

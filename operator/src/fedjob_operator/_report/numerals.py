@@ -4,7 +4,6 @@ import math
 from typing import Final
 
 from fedjob_operator._report.document import HIDDEN, Coefficient
-from fedjob_protocol._schemas.study_result import HypothesisTest
 
 METRIC_TITLES: Final = {
     "auc": "AUC",

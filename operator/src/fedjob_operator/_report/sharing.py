@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from fedjob_operator._api.examples import examples_kind
-from fedjob_operator._api.resolve import has_trees
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_protocol._codes.routes import ROUNDS_PATH, model_path
@@ -77,7 +76,13 @@ async def _records(get: Callable[[str], Awaitable[bytes]], last: int, detailed: 
 def _shortened(record: RoundRecord) -> RoundRecord:
     """Keep the overall metrics, and the counts that decide whether they may be shown."""
     sums = {name: value for name, value in (record.sums or {}).items() if name in ("yes", "no")}
-    details: dict[str, object] = {"participants": [], "contributors": [], "client_evaluations": [], "spread": {}, "fingerprint": {}}
+    details: dict[str, object] = {
+        "participants": [],
+        "contributors": [],
+        "client_evaluations": [],
+        "spread": {},
+        "fingerprint": {},
+    }
     return record.model_copy(update={**details, "sums": sums})
 
 

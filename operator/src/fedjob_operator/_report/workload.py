@@ -5,13 +5,13 @@ adds its content to the document, with small counts already hidden. When a docum
 template, figures and CSV lines of that content. Both the operator and the command line load it.
 """
 
-from fedjob_operator._api.workload import built_in_model_name
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Literal, NamedTuple, TypeAlias
 
 from jinja2 import Template
 
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._report.csv_lines import Line
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.drawing import Figure, forest_figures, performance_figures
@@ -21,7 +21,9 @@ from fedjob_operator._report.methods.phrases import title
 from fedjob_operator._report.templating import templates
 from fedjob_protocol._registry.workloads import all_parts, part_of_job
 
-CsvSection: TypeAlias = Literal["results", "coefficients", "metrics", "tables", "history", "localBaseline", "privacy", "curves", "texts"]
+CsvSection: TypeAlias = Literal[
+    "results", "coefficients", "metrics", "tables", "history", "localBaseline", "privacy", "curves", "texts"
+]
 """A group of lines that every spreadsheet may have, in the order of the file."""
 
 

@@ -616,6 +616,7 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
         "report": "fedjob_workloads._finetuning.report:REPORT",
         "predict": "fedjob_workloads._finetuning.predict:PREDICT",
         "export": "fedjob_workloads._finetuning.export:EXPORT",
+        "site_export": "fedjob_workloads._finetuning.site_export:SITE_EXPORT",
     },
     "studies": {
         "rules": "fedjob_workloads._studies.rules:RULES",
@@ -624,6 +625,9 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
         "draft": "fedjob_workloads._studies.draft:DRAFT",
         "policy": "fedjob_workloads._studies.policy:POLICY",
         "trainer": "fedjob_workloads._studies.trainer:TRAINER",
+        "report": "fedjob_workloads._studies.report:REPORT",
+        "predict": "fedjob_workloads._studies.predict:PREDICT",
+        "export": "fedjob_workloads._studies.export:EXPORT",
     },
     "trees": {
         "rules": "fedjob_workloads._trees.rules:RULES",
@@ -632,5 +636,6 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
         "trainer": "fedjob_workloads._trees.trainer:TRAINER",
         "report": "fedjob_workloads._trees.report:REPORT",
         "export": "fedjob_workloads._trees.export:EXPORT",
+        "site_export": "fedjob_workloads._trees.site_export:SITE_EXPORT",
     },
 }

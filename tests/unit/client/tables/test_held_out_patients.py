@@ -11,7 +11,7 @@ from fedjob_client._datasets.registry import load_dataset
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.statistics import summarise
 from fedjob_client.errors import ClientError
-from fedjob_operator._report.characteristics import min_cell
+from fedjob_operator._report.suppression import min_cell
 from fedjob_protocol._numerics.sums import added
 from fedjob_protocol._survey.pooling import pool
 from fedjob_protocol._survey.totals import total_summary, with_patient_rows

@@ -12,11 +12,13 @@ from hypothesis import strategies as st
 from scipy import stats
 
 from fedjob_client._models.ranking import class_sums
-from fedjob_operator._report.characteristics import row_counts, table_one, without_row_counts
+from fedjob_operator._report.axes import WIDTH, axis_for
+from fedjob_operator._report.characteristics import table_one
 from fedjob_operator._report.document import Coefficient
-from fedjob_operator._report.forest_plot import WIDTH, axis_for
-from fedjob_operator._report.methods import _intercepts
-from fedjob_operator._report.performance import auc_interval, curves, overall_figures, overall_metrics, site_metrics
+from fedjob_operator._report.methods.regression import _intercepts
+from fedjob_operator._report.performance import overall_figures, overall_metrics, site_metrics
+from fedjob_operator._report.roc import auc_interval, curves
+from fedjob_operator._report.row_counts import row_counts, without_row_counts
 from fedjob_operator._report.suppression import hidden_cells, suppressed
 from fedjob_protocol._numerics.distributions import critical_value, p_value
 from fedjob_protocol._numerics.sums import power_sums, to_fixed

@@ -11,7 +11,7 @@ from fedjob_client._tables.prediction import predict_rows, read_rows
 from fedjob_operator._api.examples import class_names
 from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.export import _columns
-from fedjob_workloads._trees.xgboost_format import as_xgboost
+from fedjob_workloads._trees.xgboost_format.model import as_xgboost
 from tests.unit.workloads.trees.sites import random_forest, surveyed, written
 
 xgboost = pytest.importorskip("xgboost")

@@ -1,22 +1,31 @@
-"""Write a fine-tuned model as a folder for its own library. The client program does that, since it needs PyTorch."""
+"""Write a fine-tuned model as a folder for transformers, for `fedjob model pull --format pretrained`.
+
+A checkpoint may lack the frozen base and always lacks the processor. A child process adds them, since that needs
+PyTorch. This module checks the request, adds the model card, and replaces an earlier folder whole or not at all. It
+never replaces a file that it has not written.
+"""
 
 import json
 import shutil
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, ClassVar, Final
+
+from typing_extensions import override
 
 from fedjob._errors import ProgramError, UsageError, file_errors
 from fedjob._local.processes import BASE_SECONDS, run_module
 from fedjob._observer import observer, option
 from fedjob._results.models import manifest_folder
-from fedjob_operator._api.examples import pretrained_settings
+from fedjob._results.workload import FolderFormat, ModelFormat, SuggestedFolder, WorkloadExport
+from fedjob_operator._api.examples import job_traits
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import server_config
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol.config import Device
+from fedjob_workloads._finetuning.rules import pretrained_settings
 
 PRETRAINED: Final = "pretrained"
 CARD: Final = "fedjob.json"
@@ -44,16 +53,14 @@ def write_pretrained(
         _check_folder(folder, force=force)
         target.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix=f".{target.name[:100]}-", dir=target.parent) as scratch:
-            fresh, earlier, checkpoint = (Path(scratch, name) for name in ("new", "old", "model.safetensors"))
+            checkpoint = Path(scratch, "model.safetensors")
             checkpoint.write_bytes(model)
+            fresh = Path(scratch, "new")
             fresh.mkdir()
             _export(job, checkpoint, digest, fresh, card.get("classes", []))
-            text = json.dumps({**card, "files": sorted(_entries(fresh))}, indent=1)
-            (fresh / CARD).write_text(f"{text}\n", encoding="utf-8")
-            for file in filter(Path.is_file, fresh.rglob("*")):  # safetensors lets only the owner read
-                shutil.copymode(fresh / CARD, file)
+            _add_card(fresh, card)
             _check_folder(folder, force=force)  # minutes may have passed
-            _swap(fresh, target, earlier)
+            _swap(fresh, target, earlier=Path(scratch, "old"))
     if window := card.get("window"):
         observer().notify(
             "warning: transformers does not apply this model's window; read pictures with more than 8 bits with "
@@ -61,15 +68,29 @@ def write_pretrained(
         )
 
 
+class FineTuningExport(WorkloadExport):
+    """Adds the format ``pretrained``, and suggests it for fine-tuned models."""
+
+    formats: ClassVar[Mapping[str, ModelFormat]] = {PRETRAINED: FolderFormat(card=CARD, write=write_pretrained)}
+
+    @override
+    def suggested_folder(self, job: FederatedJob) -> SuggestedFolder | None:
+        if job_traits(job).data_set is None:  # some group has a custom trainer
+            return None
+        return SuggestedFolder(PRETRAINED, "tuned")
+
+
 def _check_model(job: FederatedJob, *, is_own: bool) -> None:
-    model, others = job.spec.model, f"use {option('--format')} safetensors, npz or pt"
-    if trainer := next((group.trainer for group in job.spec.client_groups if group.trainer), None):
-        raise UsageError(f"only the trainer {trainer} knows the base and the processor of this model; {others}")
+    model = job.spec.model
+    remedy = f"use {option('--format')} safetensors, npz or pt"
+    trainers = [group.trainer for group in job.spec.client_groups if group.trainer]
+    if trainers:
+        raise UsageError(f"only the trainer {trainers[0]} knows the base and the processor of this model; {remedy}")
     if pretrained_settings(job) is None:
-        raise UsageError(f"the model {model.name} is not fine-tuned from a pretrained base; {others}")
+        raise UsageError(f"the model {model.name} is not fine-tuned from a pretrained base; {remedy}")
     if model.exclude and not is_own:
-        found = f"{shortened([*model.exclude], 5)} stayed at the sites, so the model is not whole"
-        raise UsageError(f"{found}; name one with {option('--client')}, or {others}")
+        problem = f"{shortened([*model.exclude], 5)} stayed at the sites, so the model is not whole"
+        raise UsageError(f"{problem}; name one with {option('--client')}, or {remedy}")
 
 
 def _check_folder(folder: Path, *, force: bool) -> None:
@@ -79,11 +100,19 @@ def _check_folder(folder: Path, *, force: bool) -> None:
         raise UsageError(f"{folder} is a file; name a new folder")
     if folder.samefile(Path()):
         raise UsageError(f"{folder} is the current folder, which cannot be replaced; name a new one, such as tuned/")
-    found = _entries(folder)
-    if foreign := sorted(found - _pulled_entries(folder)):
+    entries = _entries(folder)
+    if foreign := sorted(entries - _pulled_entries(folder)):
         raise UsageError(f"{folder} has files that fedjob has not written: {shortened(foreign, 3)}; name a new folder")
-    if found and not force:
+    if entries and not force:
         raise UsageError(f"{folder} has a model; use {option('--force', 'True')} to replace it, or another folder")
+
+
+def _add_card(folder: Path, card: Mapping[str, Any]) -> None:
+    text = json.dumps({**card, "files": sorted(_entries(folder))}, indent=1)
+    (folder / CARD).write_text(f"{text}\n", encoding="utf-8")
+    for path in folder.rglob("*"):
+        if path.is_file():  # safetensors lets only the owner read, while the card has the user's usual mode
+            shutil.copymode(folder / CARD, path)
 
 
 def _entries(folder: Path) -> set[str]:
@@ -91,6 +120,7 @@ def _entries(folder: Path) -> set[str]:
 
 
 def _pulled_entries(folder: Path) -> set[str]:
+    """Return the paths that an earlier pull has written, according to its card."""
     try:
         return {CARD, *json.loads((folder / CARD).read_bytes())["files"]}
     except (FileNotFoundError, ValueError, TypeError, KeyError):
@@ -112,6 +142,7 @@ def _export(job: FederatedJob, checkpoint: Path, digest: str, folder: Path, clas
 
 
 def _swap(fresh: Path, target: Path, earlier: Path) -> None:
+    """Put a folder in place. An existing one is moved to ``earlier``, and back if that fails."""
     if target.exists():
         target.rename(earlier)
     try:
@@ -120,3 +151,6 @@ def _swap(fresh: Path, target: Path, earlier: Path) -> None:
         if earlier.exists():
             earlier.rename(target)
         raise
+
+
+EXPORT: Final = FineTuningExport()

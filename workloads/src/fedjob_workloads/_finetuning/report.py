@@ -1,93 +1,120 @@
-"""The parts of a report that only jobs on pictures and texts have."""
+"""Add the base and the training settings of a fine-tuned model to its report.
 
-from collections.abc import Iterator, Mapping
+The *base* is the pretrained model that the job starts from. The tables of classes and the metrics by round come from
+the engine, since custom trainers on images or texts have them too. The operator and the command line load `REPORT`.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from fedjob_operator._api.examples import pretrained_settings, spelt_classes
+from typing_extensions import override
+
+from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import dump
-from fedjob_operator._report.characteristics import min_cell
-from fedjob_operator._report.document import FineTuning, RoundMetrics, Row, Variable
+from fedjob_operator._report.csv_lines import Line, field_lines, measure_lines
+from fedjob_operator._report.document import FineTuning, Report
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.performance import overall_metrics, rounded
-
-MAX_ROUNDS: Final = 50
-"""Of more evaluated rounds, the report shows evenly spaced ones."""
-
-
-def fine_tuning(study: JobResults) -> FineTuning | None:
-    """Return the base and the settings. Of a folder, only its name is told: the sites get the report, too."""
-    if (settings := pretrained_settings(study.job)) is None:
-        return None
-    spec, parameters = study.job.spec, dump(settings)
-    is_path = settings.base.startswith((".", "~", "/")) or settings.base.count("/") > 1
-    own = {name: value for name, value in parameters.items() if name not in ("base", "revision", "digest")}
-    training = spec.training.model_dump(mode="json", by_alias=True, exclude_none=True)
-    training = {name: value for name, value in training.items() if value}
-    return FineTuning(
-        base=settings.base.rstrip("/").rpartition("/")[2] if is_path else settings.base,
-        revision=settings.revision,
-        digest=settings.digest,
-        settings=dict(_flat({**own, **training, "strategy": dump(spec.strategy), "seed": spec.seed})),
-    )
+from fedjob_operator._report.methods import data
+from fedjob_operator._report.methods.evaluation import evaluation
+from fedjob_operator._report.methods.phrases import title
+from fedjob_operator._report.methods.protection import protection
+from fedjob_operator._report.methods.training import training
+from fedjob_operator._report.templating import templates
+from fedjob_operator._report.workload import CsvSection, Page, WorkloadReport
+from fedjob_protocol._registry.builtin import PretrainedParameters
+from fedjob_workloads._finetuning.rules import pretrained_settings
 
 
-def _flat(fields: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+class FineTuningReport(WorkloadReport):
+    """The content and the formats of a fine-tuned model's report."""
+
+    @override
+    def completed(self, report: Report, results: JobResults) -> Report:
+        parameters = pretrained_settings(results.job)
+        if parameters is None:  # some group has a custom trainer
+            return super().completed(report, results)
+        tuning = FineTuning(
+            base=_base_name(parameters.base),
+            revision=parameters.revision,
+            digest=parameters.digest,
+            settings=_settings(results.job.spec, parameters),
+        )
+        metrics = report.metrics.overall
+        sentences = [
+            *data.examples(results),
+            *_base_sentences(tuning, parameters, has_classes=bool(results.classes)),
+            *training(results),
+            *protection(results),
+            *evaluation(results, metrics, is_binary=results.is_binary, definitions=_definitions(results, metrics)),
+        ]
+        fields = {"title": title(results), "methods": " ".join(sentences), "fine_tuning": tuning}
+        return report.model_copy(update=fields)
+
+    @override
+    def has_completed(self, report: Report) -> bool:
+        return report.fine_tuning is not None
+
+    @override
+    def page(self, report: Report) -> Page:
+        return Page(templates(__package__).get_template("fine_tuning.html"), {})
+
+    @override
+    def csv_lines(self, report: Report) -> Mapping[CsvSection, Iterable[Line]]:
+        assert report.fine_tuning is not None
+        base = field_lines(report.fine_tuning, "fineTuning", report.job)
+        settings = measure_lines(report.fine_tuning.settings, "settings", report.job)
+        return {"history": [*base, *settings]}
+
+
+def _base_name(base: str) -> str:
+    """Return a name on the hub as it is, but of a folder only the last part: the sites get the report, too."""
+    is_folder = base.startswith((".", "~", "/")) or base.count("/") > 1
+    if is_folder:
+        return base.rstrip("/").rpartition("/")[2]
+    return base
+
+
+def _settings(spec: FederatedJobSpec, parameters: PretrainedParameters) -> dict[str, Any]:
+    settings = {name: value for name, value in dump(parameters).items() if name not in ("base", "revision", "digest")}
+    of_training = spec.training.model_dump(mode="json", by_alias=True, exclude_none=True)
+    settings |= {name: value for name, value in of_training.items() if value}
+    settings |= {"strategy": dump(spec.strategy), "seed": spec.seed}
+    return dict(_flattened(settings))
+
+
+def _flattened(fields: Mapping[str, Any], parents: tuple[str, ...] = ()) -> Iterator[tuple[str, Any]]:
+    """Yield nested settings by dotted names, without the words "name" and "parameters".
+
+    ``optimizer: {name: AdamW, parameters: {beta1: 0.9}}`` gives ``optimizer`` and ``optimizer.beta1``.
+    """
     for name, value in fields.items():
+        implied_name = "parameters" if isinstance(value, Mapping) else "name"
+        path = parents if parents and name == implied_name else (*parents, name)
         if isinstance(value, Mapping):
-            yield from _flat(value, prefix if name == "parameters" and prefix else f"{prefix}{name}.")
+            yield from _flattened(value, path)
+        elif isinstance(value, list):
+            yield ".".join(path), ", ".join(map(str, value))
         elif value is not None:
-            text = ", ".join(map(str, value)) if isinstance(value, list) else value
-            yield prefix[:-1] if name == "name" and prefix else f"{prefix}{name}", text
+            yield ".".join(path), value
 
 
-def example_tables(
-    study: JobResults, rows: tuple[Row, ...], table1: tuple[Variable, ...]
-) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
-    """Keep of the survey's tables the numbers of examples, and the classes if there are any."""
-    if not rows:
-        return (), ()
-    training, held_out, left_out, *_ = rows
-    has_classes = bool(study.preparation and study.preparation.classes)
-    counts = [training.model_copy(update={"name": "Used for training"}), held_out]
-    if any(site.summary.without_label for site in study.survey.sites):
-        counts.append(left_out.model_copy(update={"name": "Left out: no class"}))
-    if not has_classes:
-        return tuple(counts), ()
-    names, classes = spelt_classes(study.job, study.survey.sites), table1[-1]
-    levels = tuple(row.model_copy(update={"name": names.get(row.name, row.name)}) for row in classes.levels)
-    return tuple(counts), (classes.model_copy(update={"name": "Class", "levels": levels}),)
-
-
-def history(study: JobResults, shown: Mapping[str, float]) -> tuple[RoundMetrics, ...]:
-    """Return the overall metrics by round: those that are ``shown`` for the final model, by the same rules."""
-    least, found = min_cell(study.survey.sites), []
-    for record in study.records:
-        told = overall_metrics(record.metrics or {}, record.evaluation_examples, record.sums or {}, least)
-        if metrics := {name: rounded(value) for name, value in told.items() if name in shown}:
-            found.append(RoundMetrics(round=record.round, metrics=metrics))
-    return tuple(found[:: -max(-(-len(found) // MAX_ROUNDS), 1)][::-1])
-
-
-def example_methods(study: JobResults, tool: str) -> Iterator[str]:
-    """Yield the sentences on the examples and the base."""
-    sites, count = study.survey.sites, f"{study.site_count} site{'s' * (study.site_count != 1)}"
-    if all(site.summary.is_partition for site in sites):
-        yield f"The {study.unit} were divided among {count.replace(' ', ' simulated ')} and used with {tool}."
+def _base_sentences(tuning: FineTuning, parameters: PretrainedParameters, *, has_classes: bool) -> Iterator[str]:
+    revision = f" at revision {tuning.revision}" if tuning.revision else ""
+    yield f"The base was {tuning.base}{revision}."
+    if parameters.lora:
+        head = " and the classification head" if has_classes else ""
+        yield f"LoRA adapters of rank {parameters.lora.rank}{head} were trained; the base's weights stayed frozen."
+    elif tuning.settings.get("frozenEmbeddings"):
+        yield "All of its weights were trained, except for the embeddings of the tokens."
     else:
-        yield f"The {study.unit} of {count} were used with {tool}, without pooling them."
-    if classes := study.preparation.classes if study.preparation else ():
-        how = "declared in the manifest" if sites[0].summary.design.classes else "united by name over the sites"
-        yield f"There were {len(classes)} classes, {how}."
-    if any(site.summary.without_label for site in sites):
-        yield f"{study.unit.capitalize()} without a class were left out."
-    if any(site.summary.unreadable for site in sites):
-        yield f"{study.unit.capitalize()} that were empty or could not be read were left out."
-    if (tuning := fine_tuning(study)) and (settings := pretrained_settings(study.job)):
-        yield f"The base was {tuning.base}{f' at revision {tuning.revision}' if tuning.revision else ''}."
-        if settings.lora:
-            parts = f"LoRA adapters of rank {settings.lora.rank}{' and the classification head' * bool(classes)}"
-            yield f"{parts} were trained; the base's weights stayed frozen."
-        elif tuning.settings.get("frozenEmbeddings"):
-            yield "All of its weights were trained, except for the embeddings of the tokens."
-        else:
-            yield "All of its weights were trained."
+        yield "All of its weights were trained."
+
+
+def _definitions(results: JobResults, metrics: Mapping[str, float]) -> Iterator[str]:
+    if results.model.generates_text:
+        yield "Loss and accuracy are those of the next token."
+    if "truncated" in metrics:
+        yield "The metric truncated is the share of texts that were cut to the model's length."
+
+
+REPORT: Final = FineTuningReport()

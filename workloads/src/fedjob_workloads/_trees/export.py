@@ -1,9 +1,17 @@
-"""Describe a model of boosted trees, and convert it for XGBoost."""
+"""Convert boosted trees for `fedjob model pull --format xgboost`, and describe them for `fedjob model show`.
 
-from collections.abc import Iterator, Sequence
-from typing import Any
+A checkpoint knows columns and categories only by their keys, which ignore case and spacing. XGBoost needs them as a
+table spells them, so the names are taken from the survey: the sites' summaries of their files, in round 0 of the log.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, ClassVar, Final
+
+from typing_extensions import override
 
 from fedjob._errors import ResultError, UsageError
+from fedjob._results.workload import FileFormat, ModelFormat, WorkloadExport
 from fedjob_operator._api.examples import spelt_classes
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._codes.errors import shortened
@@ -13,60 +21,94 @@ from fedjob_protocol._tables.preparation import Preparation, preparation_of
 from fedjob_protocol._tables.summary import Kind, SurveyedSite
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_workloads._trees.boosting.forest import Forest
-from fedjob_workloads._trees.xgboost_format import Exported, FileColumn, as_xgboost
+from fedjob_workloads._trees.xgboost_format.features import FileColumn
+from fedjob_workloads._trees.xgboost_format.model import XGBOOST, Exported, as_xgboost
 
 
-def xgboost_file(job: FederatedJob, checkpoint: bytes, records: Sequence[RoundRecord]) -> Exported:
+def _xgboost_file(job: FederatedJob, checkpoint: bytes, records: Sequence[RoundRecord], file: str) -> Exported:
     """Return a model in XGBoost's format; raise `FedjobError` unless it has trees."""
     name = job.metadata.name
-    if (found := _forest(checkpoint)) is None:
+    model = _decoded(checkpoint)
+    if model is None:
         raise UsageError(f"the format xgboost is for the model trees, which job {name} lacks; use safetensors or npz")
-    if not (survey := next((record.survey for record in records if record.survey), None)):
+    forest, preparation = model
+    survey = next((record.survey for record in records if record.survey), None)
+    if survey is None:
         raise ResultError(f"the round log of job {name} lacks round 0, which has the names of the columns")
     try:
-        exported = as_xgboost(*found, _columns(survey.sites), spelt_classes(job, survey.sites))
+        content, notes = as_xgboost(forest, preparation, _columns(survey.sites), spelt_classes(job, survey.sites))
     except ValueError as error:
         raise ResultError(f"job {name}: {error}") from None
-    settings = [job.spec.data, *(group.data for group in job.spec.client_groups)]
-    if any((data.parameters or {}).get(key) for data in settings if data for key in ("recode", "missingValues")):
-        rules = "the file lacks the rules of data.parameters.recode and missingValues; apply them to your table first"
-        return exported._replace(notes=(*exported.notes, rules))
-    return exported
+    if Path(file).suffix.lower() == ".ubj":
+        raise UsageError(f"{file}: the file is JSON, and XGBoost goes by the ending; name it {Path(file).stem}.json")
+    if _recodes_values(job):
+        note = "the file lacks the rules of data.parameters.recode and missingValues; apply them to your table first"
+        notes = (*notes, note)
+    return Exported(content, notes)
 
 
-def forest_summary(checkpoint: bytes) -> tuple[dict[str, Any], list[str]]:
-    """Return the size of a model's forest as a part of a document and as lines; both are empty for other models."""
-    if (found := _forest(checkpoint)) is None:
-        return {}, []
-    forest, preparation = found
-    inputs, classes = [each.key for each in preparation.inputs], list(preparation.classes)
-    trees, leaves = len(forest.sizes), int((forest.columns < 0).sum())
-    aim = f"the classes {shortened(classes, 10)}" if classes else "a number"
-    return {"forest": {"trees": trees, "leaves": leaves, "inputs": inputs, "classes": classes}}, [
-        f"trees: {trees}, with {leaves} leaves",
-        f"predicts: {preparation.design.label} ({aim})",
-        f"from: {shortened(inputs, 20)}",
-    ]
+class TreeExport(WorkloadExport):
+    """Adds the format ``xgboost``, and the size of a forest."""
+
+    formats: ClassVar[Mapping[str, ModelFormat]] = {
+        XGBOOST: FileFormat(purpose="for trees", suffix=".xgboost.json", convert=_xgboost_file)
+    }
+    later_rounds = "the later trees"
+    final_checkpoint = "final"  # the default is the best round
+
+    @override
+    def model_summary(self, checkpoint: bytes) -> tuple[dict[str, Any], list[str]]:
+        model = _decoded(checkpoint)
+        if model is None:
+            return {}, []
+        forest, preparation = model
+        trees = len(forest.sizes)
+        leaves = int((forest.columns < 0).sum())
+        inputs = [feature.key for feature in preparation.inputs]
+        classes = list(preparation.classes)
+        output = f"the classes {shortened(classes, 10)}" if classes else "a number"
+        lines = [
+            f"trees: {trees}, with {leaves} leaves",
+            f"predicts: {preparation.design.label} ({output})",
+            f"from: {shortened(inputs, 20)}",
+        ]
+        return {"forest": {"trees": trees, "leaves": leaves, "inputs": inputs, "classes": classes}}, lines
 
 
-def _forest(checkpoint: bytes) -> tuple[Forest, Preparation] | None:
+def _decoded(checkpoint: bytes) -> tuple[Forest, Preparation] | None:
+    """Return the trees of a checkpoint with their columns and classes; ``None`` for another kind of model."""
     try:
         preparation = preparation_of(read_header(checkpoint).metadata)
-        return (Forest.of(decode(checkpoint)[0]), preparation) if preparation and preparation.is_raw else None
+        if preparation is None or not preparation.is_raw:
+            return None
+        tensors, _ = decode(checkpoint)
+        return Forest.of(tensors), preparation
     except ValueError as error:
         raise ResultError(str(error)) from None
+
+
+def _recodes_values(job: FederatedJob) -> bool:
+    sections = [job.spec.data, *(group.data for group in job.spec.client_groups)]
+    settings = [data.parameters for data in sections if data and data.parameters]
+    return any(parameters.get("recode") or parameters.get("missingValues") for parameters in settings)
 
 
 def _columns(sites: Sequence[SurveyedSite]) -> Iterator[FileColumn]:
     """Yield the columns as the first site has them, and each category as the first site that has it spells it."""
     columns = by_column(sites)
     for first in sites[0].summary.columns:
-        parts = list(columns[first.key].values())
-        worded = (part for part in reversed(parts) if part.kind is Kind.CATEGORY)
+        summaries = list(columns[first.key].values())
+        spellings: dict[str, str] = {}
+        for summary in reversed(summaries):
+            if summary.kind is Kind.CATEGORY:
+                spellings |= {level.key: level.name for level in summary.levels}
         yield FileColumn(
             key=first.key,
             name=first.name,
-            spellings={level.key: level.name for part in worded for level in part.levels},
-            is_yes_or_no=all(part.levels for part in parts if part.counted),
-            is_empty=all(part.kind is Kind.EMPTY for part in parts),
+            spellings=spellings,
+            is_yes_or_no=all(summary.levels for summary in summaries if summary.counted),
+            is_empty=all(summary.kind is Kind.EMPTY for summary in summaries),
         )
+
+
+EXPORT: Final = TreeExport()

@@ -1,11 +1,18 @@
-"""Find the model that a site has received at the end of a job, and complete it to the site's own."""
+"""Find the model that a site has received at the end of a job, for `fedjob-client predict` and `export`.
+
+A site of a federation has an *agent*, which stores each job's results in its folder. A *member* without an agent keeps
+the final model in its state directory. The site's *own* model is the received one with the layers that stayed at the
+site, or the one that it has trained alone.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from fedjob_client._federation.approval.records import JobRecord, JobStore
 from fedjob_client._federation.folder import AgentFolder, read_record
+from fedjob_client._federation.workload import predict_of
 from fedjob_client._policy.mandate import state_name
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._training.final_model import FINAL_CONFIG, FINAL_MODEL
@@ -15,10 +22,8 @@ from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import quote, shortened
 from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol._storage.own_model import OwnModel
-from fedjob_protocol._tables.summary import TABLE
-from fedjob_protocol.config import ClientConfig, DataConfig, Device, Role
-from fedjob_workloads._finetuning.policy import permitted_model, tuned_data_set
-from fedjob_workloads._studies.policy import study_in
+from fedjob_protocol._tables.keys import value_key
+from fedjob_protocol.config import ClientConfig, Device, Role
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -26,10 +31,16 @@ class Received:
     """A job that has ended, and its model."""
 
     config: ClientConfig
-    """Of this site."""
+    """The job's configuration for this site."""
     model_file: Path
     state: Path
     """The job's folder in the state directory."""
+
+    @property
+    def class_names(self) -> dict[str, Any]:
+        """The classes that the job's manifest lists, by their keys."""
+        listed = self.config.data.parameters.get("classes") or ()
+        return {value_key(name): name for name in listed}
 
     def own_model(self, *, is_alone: bool) -> tuple[OwnModel, Iterator[memoryview]]:
         """Return the site's personal model or the one that it has trained alone, as a file; raise `ClientError`."""
@@ -38,28 +49,36 @@ class Received:
             remedy = f"its model is {self.model_file}; for one that this site has trained alone, add --alone"
             raise SettingsError(f"job {config.job_name} has no personal layers; {remedy}")
         shared = read_model_file(str(self.model_file), None)
-        own = OwnModel(
+        identity = OwnModel(
             job_uid=config.job_uid, client=config.name, index=config.index, is_alone=is_alone, checkpoint=shared.digest
         )
-        return own, own_model_file(own, shared, config.model.exclude, self.state)
+        return identity, own_model_file(identity, shared, config.model.exclude, self.state)
 
     def serving(self, model_file: Path, policy: SitePolicy | None) -> ClientConfig:
-        """Keep only the architecture, so that nothing that the job names is imported or opened.
+        """Return a configuration that loads a model. It has only the architecture, and no code or path of the job.
 
-        The ``policy`` decides which base is loaded, and from where. It is ``None`` if it has done so already.
+        The ``policy`` decides what else the model may load. It is ``None`` if it has done so already.
         """
-        config, data_set = self.config, tuned_data_set(self.config)
+        config = self.config
+        workload = predict_of(config)
         return ClientConfig(
             job_uid=config.job_uid,
             job_name=config.job_name,
             name=config.name,
             role=Role.SERVER,
             device=Device.CPU,
-            model=permitted_model(policy, config.model) if policy and data_set else config.model,
+            model=workload.served_model(config, policy) if policy else config.model,
             newton=config.newton,
-            data=DataConfig(name=data_set, parameters=config.data.parameters) if data_set else DataConfig(name=TABLE),
+            data=workload.served_data(config),
             model_file=str(model_file),
         )
+
+
+def received_by_site(folder: AgentFolder, job: str) -> Received:
+    """Return an ended job of a site with or without an agent; raise `SettingsError`."""
+    if folder.enrolment_file.exists():
+        return received_by_agent(folder, job)
+    return received_by_member(folder.state_dir, job)
 
 
 def received_by_agent(folder: AgentFolder, job: str) -> Received:
@@ -72,9 +91,7 @@ def received_by_agent(folder: AgentFolder, job: str) -> Received:
     if analysis is None or folder.site not in analysis.sites or not file.is_file():
         remedy = f"give the id of a job for which `{folder.command('jobs')}` lists results"
         raise SettingsError(f"this site has no model of job {record.notice.name}; {remedy}")
-    if study_in(analysis.config):
-        report = file.with_name(JobFile.REPORT.value)
-        raise SettingsError(f"a formula gives estimates, which are in {report}; to predict, ask for a job with --label")
+    predict_of(analysis.config).check_has_model(report=file.with_name(JobFile.REPORT.value))
     if run == record.run:
         state = folder.state_dir / state_name(analysis.config)
     else:
@@ -91,22 +108,26 @@ def _latest_run(store: JobStore, record: JobRecord) -> tuple[int, str | None]:
 
 
 def received_by_member(state_dir: Path, job: str) -> Received:
-    """Do the same for a member without an agent."""
-    ended = [
-        Received(config=config, model_file=file.with_name(FINAL_MODEL), state=file.parents[1])
-        for file in sorted(state_dir.glob(f"*/client-*/{FINAL_CONFIG}"))
-        if (config := read_record(file, ClientConfig))
-    ]
-    found = [each for each in ended if each.config.job_uid == job]
-    found = found or [each for each in ended if each.config.job_name == job]
-    found = found or [each for each in ended if job and each.config.job_uid.startswith(job)]
-    if len(found) == 1:
-        return found[0]
-    jobs = shortened([f"{each.config.job_uid} ({each.config.job_name})" for each in found or ended], 10)
-    if found:
-        raise SettingsError(f"{quote(job)} fits several jobs; give the start of one id: {jobs}")
+    """Return the job of a member without an agent, by id, name or the start of its id; raise `SettingsError`."""
+    ended = []
+    for file in sorted(state_dir.glob(f"*/client-*/{FINAL_CONFIG}")):
+        config = read_record(file, ClientConfig)
+        if config is not None:
+            ended.append(Received(config=config, model_file=file.with_name(FINAL_MODEL), state=file.parents[1]))
+    by_id = [received for received in ended if received.config.job_uid == job]
+    by_name = [received for received in ended if received.config.job_name == job]
+    by_prefix = [received for received in ended if job and received.config.job_uid.startswith(job)]
+    matches = by_id or by_name or by_prefix
+    if len(matches) == 1:
+        return matches[0]
+    if matches:
+        raise SettingsError(f"{quote(job)} fits several jobs; give the start of one id: {_listed(matches)}")
+    problem = f"{state_dir} has no own model of a job {quote(job)}"
+    if ended:
+        raise SettingsError(f"{problem}; it has those of {_listed(ended)}")
     needs = "a job needs model.exclude or training.localBaseline, and the client has to run until its end"
-    raise SettingsError(
-        f"{state_dir} has no own model of a job {quote(job)}; "
-        + (f"it has those of {jobs}" if ended else f"{needs}; name the client's folder with --state-dir")
-    )
+    raise SettingsError(f"{problem}; {needs}; name the client's folder with --state-dir")
+
+
+def _listed(jobs: list[Received]) -> str:
+    return shortened([f"{job.config.job_uid} ({job.config.job_name})" for job in jobs], 10)

@@ -28,7 +28,7 @@ def evaluation(
         results: The job.
         metrics: The overall metrics that the report shows.
         is_binary: The model has two classes.
-        optimism: A workload's sentences on why the metrics flatter the model, although it was not trained on their rows.
+        optimism: A workload's sentences on why even metrics on held-out rows flatter the model.
         definitions: A workload's sentences on the meaning of its metrics.
     """
     if not results.final.metrics:

@@ -1,33 +1,34 @@
-"""Write a fine-tuned model for its own library, for `fedjob model pull`.
+"""Load a fine-tuned checkpoint onto its pretrained base, and save the whole model as a folder for transformers.
 
-As a program, it reads a `Request` from standard input, and fills the folder in its argument.
+This needs PyTorch, which the command line does not import. So `fedjob model pull` runs the module as a program, which
+reads an `ExportRequest` from standard input and fills the folder in its argument. A site calls `export` directly.
 """
 
 import sys
 from pathlib import Path
 
 from fedjob_client._program.service import load_job
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.errors import ClientError, ModelError
 from fedjob_client.settings import Settings
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import Message
 
 
-class Request(Message):
+class ExportRequest(Message):
     """A model to write."""
 
     config: ClientConfig
-    """Of its model server."""
+    """The configuration of a model server for it, which names the checkpoint and the base."""
     classes: tuple[str, ...]
-    """As the sites spell them, in the order of the model's outputs."""
+    """The classes as the sites spell them, in the order of the model's outputs."""
 
 
-def export(request: Request, folder: Path) -> None:
+def export(request: ExportRequest, folder: Path) -> None:
     """Write the model of ``modelFile``; raise `ClientError` if it or its base cannot be loaded."""
     loaded = load_job(request.config, Settings())
-    trainer, model = loaded.trainer, loaded.model
-    if not isinstance(trainer, TableTrainer) or model is None or model.preparation is None:
+    trainer = loaded.table
+    model = loaded.model
+    if trainer is None or model is None or model.preparation is None:
         raise ModelError("the checkpoint does not list its classes; pull it in another format")
     trainer.prepare(model.preparation)
     trainer.save_pretrained(model.params, folder, request.classes or None)
@@ -36,7 +37,7 @@ def export(request: Request, folder: Path) -> None:
 def main() -> None:
     """Run the program."""
     try:
-        export(Request.model_validate_json(sys.stdin.buffer.read()), Path(sys.argv[1]))
+        export(ExportRequest.model_validate_json(sys.stdin.buffer.read()), Path(sys.argv[1]))
     except ClientError as error:
         sys.exit(str(error))
 

@@ -16,7 +16,7 @@ from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._schemas.study_result import HypothesisTest, Part, StudyResult, term_name, with_site_names
 from fedjob_protocol._tables.columns import by_column
 from fedjob_protocol._tables.keys import name_key
-from fedjob_protocol._tables.summary import NO, YES, Kind
+from fedjob_protocol._tables.summary import NO, YES
 
 _WORDS: Final = {NO: "no", YES: "yes"}
 

@@ -1,0 +1,120 @@
+"""The questions about a job's result that a workload answers with the object ``EXPORT`` in its ``export.py``.
+
+A workload is a kind of job with its own folder in `fedjob_workloads`. It may add a format to `fedjob model pull` and
+`Model.save`, describe its models for `fedjob model show`, and word what commands print when one of its jobs has ended.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, ClassVar, NamedTuple, Protocol, TypeAlias
+
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._api.workload import built_in_model_name
+from fedjob_operator._report.document import Report
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._registry.workloads import all_parts, part_of_job
+from fedjob_protocol.aggregator_api import RoundRecord
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FileFormat:
+    """A format of a workload in which a model is one file."""
+
+    purpose: str
+    """The words after its name in a list of formats, beginning with "for"."""
+    suffix: str
+    """The ending of the default file name."""
+    convert: Callable[[FederatedJob, bytes, Sequence[RoundRecord], str], tuple[bytes, Sequence[str]]]
+    """Takes the job, a checkpoint, the round log, and the file name as typed, which may be empty. Returns the content
+    and notes for the user. Raises `FedjobError` if the model, which may be of any job, does not fit the format."""
+
+
+class FolderWriter(Protocol):
+    """A function that writes a model as a folder."""
+
+    def __call__(
+        self,
+        job: FederatedJob,
+        model: bytes,
+        digest: str,
+        card: Mapping[str, Any],
+        folder: Path,
+        *,
+        force: bool,
+        is_own: bool,
+    ) -> None:
+        """Write the folder, or raise `FedjobError`. With ``is_own``, the model has one client's personal layers."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FolderFormat:
+    """A format of a workload in which a model is a folder on this machine."""
+
+    card: str
+    """The name of the model card within the folder."""
+    write: FolderWriter
+    purpose: str = "for a folder"
+
+
+ModelFormat: TypeAlias = FileFormat | FolderFormat
+
+
+class SuggestedFolder(NamedTuple):
+    """The arguments of the `fedjob model pull` that commands suggest for a job."""
+
+    format: str
+    name: str
+
+
+class WorkloadExport:
+    """A workload's formats and words for results. These defaults serve a job that belongs to no workload."""
+
+    formats: ClassVar[Mapping[str, ModelFormat]] = {}
+    """Its formats by the value of ``--format``, besides safetensors, npz and pt."""
+    remedies: ClassVar[Mapping[Reason, str]] = {}
+    """The advice of `fedjob describe` by the cause of a failure, where the usual advice does not fit."""
+    later_rounds: ClassVar[str] = "the later rounds"
+    """The name for what the job's result lacks, if its rules choose an earlier model than the last."""
+    final_checkpoint: ClassVar[str | None] = None
+    """The meaning of `fedjob predict --checkpoint final`. ``None`` is the default model, which model servers may
+    provide. A workload whose default is not the last round sets ``"final"``."""
+    results_name: ClassVar[str] = "the results"
+    """The name for what `result_lines` prints."""
+
+    def model_summary(self, checkpoint: bytes) -> tuple[dict[str, Any], list[str]]:  # noqa: ARG002
+        """Describe a model for `fedjob model show`, as fields of its JSON and as lines.
+
+        Every workload is asked about every model, since the volume of a deleted job may lack the spec.
+        """
+        return {}, []
+
+    def suggested_folder(self, job: FederatedJob) -> SuggestedFolder | None:  # noqa: ARG002
+        """Return the folder as which users usually want the job's model; ``None`` if they want a file."""
+        return None
+
+    def no_model_message(self, job: FederatedJob, target: str) -> str:
+        """Refuse to save or apply a model, for a workload whose rules yield none. ``target`` is the job as typed."""
+        return f"job {job.metadata.name} has no model to save or apply; see `fedjob report {target}`"
+
+    def result_lines(self, report: Report) -> list[str]:  # noqa: ARG002
+        """Return what `fedjob run` and `watch` print at the end, for a workload whose rules yield no model."""
+        return []
+
+
+def export_of(job: FederatedJob) -> WorkloadExport:
+    """Return the answers of a job's workload."""
+    return part_of_job("export", WorkloadExport, built_in_model_name(job.spec), job.spec.strategy.name)
+
+
+def all_exports() -> list[WorkloadExport]:
+    """Return the answers of every workload."""
+    return all_parts("export", WorkloadExport)
+
+
+def workload_formats() -> dict[str, ModelFormat]:
+    """Return the formats of all workloads by name."""
+    formats: dict[str, ModelFormat] = {}
+    for export in all_exports():
+        formats.update(export.formats)
+    return formats
