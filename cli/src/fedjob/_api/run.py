@@ -40,7 +40,7 @@ from fedjob._page.serve import PageServer
 from fedjob._results.description import Description, describe_source, read_timeline
 from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import prediction
-from fedjob._results.report import read_study
+from fedjob._results.report import read_report
 from fedjob._results.source import Source, passive, source_of
 from fedjob._results.tracking import trackers_of
 from fedjob._results.verification import Verification, verification
@@ -48,7 +48,6 @@ from fedjob_operator._api.resolve import rounds_text
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import dump
-from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.privacy import Privacy, privacy_of
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.wire import printable_lines
@@ -175,7 +174,7 @@ class Run:
 
     def report(self) -> Report:
         """Return the report of a complete job: Table 1, coefficients, metrics and methods."""
-        return Report(report_of(read_study(self._source)))
+        return Report(read_report(self._source))
 
     def predict(  # noqa: PLR0913 - the options of the command
         self,

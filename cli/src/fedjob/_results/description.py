@@ -11,7 +11,7 @@ from fedjob._cluster.evidence import missing_operator, telling_log
 from fedjob._cluster.job import ClusterJob
 from fedjob._cluster.unreported import Unreported, program_title, read_unreported
 from fedjob._errors import FedjobError
-from fedjob._federation.overview import by_finding
+from fedjob._federation.findings import by_finding
 from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
 from fedjob._results.disruptions import with_disruptions
@@ -20,12 +20,7 @@ from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_r
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
 from fedjob._results.workload import export_of
-from fedjob_operator._api.resolve import (
-    algorithm_name,
-    group_size,
-    rounds_text,
-    yields_model,
-)
+from fedjob_operator._api.resolve import algorithm_name, group_size, rounds_text, yields_model
 from fedjob_operator._api.status import Summary
 from fedjob_operator._api.types import ConditionStatus, ConditionType, Document, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob

@@ -171,8 +171,7 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
         remedy = f"{remedy} {_OF_SITES}"
     if cause in (Reason.UNSCHEDULABLE, Reason.GPU_UNAVAILABLE):
         remedy = scheduling_remedy(cause, message).replace("NAME", target)
-    if cause is not None:
-        remedy = export_of(job).remedies.get(cause, remedy)
+    remedy = export_of(job).remedies.get(cause, remedy)
     is_on_cluster = status.images is not None or cause is Reason.INVALID_POD_TEMPLATE
     if not remedy or not is_on_cluster:
         return remedy

@@ -17,11 +17,6 @@ def read_report(source: Source) -> Report:
     Raises:
         FedjobError: If the job is not complete, or its final round cannot be read.
     """
-    return report_of(read_study(source))
-
-
-def read_study(source: Source) -> JobResults:
-    """Return the stored facts of a job."""
     job = source.load()
     status = job.status
     name = job.metadata.name
@@ -36,4 +31,4 @@ def read_study(source: Source) -> JobResults:
     model = None
     if records[0].survey:
         model, _, _ = read_model(source, job, final.round, final.digest)
-    return JobResults.of(job, records, model)
+    return report_of(JobResults.of(job, records, model))
