@@ -167,15 +167,10 @@ def export(
         force: Replace an existing file.
         where: The site's folder.
     """
-    from fedjob_client._federation.export import export_own_model, export_trees
+    from fedjob_client._federation.export import export_model
 
     with _reporting():
-        if kind == "xgboost":
-            notes = export_trees(where.find(), job, file, is_alone=alone, force=force)
-            say(f"The trees are in {file}.", *(f"note: {note}" for note in notes))
-            return
-        own = export_own_model(where.find(), job, file, is_alone=alone, as_folder=kind == "pretrained", force=force)
-        say(f"The {own.title} is in {file}.")
+        say(*export_model(where.find(), job, file, kind=kind, is_alone=alone, force=force))
 
 
 def compare(
