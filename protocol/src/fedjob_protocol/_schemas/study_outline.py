@@ -6,14 +6,11 @@ subset. Sums or counts of values over all rows would differ from these by the ex
 outline has neither, but only flags and rounded quartiles.
 """
 
-from collections.abc import Iterator
 from hashlib import sha256
 from typing import Annotated, Final, NamedTuple
 
 from pydantic import Field
 
-from fedjob_protocol._schemas.study_inputs import InputKind, study_inputs
-from fedjob_protocol._schemas.study_parameters import Selection
 from fedjob_protocol._tables.summary import Count
 from fedjob_protocol.wire import Answer
 
@@ -70,22 +67,3 @@ class SiteOutline(Answer):
 def value_hash(key: str) -> int:
     """Return one byte that stands for a value. No manifest lists the values of a subset's columns."""
     return sha256(key.encode()).digest()[0]
-
-
-def outline_in_words(selection: Selection, *, allows_quantiles: bool) -> Iterator[str]:
-    """Tell a site's owner what the outline of a study has."""
-    kinds = {study_input.kind for study_input in study_inputs(selection)}
-    if InputKind.SUBSET_COLUMN in kinds:
-        yield (
-            "to compare the sites, of the subset's columns in all rows, also the excluded ones: "
-            "whether they are constant, the first and last of a few codes, and a short hash of each common value"
-        )
-    if kinds and allows_quantiles:
-        yield (
-            "to compare the sites, of computed terms, of durations, and of a subset's columns in all rows: "
-            "the median, the interquartile range and the number of patients, all rounded"
-        )
-    if kinds:
-        yield "whether a column seems to have a placeholder such as 999 or 1900-01-01, but no date"
-    if InputKind.EVENT in kinds:
-        yield "whether several codes of the event's column count as censored"

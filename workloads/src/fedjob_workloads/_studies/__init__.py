@@ -5,7 +5,8 @@ Table 1 and the regression list their *tasks*, and each round takes one step of 
 sums, so secure aggregation changes no result.
 
 The algorithm's folders import only downwards: ``sections``; ``survival``, ``mixed`` and ``table_one``; ``regression``;
-``rounds``; ``design``. They import no program. Around them, ``site`` reads and guards a site's table, ``inputs``
-compares the sites before round 1, and ``paper`` writes the report. Each other file may import the program that loads
-it. Formulas, parameters and results are sent and stored, so they are in the protocol. Start with `algorithm`.
+``rounds``; ``design`` and ``consent``, which has the rules of a site's policy. They import no program. Around them,
+``drafting`` writes a manifest, ``site`` reads and guards a site's table, ``inputs`` compares the sites before round 1,
+and ``paper`` writes the report. These and the other files may import the program that loads them. Formulas, parameters
+and results are sent and stored, so they are in the protocol. Start with `algorithm`.
 """

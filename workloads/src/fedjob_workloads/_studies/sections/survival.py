@@ -19,12 +19,12 @@ from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._schemas.study_result import HypothesisTest, Survival, SurvivalCurve
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_workloads._studies.consent.rules import ALLOW, USE_GRID
 from fedjob_workloads._studies.rounds.plan import Section
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS
 from fedjob_workloads._studies.survival.cox import MAX_OVERFLOWS, CoxModel
-from fedjob_workloads._studies.survival.disclosure import ALLOW, USE_GRID
 from fedjob_workloads._studies.survival.event_times import EVENT_TIMES
 from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP
 from fedjob_workloads._studies.survival.kaplan_meier import log_rank, plain_time, survival_curve

@@ -15,11 +15,11 @@ from typing_extensions import override
 
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_workloads._studies.consent.rules import NO_CONSENT, STRATIFY, USE_GRID
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator, NewtonFit
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
-from fedjob_workloads._studies.survival.disclosure import NO_CONSENT, STRATIFY, USE_GRID
 from fedjob_workloads._studies.survival.event_times import EVENT_TIMES, EventTimes
 from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP, FollowUp
 from fedjob_workloads._studies.survival.likelihood import OVERFLOWS, AcrossSites, CoxLikelihood, WithinSites

@@ -9,7 +9,7 @@ The *frame* has the site's analysed rows, and its ``consent`` the permissions of
 """
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any
 
 from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._tables.keys import value_key
@@ -20,6 +20,7 @@ from fedjob_protocol._tables.patients import (
     patients_of,
 )
 from fedjob_protocol.algorithms import DisclosureError
+from fedjob_workloads._studies.consent.rules import ALLOW, NO_CONSENT, STRATIFY
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.survival.times import (
@@ -28,14 +29,6 @@ from fedjob_workloads._studies.survival.times import (
     exact_times,
     is_stratified_by_site,
     local_strata,
-)
-
-ALLOW: Final = "set statistics.allowEventTimes in the site's policy"
-USE_GRID: Final = "round the times with strategy.parameters.timeGrid"
-STRATIFY: Final = "add strata(.site) to the formula"
-NO_CONSENT: Final = (
-    "a Cox model across sites needs sums by the time of each event, which can reveal single rows; "
-    f"{ALLOW}, {USE_GRID}, or {STRATIFY}"
 )
 
 

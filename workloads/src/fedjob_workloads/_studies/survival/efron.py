@@ -51,9 +51,9 @@ class RowTerms:
         """Return the rows' part of loss, score and information, given ``(cells,)`` and ``(weightings, slots)``."""
         sets = self._sets
         size = len(self._design)
-        expected_events = [
-            self._risks * sets.by_row(hazards * weights) for weights in weightings[:, sets.timeline.cells]
-        ]
+        cell_weightings = weightings[:, sets.timeline.cells]
+        expected_events = [self._risks * sets.by_row(hazards * weights) for weights in cell_weightings]
+        # The score is each column's sum over the observed events, less that over the expected ones.
         residuals = -np.stack(expected_events)
         residuals[:, sets.has_event] += weightings[:, sets.event_slots]
         score = np.zeros((len(weightings), size))

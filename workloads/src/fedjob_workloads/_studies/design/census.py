@@ -1,3 +1,0 @@
-"""Has moved to `rounds.census`."""
-
-from fedjob_workloads._studies.rounds.census import Census  # noqa: F401

@@ -1,3 +1,0 @@
-"""Has moved to `rounds.plan`."""
-
-from fedjob_workloads._studies.rounds.plan import CENSUS, Plan  # noqa: F401
