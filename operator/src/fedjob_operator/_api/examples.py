@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_protocol._registry.builtin import MODELS, PretrainedParameters
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import SurveyedSite
@@ -22,15 +21,6 @@ MAX_NAMES_BYTES: Final = 64 << 10
 def job_traits(job: FederatedJob) -> ModelTraits:
     """Return the traits of a job's model; the defaults if any group has a custom trainer."""
     return model_traits(None if any(group.trainer for group in job.spec.client_groups) else job.spec.model.name)
-
-
-def pretrained_settings(job: FederatedJob) -> PretrainedParameters | None:
-    """Return ``model.parameters`` if the job fine-tunes a base with a built-in model."""
-    if job_traits(job).data_set is None:
-        return None
-    settings = MODELS[job.spec.model.name].model_validate(job.spec.model.parameters)
-    assert isinstance(settings, PretrainedParameters)
-    return settings
 
 
 def examples_kind(job: FederatedJob) -> str | None:

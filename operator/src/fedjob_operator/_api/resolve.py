@@ -22,11 +22,10 @@ from fedjob_operator._api.status import LayoutEntry
 from fedjob_operator._api.types import ClientPods, EvaluationMode, NumRounds, count_of
 from fedjob_operator._api.workload import built_in_model_name, rules_of, strategy_rules_of
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
-from fedjob_protocol._registry.algorithm_traits import study_of, traits_of
+from fedjob_protocol._registry.algorithm_traits import traits_of
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._registry.references import module_of
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.summary import SURVEYED, TABLE, Outcome
 from fedjob_protocol._user_code.settings import FLOWER_PACKAGE
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings, Weighting
@@ -144,11 +143,6 @@ def algorithm_title(spec: FederatedJobSpec) -> str:
     return f"the model {spec.model.name}" if built_in_model(spec).algorithm else spec.strategy.name
 
 
-def has_trees(spec: FederatedJobSpec) -> bool:
-    """Return whether each round adds trees to the job's model."""
-    return built_in_model(spec).is_forest
-
-
 def traits(spec: FederatedJobSpec) -> Traits:
     """Return the traits of the job's algorithm."""
     return traits_of(algorithm_name(spec), spec.strategy.traits)
@@ -226,11 +220,6 @@ def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
     return spec.evaluation.modes
 
 
-def has_formula(spec: FederatedJobSpec) -> bool:
-    """Return whether a job is a study, without parsing its formula."""
-    return issubclass(STRATEGIES.get(spec.strategy.name, object), StudyParameters)
-
-
 def planned_rounds(spec: FederatedJobSpec) -> int | None:
     """Return the number of rounds that progress is measured against; ``None`` if ``spec.rounds`` is only a limit."""
     return strategy_rules_of(spec).planned_rounds(spec)
@@ -270,11 +259,6 @@ def data_name_path(index: int, group: ClientGroup) -> str:
     if group.data is not None and group.data.name is not None:
         return f"spec.clientGroups[{index}].data"
     return "spec.data"
-
-
-def study_parameters(spec: FederatedJobSpec) -> StudyParameters | None:
-    """Return the formula and its settings, if a spec without `spec_problems` has one."""
-    return study_of(spec.strategy.name, spec.strategy.parameters)
 
 
 def takes_mean(strategy: Strategy) -> bool:

@@ -15,7 +15,6 @@ class Trees:
     traits = ModelTraits(
         title="Gradient-boosted trees",
         algorithm=BOOSTING,
-        is_forest=True,
         takes_raw_inputs=True,
         has_open_label=True,
         uses_all_cores=True,
