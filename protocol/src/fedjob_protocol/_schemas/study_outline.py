@@ -11,7 +11,6 @@ from typing import Annotated, Final, NamedTuple
 
 from pydantic import Field
 
-from fedjob_protocol._schemas.study_inputs import InputKind, study_inputs  # noqa: F401
 from fedjob_protocol._tables.summary import Count
 from fedjob_protocol.wire import Answer
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from fedjob_protocol._policy.output import Output, OutputGroup
 from fedjob_protocol._policy.terms import Consents
-from fedjob_protocol._schemas.study_outline import InputKind, study_inputs
+from fedjob_protocol._schemas.study_inputs import InputKind, study_inputs
 from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
 
 

@@ -79,7 +79,7 @@ def _sent(analysis: JobScope, policy: SitePolicy) -> Iterator[str]:
     facts = JobAtSite(
         job=config,
         evaluates=analysis.evaluates,
-        has_table=format_for(policy, config) == TABLE,
+        has_table=config.data.name in policy.data and format_for(policy, config) == TABLE,
         has_examples=has_examples(policy, config.data.name),
         sends_statistics=policy.statistics is not None,
         consents=site_consents(policy),
